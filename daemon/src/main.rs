@@ -30,12 +30,17 @@ use local_api::socket;
 use process::{core_dumps, directory_locks, log, manual, privileges, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// The exit code for a wrong command line, the same that clap uses.
 const USAGE: u8 = 2;
+/// How long each API server may take to finish when the daemon stops.
+const SERVER_STOP_DEADLINE: Duration = Duration::from_secs(1);
+/// How long the exit waits for blocking work that still runs.
+const RUNTIME_STOP_DEADLINE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let print_error = |error: anyhow::Error| {
@@ -80,27 +85,27 @@ fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     let locks = directory_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("swarmd").build()?;
     let outcome = runtime.block_on(run(config));
-    runtime.shutdown_timeout(std::time::Duration::from_secs(2));
+    runtime.shutdown_timeout(RUNTIME_STOP_DEADLINE);
     drop(locks);
     outcome
 }
 
 async fn run(config: args::Config) -> anyhow::Result<()> {
     socket::check_path(&config.run_dir)?;
-    let (run_dir, path) = (config.run_dir.clone(), socket::path(&config.run_dir));
-    let socket = tokio::spawn(async move { socket::bind_when_possible(&run_dir).await });
+    let (run_dir, socket_path) = (config.run_dir.clone(), socket::path(&config.run_dir));
+    let listener = tokio::spawn(async move { socket::bind_when_possible(&run_dir).await });
     let metrics_addr = config.metrics_addr;
     let docker_api = docker_api::DockerApi::open(&config);
     let daemon = Arc::new(Daemon::new(config));
     membership::resume::resume(&daemon).await?;
     let stop = CancellationToken::new();
     let calls = local_api::calls(&daemon);
-    let server = tokio::spawn(local_api::serve(socket, calls.clone(), stop.clone()));
+    let server = tokio::spawn(local_api::serve(listener, calls.clone(), stop.clone()));
     let docker_api = docker_api.map(|api| api.start(calls.clone(), stop.clone()));
     let metrics_server = metrics_addr.map(|addr| tokio::spawn(metrics::serve(addr, daemon.clone())));
     let watchdog = tokio::spawn(systemd::feed_watchdog());
     systemd::ready();
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %path.display(), "ready");
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket_path.display(), "ready");
 
     let outcome = tokio::select! {
         signal = wait_for_stop_signal() => signal.map(|name| tracing::info!(signal = name, "stopping")),
@@ -114,11 +119,11 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     }
     daemon.shutdown().await;
     stop.cancel();
-    let _ = tokio::time::timeout(std::time::Duration::from_secs(1), server).await;
+    let _ = tokio::time::timeout(SERVER_STOP_DEADLINE, server).await;
     if let Some(api) = docker_api {
-        api.finish(std::time::Duration::from_secs(1)).await;
+        api.finish(SERVER_STOP_DEADLINE).await;
     }
-    let _ = std::fs::remove_file(path);
+    let _ = std::fs::remove_file(socket_path);
     outcome
 }
 

@@ -19,6 +19,13 @@ use tower::util::BoxCloneSyncService;
 /// Handles gRPC requests inside this process.
 pub type LocalCalls = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
+/// The cluster's networks that this host knows.
+pub struct KnownNetworks {
+    pub networks: Vec<pb::Network>,
+    /// True if the cluster has no others, which only a manager with a quorum knows.
+    pub is_complete: bool,
+}
+
 #[derive(Clone)]
 pub struct Calls(LocalCalls);
 
@@ -129,20 +136,22 @@ impl Calls {
         Ok(self.control().list_tasks(request).await?.into_inner())
     }
 
-    /// The cluster's networks that this host knows; none outside of a cluster. The flag is true if the list is complete.
-    pub async fn networks(&self) -> Result<(Vec<pb::Network>, bool), ApiError> {
+    /// Outside of a cluster, the list is empty.
+    pub async fn networks(&self) -> Result<KnownNetworks, ApiError> {
         // Only a manager answers this call, and only while it has a quorum.
         if let Ok(response) = self.control().list_networks(pb::ListNetworksRequest {}).await {
-            return Ok((response.into_inner().networks, true));
+            return Ok(KnownNetworks { networks: response.into_inner().networks, is_complete: true });
         }
-        match self.local().list_local_networks(pb::ListLocalNetworksRequest { own: false }).await {
-            Ok(response) => {
-                let known =
-                    response.into_inner().networks.into_iter().filter(|network| network.scope == "swarm");
-                Ok((known.filter_map(|network| network.network).collect(), false))
-            }
-            Err(status) if status.code() == Code::Unavailable => Ok((Vec::new(), false)),
-            Err(status) => Err(status.into()),
-        }
+        let request = pb::ListLocalNetworksRequest { own: false };
+        let on_host = match self.local().list_local_networks(request).await {
+            Ok(response) => response.into_inner().networks,
+            Err(status) if status.code() == Code::Unavailable => Vec::new(),
+            Err(status) => return Err(status.into()),
+        };
+        let of_cluster = on_host.into_iter().filter(|listed| listed.scope == "swarm");
+        Ok(KnownNetworks {
+            networks: of_cluster.filter_map(|listed| listed.network).collect(),
+            is_complete: false,
+        })
     }
 }

@@ -125,6 +125,7 @@ impl HostEngine {
             }
             // Not cached, so that a starting engine is noticed at once.
             Ok(Err(_)) => return EngineFacts::default(),
+            // Cached, so that an engine that hangs does not delay every request.
             Err(_timeout) => EngineFacts::default(),
         };
         *cached_facts = Some((Instant::now(), facts.clone()));

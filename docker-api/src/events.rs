@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use swarm_engine::DRIVER;
 use swarm_proto::v1::ClusterEvent;
 
-/// The filters that the engine accepts. A cluster event never matches a filter that names objects of one host.
+/// The filters that the engine accepts.
 const FILTERS: [&str; 20] = [
     "type",
     "event",
@@ -86,21 +86,22 @@ pub fn take_earlier(past: &mut VecDeque<ClusterEvent>, engine_line: &[u8]) -> Ve
     if past.is_empty() {
         return Vec::new();
     }
-    let event = serde_json::from_slice::<Value>(engine_line).unwrap_or_default();
-    let at_ms = at(&event, "/timeNano").as_u64().unwrap_or_default() / NS_PER_MS;
-    let earlier = past.iter().take_while(|event| event.at_ms <= at_ms).count();
+    let engine_event = serde_json::from_slice::<Value>(engine_line).unwrap_or_default();
+    let engine_ms = at(&engine_event, "/timeNano").as_u64().unwrap_or_default() / NS_PER_MS;
+    let earlier = past.iter().take_while(|event| event.at_ms <= engine_ms).count();
     past.drain(..earlier).collect()
 }
 
 /// `None` for events that Docker's swarm does not have, and for those that the filters leave out.
 pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
     let (kind, action) = (event.r#type.as_str(), event.action.as_str());
-    if !matches!(kind, "node" | "network" | "service" | "secret" | "config")
-        || !matches!(action, "create" | "update" | "remove")
-    {
+    let exists_in_docker = matches!(kind, "node" | "network" | "service" | "secret" | "config")
+        && matches!(action, "create" | "update" | "remove");
+    if !exists_in_docker {
         return None;
     }
     let names_object = |value: &str| value == event.name || event.id.starts_with(value);
+    // A cluster event never matches a filter for the objects of one host.
     let engine_only_filters = ["label", "container", "image", "volume", "daemon", "plugin"];
     let is_wanted = filters.allows("type", |value| value == kind)
         && filters.allows("event", |value| value == action)

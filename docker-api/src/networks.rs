@@ -64,7 +64,7 @@ fn cluster_id(engine: &Value) -> Option<&str> {
 /// `is_complete`: `cluster` has all cluster networks, as on managers. Any other network with our driver is then about to be
 /// removed, and is left out.
 pub fn merge(cluster: &[pb::Network], engine: Vec<Value>, is_complete: bool) -> Vec<Listed> {
-    let engine_id = |id: &str| {
+    let engine_id_of = |id: &str| {
         engine
             .iter()
             .find(|network| cluster_id(network) == Some(id))
@@ -72,16 +72,17 @@ pub fn merge(cluster: &[pb::Network], engine: Vec<Value>, is_complete: bool) -> 
     };
     let mut all: Vec<Listed> = cluster
         .iter()
-        .map(|network| Listed { engine_id: engine_id(&network.id), shown: of_cluster(network) })
+        .map(|network| Listed { engine_id: engine_id_of(&network.id), shown: of_cluster(network) })
         .collect();
     for network in engine {
-        match cluster_id(&network) {
-            Some(id) if is_complete || all.iter().any(|listed| listed.id() == id) => {}
-            Some(id) => all.push(Listed {
-                engine_id: Some(text(&network, "Id").to_owned()),
-                shown: of_swarm(&network, id),
-            }),
-            None => all.push(Listed { engine_id: Some(text(&network, "Id").to_owned()), shown: network }),
+        let engine_id = Some(text(&network, "Id").to_owned());
+        let Some(id) = cluster_id(&network) else {
+            all.push(Listed { engine_id, shown: network });
+            continue;
+        };
+        let is_known = all.iter().any(|listed| listed.id() == id);
+        if !is_known && !is_complete {
+            all.push(Listed { engine_id, shown: engine_network_as_swarm(&network, id) });
         }
     }
     all
@@ -124,7 +125,7 @@ fn of_cluster(network: &pb::Network) -> Value {
 }
 
 /// One of the cluster's networks that only the engine lists, as on workers.
-fn of_swarm(engine: &Value, id: &str) -> Value {
+fn engine_network_as_swarm(engine: &Value, id: &str) -> Value {
     let mut shown = engine.clone();
     set(&mut shown, "Id", id);
     set(&mut shown, "Scope", SWARM);
@@ -151,7 +152,7 @@ pub fn find<'a>(all: &'a [Listed], reference: &str) -> Result<&'a Listed, ApiErr
 
 /// `dangling` has the engine's IDs of networks that match the filter of that name.
 pub fn is_listed(network: &Listed, filters: &Filters, dangling: &[String]) -> bool {
-    let is_predefined = PREDEFINED.contains(&network.name());
+    let network_type = if PREDEFINED.contains(&network.name()) { "builtin" } else { "custom" };
     let has_name = |value: &str| {
         if network.is_swarm_scoped() { network.name() == value } else { network.name().contains(value) }
     };
@@ -159,7 +160,7 @@ pub fn is_listed(network: &Listed, filters: &Filters, dangling: &[String]) -> bo
         && filters.allows("name", has_name)
         && filters.allows("driver", |value| text(&network.shown, "Driver") == value)
         && filters.allows("scope", |value| text(&network.shown, "Scope") == value)
-        && filters.allows("type", |value| value == if is_predefined { "builtin" } else { "custom" })
+        && filters.allows("type", |value| value == network_type)
         && filters.allows_labels("label", at(&network.shown, "/Labels"))
         && filters.allows("dangling", |_| network.engine_id.as_ref().is_some_and(|id| dangling.contains(id)))
 }

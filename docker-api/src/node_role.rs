@@ -77,8 +77,15 @@ pub fn swarm_header(info: &pb::InfoResponse) -> &'static str {
     }
 }
 
-/// The field `Swarm` of `/info`. `cluster` is the swarm object with the numbers of nodes and managers, on managers.
-pub fn info_object(info: &pb::InfoResponse, cluster: Option<(Value, usize, usize)>) -> Value {
+/// The part of `/info` that only managers show.
+pub struct ClusterDetails {
+    pub swarm: Value,
+    pub nodes: usize,
+    pub managers: usize,
+}
+
+/// The field `Swarm` of `/info`.
+pub fn info_object(info: &pb::InfoResponse, cluster: Option<ClusterDetails>) -> Value {
     let managers: Vec<Value> =
         info.managers.iter().map(|peer| json!({ "NodeID": peer.node, "Addr": peer.addr })).collect();
     let managers = if managers.is_empty() { Value::Null } else { managers.into() };
@@ -90,10 +97,10 @@ pub fn info_object(info: &pb::InfoResponse, cluster: Option<(Value, usize, usize
         "Error": info.join_error,
         "RemoteManagers": managers,
     });
-    if let Some((cluster, nodes, managers)) = cluster {
-        set(&mut object, "Nodes", nodes);
-        set(&mut object, "Managers", managers);
-        set(&mut object, "Cluster", cluster);
+    if let Some(cluster) = cluster {
+        set(&mut object, "Nodes", cluster.nodes);
+        set(&mut object, "Managers", cluster.managers);
+        set(&mut object, "Cluster", cluster.swarm);
     }
     object
 }

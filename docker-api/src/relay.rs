@@ -51,14 +51,14 @@ async fn copy_head(
     to: &mut OwnedWriteHalf,
     version: &str,
 ) -> io::Result<()> {
-    const NAME: &[u8] = b"api-version:";
+    const VERSION_HEADER: &[u8] = b"api-version:";
     let mut is_interim = false;
     loop {
         let mut line = Vec::new();
         if from.read_until(b'\n', &mut line).await? == 0 {
             return Ok(());
         }
-        if line.get(..NAME.len()).is_some_and(|name| name.eq_ignore_ascii_case(NAME)) {
+        if line.get(..VERSION_HEADER.len()).is_some_and(|name| name.eq_ignore_ascii_case(VERSION_HEADER)) {
             line = format!("Api-Version: {version}\r\n").into_bytes();
         }
         to.write_all(&line).await?;

@@ -18,7 +18,7 @@ use swarm_proto::v1 as pb;
 
 const NS_PER_MS: u64 = 1_000_000;
 /// Docker's default, shown while the setting is not set.
-const LOG_ENTRIES: u64 = 500;
+const DEFAULT_LOG_ENTRIES: u64 = 500;
 /// Numbers up to this one are exact in every client's JSON.
 const MAX_EXACT_INTEGER: u64 = (1 << 53) - 1;
 
@@ -186,6 +186,7 @@ impl Spec {
             log_entries_kept: if_changed(raft.log_entries_for_slow_followers, log_entries(current)),
             ..Default::default()
         };
+        // `ForceRotate` is a counter, which a client increments to ask for a new root CA.
         let force_rotate = Some(ca.force_rotate).filter(|given| *given > current.force_rotate());
         let rotates = force_rotate.is_some() || !ca.signing_cert.is_empty();
         let root = pb::RotateRootRequest {
@@ -222,7 +223,7 @@ fn task_history(settings: &pb::ClusterSettings) -> i64 {
 }
 
 fn log_entries(settings: &pb::ClusterSettings) -> u64 {
-    settings.log_entries_kept.unwrap_or(LOG_ENTRIES)
+    settings.log_entries_kept.unwrap_or(DEFAULT_LOG_ENTRIES)
 }
 
 /// The certificate authority as clients compare it with that of each node.

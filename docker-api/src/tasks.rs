@@ -85,8 +85,8 @@ impl<'a> TaskContext<'a> {
         });
         // `json!` would copy the template once more.
         set(&mut shown, "Spec", template);
-        // Docker counts the slots of jobs from 0, and leaves the field out for 0. Its client waits forever if no task of a job has slot 0.
-        let slot = if is_job { task.slot.saturating_sub(1) } else { task.slot };
+        // Docker's client waits forever if no task of a job has slot 0. Docker leaves the field out for that slot.
+        let slot = docker_slot(task, is_job);
         if slot > 0 {
             set(&mut shown, "Slot", slot);
         }
@@ -112,13 +112,18 @@ impl<'a> TaskContext<'a> {
         let (service, state) = (self.service(task), task.status.as_ref().map(pb::TaskStatus::state));
         let desired =
             desired_state(task, state.unwrap_or_default(), service.is_some_and(|service| service.is_job));
+        let passes_label_filter = match service {
+            Some(service) => service.passes_label_filter,
+            // A removed service has no labels that could match.
+            None => filters.values("label").is_empty(),
+        };
         let up_to_date = if self.is_up_to_date(task) { "true" } else { "false" };
         filters.allows("id", |value| task.id.starts_with(value))
-            && filters.allows("name", |value| name(task).starts_with(value))
+            && filters.allows("name", |value| filter_name(task).starts_with(value))
             && filters.allows("desired-state", |value| desired == value)
             && filters.allows("runtime", |value| value == "container")
             && filters.allows("_up-to-date", |value| value == up_to_date)
-            && service.map_or(filters.values("label").is_empty(), |service| service.passes_label_filter)
+            && passes_label_filter
     }
 }
 
@@ -150,14 +155,23 @@ pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Tas
         .collect()
 }
 
-/// The name that clients show, and that the task's container has.
-fn name(task: &pb::Task) -> String {
-    container_name(task, false)
+/// The name that the filter `name` compares with. It has the cluster's slot number, so for a job it differs from `container_name`.
+fn filter_name(task: &pb::Task) -> String {
+    name_with_slot(task, task.slot)
 }
 
-/// `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0. Docker counts the slots of jobs from 0, and the cluster from 1.
+/// The name of the task's container.
 pub fn container_name(task: &pb::Task, is_job: bool) -> String {
-    let slot = if is_job { task.slot.saturating_sub(1) } else { task.slot };
+    name_with_slot(task, docker_slot(task, is_job))
+}
+
+/// Docker counts the slots of jobs from 0, and the cluster from 1.
+fn docker_slot(task: &pb::Task, is_job: bool) -> u32 {
+    if is_job { task.slot.saturating_sub(1) } else { task.slot }
+}
+
+/// `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0.
+fn name_with_slot(task: &pb::Task, slot: u32) -> String {
     match slot {
         0 => format!("{}.{}.{}", task.service_name, task.node, task.id),
         _ => format!("{}.{slot}.{}", task.service_name, task.id),
@@ -184,7 +198,7 @@ fn desired_state(task: &pb::Task, state: TaskState, is_job: bool) -> &'static st
 }
 
 fn status_object(status: &pb::TaskStatus) -> Value {
-    let (state, default_message) = state(status);
+    let (state, default_message) = docker_state(status);
     let is_error = match status.state() {
         TaskState::Pending | TaskState::Failed => true,
         // The node waits before it starts the container again.
@@ -224,7 +238,7 @@ fn status_object(status: &pb::TaskStatus) -> Value {
 }
 
 /// Docker's name for the state, and its usual message.
-fn state(status: &pb::TaskStatus) -> (&'static str, &'static str) {
+fn docker_state(status: &pb::TaskStatus) -> (&'static str, &'static str) {
     match status.state() {
         TaskState::Pending => ("pending", "pending task scheduling"),
         TaskState::Starting if status.is_prepared && status.container.is_empty() => ("ready", "prepared"),

@@ -30,13 +30,14 @@ impl State {
         let endpoints = || networks.iter().flat_map(|id| self.endpoints_on(id));
         let peers: BTreeSet<NodeId> = endpoints().map(|endpoint| endpoint.node).collect();
         let retired = |network: &NetworkId| {
-            let all: BTreeMap<_, _> = self.retired_on(network).map(|(ip, name)| (ip, name.clone())).collect();
-            (!all.is_empty()).then_some((*network, all))
+            let addresses: BTreeMap<_, _> =
+                self.retired_on(network).map(|(ip, name)| (ip, name.clone())).collect();
+            (!addresses.is_empty()).then_some((*network, addresses))
         };
         let stack_services = |network: &NetworkId| {
-            let all: BTreeMap<_, _> =
+            let services: BTreeMap<_, _> =
                 self.stack_services_on(*network).map(|service| (service.id, service)).collect();
-            (!all.is_empty()).then_some((*network, all))
+            (!services.is_empty()).then_some((*network, services))
         };
         NodeAssignment {
             stack_services: networks.iter().filter_map(stack_services).collect(),
@@ -65,6 +66,7 @@ impl State {
     /// state of its object, so their order does not matter.
     pub fn changes_for(&self, node: &NodeId, events: &[Event]) -> Vec<Change> {
         let mut affected = AffectedObjects::default();
+        // Networks come first, because `note_objects` needs to know which ones the node has left.
         events.iter().for_each(|event| affected.note_networks(self, node, event));
         events.iter().for_each(|event| affected.note_objects(self, node, event));
         affected.changes(self, node)
@@ -134,7 +136,7 @@ impl State {
             lineage: cluster.lineage(),
             roots: cluster.roots(),
             gossip_keys: cluster.ring.gossip_keys(),
-            // Managers of all releases must send the same assignment.
+            // Managers below `SLOTS_LEVEL` do not send this field, and managers of all releases must send the same assignment.
             feature_level: if self.has_slots() { cluster.feature_level } else { 0 },
         })
     }
@@ -199,7 +201,8 @@ impl AffectedObjects {
             Event::PresenceChanged { network, node: changed_node } if changed_node == node => *network,
             _ => return,
         };
-        if self.networks.insert(network) {
+        let is_new = self.networks.insert(network);
+        if is_new {
             self.peers.extend(state.nodes_on(&network));
             if may_be_encrypted(state, &network) {
                 self.pairs.extend(state.nodes_on(&network));
@@ -229,7 +232,11 @@ impl AffectedObjects {
                 self.members.insert(*changed_node);
             }
             Event::ManagersChanged => self.managers = true,
-            Event::RoleChanged(changed_node) => self.role |= changed_node == node,
+            Event::RoleChanged(changed_node) => {
+                if changed_node == node {
+                    self.role = true;
+                }
+            }
             Event::TaskChanged { task, node: changed_node } => {
                 if changed_node == node {
                     self.tasks.insert(*task);
@@ -293,7 +300,8 @@ impl AffectedObjects {
         if self.managers {
             changes.push(Change::Managers(state.managers()));
         }
-        let assigned_network = |id: &NetworkId| state.network(id).filter(|_| state.is_assigned(node, id));
+        let assigned_network =
+            |id: &NetworkId| if state.is_assigned(node, id) { state.network(id) } else { None };
         let dropped = self.networks.iter().filter(|id| assigned_network(id).is_none());
         changes.extend(dropped.map(|id| Change::DropNetwork(*id)));
         changes.extend(self.networks.iter().filter_map(assigned_network).cloned().map(Change::PutNetwork));
@@ -301,7 +309,7 @@ impl AffectedObjects {
             Some(peer) if state.shares_network(node, id) => Change::PutPeer(peer),
             Some(_) | None => Change::DropPeer(*id),
         }));
-        let is_assigned = |e: &&Endpoint| state.is_assigned(node, &e.network);
+        let is_assigned = |endpoint: &&Endpoint| state.is_assigned(node, &endpoint.network);
         changes.extend(self.endpoints.iter().map(|id| match state.endpoint(id).filter(is_assigned) {
             Some(endpoint) => Change::PutEndpoint(endpoint.clone()),
             None => Change::DropEndpoint(*id),

@@ -35,15 +35,15 @@ pub struct Indices {
     pub service_names: BTreeMap<DnsName, ServiceId>,
     /// The size of all specs that services keep.
     pub spec_bytes: usize,
-    /// Also of services that have been removed. No empty sets.
+    /// The tasks of each service, also of a service that has been removed. No empty sets.
     pub tasks_of: BTreeMap<ServiceId, BTreeSet<TaskId>>,
-    /// No empty sets.
+    /// The tasks on each node. No empty sets.
     pub tasks_on: BTreeMap<NodeId, BTreeSet<TaskId>>,
     /// How many tasks run or will run on each node. No zeros.
     pub live_tasks: BTreeMap<NodeId, usize>,
     /// The tasks that wait for the nodes to acknowledge rules without them.
     pub handing_over: BTreeSet<TaskId>,
-    /// No empty sets.
+    /// The tasks in each slot. No empty sets.
     pub tasks_in: BTreeMap<(ServiceId, SlotId), BTreeSet<TaskId>>,
     /// The live tasks that may not start yet.
     pub held_tasks: BTreeSet<TaskId>,
@@ -163,7 +163,7 @@ impl Indices {
         self.predefined.remove(&network.id);
     }
 
-    /// Returns true if it is the node's first endpoint on that network.
+    /// Adds an endpoint. Returns true if it is the node's first endpoint on that network.
     pub fn add(&mut self, endpoint: &Endpoint) -> bool {
         let Endpoint { id, network, node, .. } = *endpoint;
         self.endpoint_names.insert((network, endpoint.name.clone()), id);
@@ -180,15 +180,15 @@ impl Indices {
             let shared = entry.or_insert_with(|| SharedAddress { ip: vip.ip, endpoints: BTreeSet::new() });
             shared.endpoints.insert(id);
         }
-        let held = self.presence.entry(network).or_default().entry(node).or_default();
-        if let Err(position) = held.binary_search(&id) {
-            held.reserve_exact(1);
-            held.insert(position, id);
+        let on_node = self.presence.entry(network).or_default().entry(node).or_default();
+        if let Err(position) = on_node.binary_search(&id) {
+            on_node.reserve_exact(1);
+            on_node.insert(position, id);
         }
         self.networks_of.entry(node).or_default().insert(network)
     }
 
-    /// Returns true if it was the node's last endpoint on that network.
+    /// Removes an endpoint. Returns true if it was the node's last endpoint on that network.
     pub fn remove(&mut self, endpoint: &Endpoint) -> bool {
         let Endpoint { id, network, node, .. } = *endpoint;
         self.endpoint_names.remove(&(network, endpoint.name.clone()));
@@ -209,10 +209,10 @@ impl Indices {
 
     fn remove_virtual(&mut self, network: NetworkId, alias: &DnsName, id: EndpointId) {
         let key = (network, alias.clone());
-        let Some(held) = self.virtuals.get_mut(&key) else { return };
-        held.endpoints.remove(&id);
-        if held.endpoints.is_empty() {
-            let ip = held.ip.into();
+        let Some(shared) = self.virtuals.get_mut(&key) else { return };
+        shared.endpoints.remove(&id);
+        if shared.endpoints.is_empty() {
+            let ip = shared.ip.into();
             self.virtuals.remove(&key);
             self.virtual_ips.remove(&(network, ip));
         }
@@ -227,13 +227,14 @@ impl Indices {
         self.addresses.get(&(network, ip)).copied().or_else(of_alias)
     }
 
+    /// Returns true if it was the node's last endpoint on that network.
     fn remove_presence(&mut self, network: NetworkId, node: NodeId, id: EndpointId) -> bool {
         let Some(nodes) = self.presence.get_mut(&network) else { return false };
-        let Some(held) = nodes.get_mut(&node) else { return false };
-        if let Ok(position) = held.binary_search(&id) {
-            held.remove(position);
+        let Some(on_node) = nodes.get_mut(&node) else { return false };
+        if let Ok(position) = on_node.binary_search(&id) {
+            on_node.remove(position);
         }
-        if !held.is_empty() {
+        if !on_node.is_empty() {
             return false;
         }
         nodes.remove(&node);

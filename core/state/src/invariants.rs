@@ -60,20 +60,21 @@ impl State {
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {
             problems.push(format!("{count} {what}, more than {limit}"));
         }
-        let per_host = self.indices.presence.values().flat_map(|nodes| nodes.values());
-        if per_host.into_iter().any(|held| held.len() > MAX_ENDPOINTS_PER_HOST) {
+        let mut per_host = self.indices.presence.values().flat_map(|nodes| nodes.values());
+        if per_host.any(|endpoints| endpoints.len() > MAX_ENDPOINTS_PER_HOST) {
             problems.push("a network has too many endpoints on one host".into());
         }
     }
 
     fn check_nodes(&self, problems: &mut Problems) {
-        if self.tables.cluster.is_none() && (self.nodes().len(), self.networks().len()) != (0, 0) {
+        let is_empty = self.tables.nodes.is_empty() && self.tables.networks.is_empty();
+        if self.tables.cluster.is_none() && !is_empty {
             problems.push("there are nodes or networks, but no cluster".into());
         }
         let mut raft_ids = BTreeSet::new();
         for node in self.nodes() {
-            let gone = node.status.state == NodeState::Disconnected;
-            if gone && (self.session(&node.id).is_some() || node.manager.is_some()) {
+            let has_left = node.status.state == NodeState::Disconnected;
+            if has_left && (self.session(&node.id).is_some() || node.manager.is_some()) {
                 problems.push(format!("node {} left, but has a session or is still in Raft", node.id));
             }
             if let Some(manager) = &node.manager
@@ -143,7 +144,8 @@ impl State {
             let holders: Vec<&Endpoint> = holders.iter().filter_map(|id| self.endpoint(id)).collect();
             let share_name =
                 holders.iter().all(|holder| holders.iter().all(|other| holder.shares_name(other)));
-            let is_on_ingress = |e: &&Endpoint| self.network(&e.network).is_some_and(|n| n.predefined);
+            // `ingress` is the only predefined network.
+            let is_on_ingress = |endpoint: &&Endpoint| self.indices.predefined.contains(&endpoint.network);
             if !share_name || !holders.iter().all(is_on_ingress) {
                 problems.push(format!("port {port} is published by two services, or outside of ingress"));
             }
@@ -161,9 +163,14 @@ impl State {
             let gives_virtuals =
                 self.network(&endpoint.network).is_some_and(|n| n.spec.gives_virtual_addresses());
             let has_virtual = |alias: &DnsName| endpoint.virtuals.iter().any(|vip| vip.alias == *alias);
-            // The names of a task have virtual IPs on every network.
+            // Tasks are exempt: their names have virtual IPs whatever the network's options say.
             let is_of_task = self.task_with(endpoint).is_some();
-            if !is_of_task && !endpoint.aliases.iter().all(|alias| has_virtual(alias) == gives_virtuals) {
+            let is_as_network_says = if gives_virtuals {
+                endpoint.aliases.iter().all(has_virtual)
+            } else {
+                !endpoint.aliases.iter().any(has_virtual)
+            };
+            if !is_of_task && !is_as_network_says {
                 problems.push(format!(
                     "endpoint {} lacks virtual addresses, or has some that it should not have",
                     endpoint.id
@@ -194,11 +201,10 @@ impl State {
                     problems.push(format!("port {port} belongs to two services"));
                 }
             }
-            for wanted in
-                service.spec.networks.iter().filter(|attachment| self.network(&attachment.network).is_none())
-            {
-                problems
-                    .push(format!("service {} needs network {}, which is gone", service.id, wanted.network));
+            for network in service.spec.networks.iter().map(|attachment| attachment.network) {
+                if self.network(&network).is_none() {
+                    problems.push(format!("service {} needs network {network}, which is gone", service.id));
+                }
             }
         }
     }
@@ -319,6 +325,7 @@ impl State {
         let is_wrongly_retired = |retirement: &Retirement| {
             let ip = IpAddr::V4(retirement.ip);
             let awaits_release = retirement.until_ms == UNTIL_RELEASED;
+            // An address waits for its release exactly as long as an endpoint has it.
             is_held(ip) != awaits_release || is_outside(ip) || kept.contains(ip)
         };
         if retired.iter().any(is_wrongly_retired) {
@@ -333,13 +340,14 @@ impl State {
 /// True if the endpoint has one address of each family the network has, each in a subnet, with its prefix length, and not
 /// reserved.
 fn has_right_addresses(network: &Network, endpoint: &Endpoint) -> bool {
-    let has_right_count = |ipv4: bool| {
-        let has_family = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == ipv4);
-        let count = endpoint.ips().filter(|ip| ip.is_ipv4() == ipv4).count();
+    let has_right_count = |is_ipv4: bool| {
+        let has_family = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv4() == is_ipv4);
+        let count = endpoint.ips().filter(|ip| ip.is_ipv4() == is_ipv4).count();
         count == usize::from(has_family)
     };
     let fits = |net: &ipnet::IpNet| {
         network.subnets.iter().any(|subnet| subnet.cidr == net.trunc() && !is_reserved(subnet, net.addr()))
     };
-    has_right_count(true) && has_right_count(false) && endpoint.addresses.iter().all(fits)
+    let (ipv4, ipv6) = (true, false);
+    has_right_count(ipv4) && has_right_count(ipv6) && endpoint.addresses.iter().all(fits)
 }

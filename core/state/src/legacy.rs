@@ -20,16 +20,17 @@ fn tasks_by_slot<'s>(state: &'s State, service: &Service) -> BTreeMap<SlotId, Ve
 pub fn slots(state: &State, service: &Service) -> Vec<Slot> {
     let is_occupied =
         |tasks: &[&Task]| tasks.iter().any(|task| task.is_live() || task.has_finished(service.version));
-    let (mut kept, mut empty): (Vec<_>, Vec<_>) =
+    let (occupied, mut empty): (Vec<_>, Vec<_>) =
         tasks_by_slot(state, service).into_iter().partition(|(_, tasks)| is_occupied(tasks));
-    // A slot without a task is between two tasks, or was scaled away. The most recently used ones count as between two tasks.
+    // An empty slot is between two tasks, or was scaled away. The most recently used ones count as between two tasks, as many as
+    // are needed to reach the number of replicas.
     if let ServiceMode::Replicated { replicas } = service.spec.mode {
-        empty.sort_by_key(|(id, tasks)| (Reverse(tasks.iter().map(|task| task.revision).max()), *id));
-        empty.truncate((replicas as usize).saturating_sub(kept.len()));
+        let last_used = |tasks: &[&Task]| tasks.iter().map(|task| task.revision).max();
+        empty.sort_by_key(|(id, tasks)| (Reverse(last_used(tasks)), *id));
+        empty.truncate((replicas as usize).saturating_sub(occupied.len()));
     }
-    kept.append(&mut empty);
-    kept.sort_by_key(|(id, _)| *id);
-    kept.into_iter().map(|(id, tasks)| slot(service, id, &tasks)).collect()
+    let by_id: BTreeMap<SlotId, Vec<&Task>> = occupied.into_iter().chain(empty).collect();
+    by_id.into_iter().map(|(id, tasks)| slot(service, id, &tasks)).collect()
 }
 
 fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
@@ -48,14 +49,16 @@ fn slot(service: &Service, id: SlotId, tasks: &[&Task]) -> Slot {
         .map(|task| task.earlier_failures.saturating_add(task.status.failures))
         .max()
         .unwrap_or_default();
-    let runs = SlotRuns { container: service.version, attempts: 0, failures, result };
+    let mut runs = Vec::new();
+    if failures > 0 || result.is_some() {
+        runs.push(SlotRuns { container: service.version, attempts: 0, failures, result });
+    }
     let failed = current().find(|task| service.is_in_update() && has_failed_rollout(service, task));
     let failure = failed.map(|task| RolloutFailure {
         task: task.id,
         node: task.node,
         description: task.status.describe_failure(),
     });
-    let runs = if failures > 0 || result.is_some() { Vec::from([runs]) } else { Vec::new() };
     Slot { service: service.id, id, version, placed: 0, runs, failure }
 }
 
@@ -87,11 +90,11 @@ pub fn volumes(state: &State, service: &Service) -> Vec<Volume> {
         |task: &Task| !task.status.container.is_empty() || task.was_good || task.status.exit_code.is_some();
     let mut tasks: Vec<&Task> =
         state.tasks_of(&service.id).filter(|task| has_data(task) || task.is_live()).collect();
-    // The last task in this order decides.
+    // A later task overwrites the record of an earlier one. So a task with data wins, then a live one, then the newest.
     tasks.sort_by_key(|task| (has_data(task), task.is_live(), task.created_ms, task.id));
     let mut volumes: BTreeMap<(u32, String), Volume> = BTreeMap::new();
     for task in tasks {
-        let is_kept = slots.binary_search_by_key(&task.slot_id(), |slot| slot.id).is_ok();
+        let slot_exists = slots.binary_search_by_key(&task.slot_id(), |slot| slot.id).is_ok();
         for name in service.volumes_of(task.version, task.slot) {
             let volume = Volume {
                 service: service.spec.name.clone(),
@@ -100,7 +103,7 @@ pub fn volumes(state: &State, service: &Service) -> Vec<Volume> {
                 node: task.node,
                 hostname: state.node(&task.node).map(|node| node.hostname.clone()).unwrap_or_default(),
                 has_data: has_data(task),
-                scaled_down: (!is_kept).then_some(task.revision),
+                scaled_down: (!slot_exists).then_some(task.revision),
             };
             volumes.insert((task.slot, name), volume);
         }

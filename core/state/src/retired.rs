@@ -13,8 +13,9 @@ impl State {
     pub fn has_expired_addresses(&self, now_ms: u64) -> bool {
         // After the wall clock has gone back, only an entry makes the state's clock run again. So every released address counts
         // as expired, which causes such an entry.
-        let now_ms = self.tables.clock.peek(now_ms).unwrap_or(UNTIL_RELEASED - 1);
-        self.expired_addresses(now_ms).next().is_some()
+        let after_every_expiry_ms = UNTIL_RELEASED - 1;
+        let clock_ms = self.tables.clock.peek(now_ms).unwrap_or(after_every_expiry_ms);
+        self.expired_addresses(clock_ms).next().is_some()
     }
 
     pub(crate) fn expire_retired_addresses(&mut self, events: &mut Vec<Event>) {
@@ -51,6 +52,7 @@ impl State {
         self.retire(endpoint, self.tables.clock.ms.saturating_add(RETIRED_MS), events);
     }
 
+    /// Retires the endpoint's IPv4 address if its service is load-balanced. Otherwise ends an earlier retirement of the address.
     fn retire(&mut self, endpoint: &Endpoint, until_ms: u64, events: &mut Vec<Event>) {
         let (network, Some(IpAddr::V4(ip))) = (endpoint.network, endpoint.ipv4()) else { return };
         let Some(service) = self.balanced_service(endpoint).cloned() else {
@@ -79,10 +81,12 @@ impl State {
 
     /// Does nothing unless the address is retired.
     pub(crate) fn end_retirement(&mut self, network: NetworkId, ip: IpAddr, events: &mut Vec<Event>) {
-        let leases = self.tables.leases.get_mut(&network).filter(|leases| leases.retired.contains(ip));
-        if let (Some(leases), IpAddr::V4(ip)) = (leases, ip) {
-            Arc::make_mut(leases).retired.remove(ip);
-            events.push(Event::RetirementChanged { network, ip });
+        let Some(leases) = self.tables.leases.get_mut(&network) else { return };
+        if let IpAddr::V4(ipv4) = ip
+            && leases.retired.contains(ip)
+        {
+            Arc::make_mut(leases).retired.remove(ipv4);
+            events.push(Event::RetirementChanged { network, ip: ipv4 });
         }
     }
 }

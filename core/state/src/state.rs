@@ -53,7 +53,7 @@ impl State {
                 || old.is_drained() != node.is_drained()
                 || (old.features >= DATA_PATH_LEVEL) != (node.features >= DATA_PATH_LEVEL)
         });
-        let keys_changed = before.is_some_and(|old| old.incarnation != node.incarnation);
+        let incarnation_changed = before.is_some_and(|old| old.incarnation != node.incarnation);
         let managers_changed = before.and_then(|old| old.manager.as_ref()) != node.manager.as_ref();
         let role_changed = before.is_none_or(|old| old.role != node.role);
         let member_changed = before.and_then(|old| member(old)) != member(&node);
@@ -65,7 +65,7 @@ impl State {
         if peer_changed {
             events.push(Event::PeerChanged(id));
         }
-        if keys_changed {
+        if incarnation_changed {
             events.push(Event::IncarnationChanged(id));
         }
         if managers_changed {
@@ -231,14 +231,17 @@ impl State {
         let rollback_versions =
             [&service.previous, &service.last_changed].map(|kept| kept.as_ref().map(|kept| kept.version));
         let current = service.version;
-        let is_known = |version: &Revision| {
+        let needs_container = |version: &Revision| {
             *version == current || is_used(version) || rollback_versions.contains(&Some(*version))
         };
-        if !service.earlier.keys().all(is_used) || !service.containers.keys().all(is_known) {
+        // Checked first, because `make_mut` copies a service that a snapshot shares.
+        let is_all_needed =
+            service.earlier.keys().all(is_used) && service.containers.keys().all(needs_container);
+        if !is_all_needed {
             let service = Arc::make_mut(service);
             let before = size::of_versions(service);
             service.earlier.retain(|version, _| is_used(version));
-            service.containers.retain(|version, _| is_known(version));
+            service.containers.retain(|version, _| needs_container(version));
             self.indices.spec_bytes -= before - size::of_versions(service);
         }
     }
@@ -327,17 +330,17 @@ impl State {
         }
     }
 
-    /// Frees the virtual IPs of a removed endpoint, or of one with other names now, unless another endpoint has the alias. The aliases
-    /// keep them for their next endpoint. Managers below `READINESS_LEVEL` release them, so this depends on the cluster's level.
+    /// Frees each virtual IP that `before` had and that no endpoint has now, after the endpoint was removed or renamed. From
+    /// `READINESS_LEVEL` on, the alias keeps the address for its next endpoint. Below it the address rests, as on older managers.
     fn free_virtuals(&mut self, before: &Endpoint) {
         let network = before.network;
-        let keeps = self.feature_level() >= READINESS_LEVEL;
+        let aliases_keep_addresses = self.feature_level() >= READINESS_LEVEL;
         let Some(leases) = self.tables.leases.get_mut(&network) else { return };
         let since_ms = self.tables.clock.ms;
         let is_free = |ip: IpAddr| !self.indices.virtual_ips.contains_key(&(network, ip));
         for VirtualAddress { alias, ip } in before.virtuals.iter().filter(|vip| is_free(vip.ip.into())) {
             let leases = Arc::make_mut(leases);
-            if keeps {
+            if aliases_keep_addresses {
                 leases.kept.insert(KeptAddress { alias: alias.clone(), ip: *ip, since_ms });
             } else {
                 leases.rest((*ip).into(), since_ms, since_ms.saturating_add(REST_MS));

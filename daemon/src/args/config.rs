@@ -33,7 +33,11 @@ impl Args {
     /// # Errors
     /// The file cannot be read, it has an unknown key, or the hostname is missing or invalid.
     pub fn resolve(self) -> anyhow::Result<Config> {
-        let file = self.config.as_deref().map_or_else(|| parse(""), read)?;
+        let file = match self.config.as_deref() {
+            Some(path) => read(path)?,
+            // An empty file sets nothing.
+            None => parse("")?,
+        };
         let hostname = match self.hostname.or(file.hostname) {
             Some(name) => name,
             None => {

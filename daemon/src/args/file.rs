@@ -45,7 +45,7 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
             toml::Value::String(value) if value.trim().is_empty() => {}
             toml::Value::String(value) => {
                 let value = value.trim();
-                if PATHS.contains(&name.as_str()) && is_relative(value) {
+                if PATHS.contains(&name.as_str()) && !is_valid_path(value) {
                     bail!(
                         "`{key}` must be an absolute path, not {value:?}; shell variables are not expanded"
                     );
@@ -76,7 +76,8 @@ fn missing_quotes_error(text: &str, error: &toml::de::Error) -> Option<anyhow::E
         .then(|| anyhow::anyhow!("line {line_number}: strings must be quoted, as in `{key} = \"{value}\"`"))
 }
 
-fn is_relative(path: &str) -> bool {
+/// The flags also take `~`, URLs and "none". Nothing expands a `$`.
+fn is_valid_path(path: &str) -> bool {
     let is_absolute = path.starts_with(['/', '~']) && !path.contains('$');
-    !is_absolute && !path.contains("://") && !path.eq_ignore_ascii_case("none")
+    is_absolute || path.contains("://") || path.eq_ignore_ascii_case("none")
 }

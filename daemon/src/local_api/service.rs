@@ -93,7 +93,7 @@ impl Local for LocalService {
     }
 
     async fn ask_host(&self, request: Request<pb::AskHostRequest>) -> RpcResult<pb::AskHostResponse> {
-        // A trace sends packets in a sandbox's name. Other requests change nothing.
+        // Only a trace is audited, because it sends packets in a sandbox's name. Other requests change nothing.
         let kind = request.get_ref().question.as_ref().and_then(|question| question.kind.as_ref());
         let is_trace = matches!(kind, Some(question::Kind::Trace(_)));
         let ask = async |message: pb::AskHostRequest| {
@@ -101,10 +101,7 @@ impl Local for LocalService {
             let answer = self.0.local_worker()?.answer(question).await;
             Ok(Response::new(pb::AskHostResponse { answer: Some(answer) }))
         };
-        match is_trace {
-            true => self.audited(request, ask).await,
-            false => ask(request.into_inner()).await,
-        }
+        if is_trace { self.audited(request, ask).await } else { ask(request.into_inner()).await }
     }
 
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> RpcResult<pb::UnlockResponse> {
@@ -165,7 +162,7 @@ impl Local for LocalService {
 
     async fn get_sandbox(&self, request: Request<pb::GetSandboxRequest>) -> RpcResult<pb::SandboxResponse> {
         let message = request.into_inner();
-        // `swarmctl exec` also looks for its sandbox by this request.
+        // `swarmctl exec` also looks for its sandbox by this request, and that counts as a change.
         let purpose = if message.only_shown { Purpose::Show } else { Purpose::Change };
         let sandbox = self.0.local_worker()?.get(&message.reference, purpose)?;
         Ok(sandbox_response(sandbox))
@@ -261,11 +258,11 @@ async fn run(
     let audit_entry = daemon.audit.open(caller, pb::RunCreate::METHOD, create.summary());
     let starting = async {
         let worker = daemon.worker()?;
-        let started = begin(&worker, create, &mut steps, events).await?;
-        Ok((worker, started))
+        let sandbox_id = begin(&worker, create, &mut steps, events).await?;
+        Ok((worker, sandbox_id))
     };
-    let (worker, started) = audit_entry.close(starting).await?;
-    let Some(id) = started else { return Ok(()) };
+    let (worker, sandbox_id) = audit_entry.close(starting).await?;
+    let Some(id) = sandbox_id else { return Ok(()) };
     // The stream ends only when the sandbox is gone. Its name and address are then free for the caller's next command.
     tokio::select! {
         () = worker.wait_until_ended(&id) => {}

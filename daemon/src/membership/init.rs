@@ -5,7 +5,7 @@
 use crate::daemon::Daemon;
 use crate::host;
 use crate::host::address::{self, AddressFlags, ChosenAddresses};
-use crate::node::launcher::Start;
+use crate::node::launcher::{NO_STATE_BYTES, Start};
 use crate::node::running::RunningNode;
 use crate::state_dir::node_json::Membership;
 use crate::upkeep::{become_member, lock::wait_until_sealed};
@@ -34,8 +34,8 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
     settings.check_requested().map_err(|e| invalid(e.to_string()))?;
     check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| invalid(e.to_string()))?;
 
-    daemon.launcher.check_disk_space(0)?;
-    let pool_warnings = pool_warnings(&settings);
+    daemon.launcher.check_disk_space(NO_STATE_BYTES)?;
+    let pool_warnings = warn_of_routed_pools(&settings);
     let started = start_first_manager(daemon, &request, &chosen, settings).await;
     match started {
         Ok(running) => {
@@ -44,7 +44,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
             let mut warnings: Vec<String> = chosen.warning(&host::addresses()).into_iter().collect();
             warnings.extend(pool_warnings);
             warnings.extend(daemon.launcher.swarm_mode_conflict().await.map(str::to_owned));
-            let unlock_key = if request.autolock { lock(daemon).await? } else { String::new() };
+            let unlock_key = if request.autolock { enable_autolock(daemon).await? } else { String::new() };
             Ok(pb::InitResponse { warnings, unlock_key, ..init_response(daemon, chosen.advertise).await? })
         }
         Err(status) => {
@@ -67,7 +67,7 @@ fn address_flags(request: &pb::InitRequest) -> AddressFlags<'_> {
 
 /// Warns of each address pool that the operator chose and that one of this host's routes covers completely. Subnets are taken
 /// from it anyway.
-fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
+fn warn_of_routed_pools(settings: &ClusterSettings) -> Vec<String> {
     let routes = host::routes();
     if settings.has_default_pools() {
         return Vec::new();
@@ -77,9 +77,9 @@ fn pool_warnings(settings: &ClusterSettings) -> Vec<String> {
     routes.warnings(pools).collect()
 }
 
-/// Locks the files of a new manager, for an older `swarmctl` that does not send a separate request for that. If the response with the
-/// key is lost, `swarmctl unlock-key` shows the key while this manager runs.
-async fn lock(daemon: &Daemon) -> Result<String, Status> {
+/// Locks the files of a new manager and returns the unlock key, for a client that does not send a separate request for that.
+/// If the response with the key is lost, `swarmctl unlock-key` shows the key while this manager runs.
+async fn enable_autolock(daemon: &Daemon) -> Result<String, Status> {
     let request = pb::SetLockRequest { lock: pb::Lock::On.into(), ..Default::default() };
     let response = daemon.control()?.set_lock(Request::new(request)).await?;
     wait_until_sealed(daemon).await?;
@@ -93,7 +93,8 @@ async fn start_first_manager(
     settings: ClusterSettings,
 ) -> Result<Arc<RunningNode>, Status> {
     let (cluster, node) = (random::new_id(), random::new_id());
-    let (ca, identity) = identity(cluster, node, settings.cert_expiry_ms).map_err(Status::internal)?;
+    let (ca, identity) =
+        new_ca_and_identity(cluster, node, settings.cert_expiry_ms).map_err(Status::internal)?;
     let internal = |e: String| Status::internal(e);
     let member = Membership {
         node,
@@ -129,7 +130,11 @@ async fn start_first_manager(
     daemon.launcher.bootstrap(start, NewCluster { id: cluster, ca, settings, first }).await
 }
 
-fn identity(cluster: ClusterId, node: NodeId, expiry_ms: u64) -> Result<(RootCa, NodeIdentity), String> {
+fn new_ca_and_identity(
+    cluster: ClusterId,
+    node: NodeId,
+    expiry_ms: u64,
+) -> Result<(RootCa, NodeIdentity), String> {
     let now_ms = now_ms();
     let ca = RootCa::generate(cluster, now_ms).map_err(|e| e.to_string())?;
     let (key, csr) = new_key_and_csr().map_err(|e| e.to_string())?;

@@ -66,16 +66,18 @@ pub fn resume(daemon: &Arc<Daemon>) {
 
 /// Must be called before anything is stopped, so that a rejected `leave` changes nothing.
 fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
-    match running.manager_server() {
-        Some(server) if !force => Err(Status::failed_precondition(if server.manager.is_last_manager() {
-            "this node is the last manager; to keep the cluster, promote another node first (`swarmctl node promote NODE`). To \
-             delete the cluster with its services and secrets, run `swarmctl leave --force`"
-        } else {
-            "this node is a manager; demote it first (`swarmctl node demote self`), or run `swarmctl leave --force` to remove \
-             it from Raft immediately"
-        })),
-        Some(_) | None => Ok(()),
+    let Some(server) = running.manager_server() else { return Ok(()) };
+    if force {
+        return Ok(());
     }
+    let message = if server.manager.is_last_manager() {
+        "this node is the last manager; to keep the cluster, promote another node first (`swarmctl node promote NODE`). To \
+         delete the cluster with its services and secrets, run `swarmctl leave --force`"
+    } else {
+        "this node is a manager; demote it first (`swarmctl node demote self`), or run `swarmctl leave --force` to remove \
+         it from Raft immediately"
+    };
+    Err(Status::failed_precondition(message))
 }
 
 async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> {

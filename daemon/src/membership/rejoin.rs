@@ -46,7 +46,7 @@ pub async fn rejoin(daemon: &Arc<Daemon>, request: pb::RejoinRequest) -> Result<
         }
         let (addr, found) = find_manager(&running, &remotes).await?;
         check_still_member(&running, &addr).await?;
-        check_reachable(&running, &addr, &member).await?;
+        check_new_address(&running, &addr, &member).await?;
         addresses::apply(daemon, &running, member.with_named_managers(&remotes)).await?;
         let lost_interfaces = running.worker.lost_to_next_session();
         follow_epoch(&running, &found.lineage);
@@ -54,8 +54,8 @@ pub async fn rejoin(daemon: &Arc<Daemon>, request: pb::RejoinRequest) -> Result<
         let response = rejoin_response(&running, addr, &found);
         (running, response, lost_interfaces)
     };
-    // `lost_interfaces` completes only with a new session. A manager may need a quorum for that session, so only a worker
-    // reports which sandboxes lose an interface.
+    // `lost_interfaces` is a future that completes only with a new session. A manager may need a quorum for that session,
+    // so only a worker reports which sandboxes lose an interface.
     let warnings = if running.is_manager() { Vec::new() } else { lost_interfaces.await };
     Ok(pb::RejoinResponse { quorum: wait_for_quorum(&running).await, warnings, ..response })
 }
@@ -130,16 +130,16 @@ fn with_requested_addresses(
     };
     let host = host::addresses();
     let typed = address::retype(member.typed_addresses.as_ref(), &member.addresses(), requested, &host);
-    let found = address::choose(typed.effective.flags(), &host).map_err(to_status)?;
+    let chosen = address::choose(typed.effective.flags(), &host).map_err(to_status)?;
     let peers: Vec<IpAddr> = peers.iter().map(SocketAddr::ip).collect();
-    address::check_reachable(&peers, typed.effective.flags(), &found, &host).map_err(to_status)?;
-    // A worker's address is checked here. A manager's is checked by another manager, which connects to it (`check_reachable`).
-    let is_translated = found.advertised_data_path == Some(found.advertise.ip());
+    address::check_reachable(&peers, typed.effective.flags(), &chosen, &host).map_err(to_status)?;
+    // A worker's address is checked here. A manager's is checked by another manager, which connects to it (`check_new_address`).
+    let is_translated = chosen.advertised_data_path == Some(chosen.advertise.ip());
     if member.role == Role::Worker && !request.advertise_addr.is_empty() && !is_translated {
         let given = &request.advertise_addr;
-        address::check_worker_address(given, found.advertise.ip(), &host).map_err(to_status)?;
+        address::check_worker_address(given, chosen.advertise.ip(), &host).map_err(to_status)?;
     }
-    Ok(member.with_addresses(found, typed.stored))
+    Ok(member.with_addresses(chosen, typed.stored))
 }
 
 /// The first of these addresses at which a manager of this cluster responds. All are asked at the same time, because most of them
@@ -153,6 +153,7 @@ async fn find_manager(running: &RunningNode, remotes: &[String]) -> Result<(Stri
         match result.and_then(|found| check_manager(running, addr, found)) {
             Ok(found) => return Ok((addr.clone(), found)),
             Err(status) => {
+                // A rejection says more than a missing response, so its code wins.
                 if status.code() != Code::Unavailable {
                     code = status.code();
                 }
@@ -205,15 +206,18 @@ fn follow_epoch(running: &RunningNode, manager_lineage: &Lineage) {
 
 /// Asks the manager at `addr` whether it can reach this manager at its new address. If the other managers could not reach this one,
 /// its vote would be missing.
-async fn check_reachable(running: &RunningNode, addr: &str, member: &Membership) -> Result<(), Status> {
+async fn check_new_address(running: &RunningNode, addr: &str, member: &Membership) -> Result<(), Status> {
     let before = running.member();
     let Some(server) = running.manager_server() else { return Ok(()) };
-    // If the listen address changes too, nothing listens on the new one yet, and the check would fail.
-    if member.advertise == before.advertise || member.listen != before.listen {
+    if member.advertise == before.advertise {
         return Ok(());
     }
-    let found = server.manager.check_future_address(addr, (member.advertise, member.moves)).await;
-    found.map_err(|e| Status::new(e.code(), format!("{} (nothing was changed)", e.message())))
+    // If the listen address changes too, nothing listens on the new one yet, and the check would fail.
+    if member.listen != before.listen {
+        return Ok(());
+    }
+    let checked = server.manager.check_future_address(addr, (member.advertise, member.moves)).await;
+    checked.map_err(|e| Status::new(e.code(), format!("{} (nothing was changed)", e.message())))
 }
 
 /// Makes this host look for managers at the addresses that the operator named.

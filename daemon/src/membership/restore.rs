@@ -55,8 +55,9 @@ pub async fn restore(
     let file = receive_backup(&mut parts).await?;
     daemon.launcher.check_disk_space(file.len())?;
     let opened = tokio::task::spawn_blocking(move || OpenedBackup::open(&file, &passphrase)).await;
-    let backup = opened.map_err(|e| Status::internal(e.to_string()))?.map_err(unusable)?;
+    let backup = opened.map_err(|e| Status::internal(e.to_string()))?.map_err(backup_error_status)?;
     let _guard = daemon.lock_membership().await;
+    // Checked again, because this host may have joined a cluster while the backup was received.
     daemon.must_be_outside()?;
     let (summary, former) = (backup.summary(), backup.managers());
     match start_from_backup(daemon, new_manager, backup).await {
@@ -186,7 +187,7 @@ async fn restore_response(
     })
 }
 
-fn unusable(error: BackupError) -> Status {
+fn backup_error_status(error: BackupError) -> Status {
     let text = format!("{error}. Nothing was changed");
     match error {
         BackupError::WrongPassphrase => Status::permission_denied(text),
@@ -207,7 +208,7 @@ async fn receive_backup(parts: &mut Streaming<pb::RestorePart>) -> Result<Vec<u8
         }
         file.extend_from_slice(&piece);
         // Stop early if the data is not a backup or is longer than its header says, because the input may be endless.
-        if backup_size(&file).map_err(unusable)?.is_some_and(|size| file.len() as u64 > size) {
+        if backup_size(&file).map_err(backup_error_status)?.is_some_and(|size| file.len() as u64 > size) {
             break;
         }
     }

@@ -1,7 +1,7 @@
 //! Collects this host's metrics. Their names must not change, because dashboards and alerts use them.
 
 use super::networks::of_networks;
-use super::text::{Metric, number};
+use super::text::{Kind, Metric, number};
 use crate::daemon::{Daemon, Phase};
 use crate::node::running::RunningNode;
 use std::collections::BTreeMap;
@@ -15,12 +15,11 @@ use swarm_worker::WorkerHandle;
 pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
     let phase = daemon.phase();
     let mut metrics = vec![
-        Metric::gauge("swarmd_build_info", "Always 1, labeled with the daemon's version.", 1.0)
+        labeled_gauge("swarmd_build_info", "Always 1, labeled with the daemon's version.")
             .by("version", [(env!("CARGO_PKG_VERSION"), 1)]),
-        Metric::gauge(
+        labeled_gauge(
             "swarmd_membership",
             "1 for this host's current membership state, 0 for the other states.",
-            0.0,
         )
         .by("state", memberships(&phase)),
     ];
@@ -36,6 +35,16 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
         Phase::Outside { .. } | Phase::Joining(_) => {}
     }
     metrics
+}
+
+/// A gauge without samples. The caller adds one for each set of labels.
+fn labeled_gauge(name: &'static str, help: &'static str) -> Metric {
+    Metric { name, kind: Kind::Gauge, help, samples: Vec::new() }
+}
+
+/// Like `labeled_gauge`, for a counter.
+fn labeled_counter(name: &'static str, help: &'static str) -> Metric {
+    Metric { name, kind: Kind::Counter, help, samples: Vec::new() }
 }
 
 fn memberships(phase: &Phase) -> [(&'static str, u64); 5] {
@@ -77,7 +86,7 @@ fn count_findings<'a>(
     let sample = |((code, severity), count): ((&str, &str), u64)| {
         (vec![("code", code.to_owned()), ("severity", severity.to_owned())], number(count))
     };
-    Metric { samples: kinds.into_iter().map(sample).collect(), ..Metric::gauge(name, help, 0.0) }
+    Metric { samples: kinds.into_iter().map(sample).collect(), ..labeled_gauge(name, help) }
 }
 
 fn of_certificate(running: &RunningNode) -> Vec<Metric> {
@@ -132,12 +141,11 @@ fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
             status.repairs,
         ),
         Metric::counter("swarmd_reconcile_errors_total", "Failed kernel operations.", status.failures),
-        Metric::counter("swarmd_dns_queries_total", "DNS queries from sandboxes.", 0)
+        labeled_counter("swarmd_dns_queries_total", "DNS queries from sandboxes.")
             .by("result", [("answered", status.names_answered), ("forwarded", status.names_forwarded)]),
-        Metric::counter(
+        labeled_counter(
             "swarmd_fast_path_packets_total",
             "Packets that bypassed the bridge of their network.",
-            0,
         )
         .by(
             "way",
@@ -183,13 +191,12 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
             "Open node sessions on this manager.",
             number(figures.sessions as u64),
         ),
-        Metric::gauge("swarmd_nodes", "Nodes in the cluster, by state.", 0.0).by("state", nodes),
+        labeled_gauge("swarmd_nodes", "Nodes in the cluster, by state.").by("state", nodes),
         Metric {
             samples: figures.round_trips.iter().map(round_trip).collect(),
-            ..Metric::gauge(
+            ..labeled_gauge(
                 "swarmd_round_trip_seconds",
                 "Latest round-trip time between this manager and each other node.",
-                0.0,
             )
         },
         Metric::gauge("swarmd_networks", "Networks in the cluster.", number(figures.networks as u64)),
@@ -225,14 +232,14 @@ fn service_containers<'a>(
 ) -> Metric {
     let sample =
         |(service, count): (&String, usize)| (vec![("service", service.clone())], number(count as u64));
-    Metric { samples: services.map(sample).collect(), ..Metric::gauge(name, help, 0.0) }
+    Metric { samples: services.map(sample).collect(), ..labeled_gauge(name, help) }
 }
 
 fn of_port(counts: OpenCounts) -> Vec<Metric> {
     vec![
-        Metric::counter("swarmd_handshakes_total", "TLS handshakes at this manager's port.", 0)
+        labeled_counter("swarmd_handshakes_total", "TLS handshakes at this manager's port.")
             .by("result", [("accepted", counts.accepted), ("refused", counts.refused)]),
-        Metric::gauge("swarmd_connections", "Open connections at this manager's port.", 0.0).by(
+        labeled_gauge("swarmd_connections", "Open connections at this manager's port.").by(
             "of",
             [
                 ("members", counts.members as u64),

@@ -42,14 +42,15 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
         match listener.accept().await {
             Ok((stream, from)) => {
                 failures = 0;
-                // If there is no slot, all slots belong to connections whose metrics are being read.
+                // At a limit, this connection replaces an older one, but none that is spared (see below). If only spared ones
+                // could make room, this connection is closed.
                 let Some(slot) = connections.enter_unless_spared(counted_address(from.ip())) else {
                     continue;
                 };
                 let render = page();
                 tokio::spawn(async move {
                     let protected_render = async {
-                        // While the metrics are collected, no newer connection may take this slot.
+                        // While the metrics are collected, the slot is spared: no newer connection may take it.
                         slot.spare(true);
                         let body = render.await;
                         slot.spare(false);
@@ -110,12 +111,10 @@ fn request_kind(head: &[u8]) -> RequestKind {
     let Some((line, _)) = text.split_once("\r\n") else { return RequestKind::NotHttp };
     let words: Vec<&str> = line.split(' ').collect();
     match words.as_slice() {
-        ["GET", target, version] if version.starts_with("HTTP/1.") => {
-            match target.split('?').next() == Some("/metrics") {
-                true => RequestKind::Metrics,
-                false => RequestKind::OtherPath,
-            }
-        }
+        ["GET", target, version] if version.starts_with("HTTP/1.") => match target.split('?').next() {
+            Some("/metrics") => RequestKind::Metrics,
+            _ => RequestKind::OtherPath,
+        },
         [_, _, version] if version.starts_with("HTTP/1.") => RequestKind::OtherMethod,
         _ => RequestKind::NotHttp,
     }

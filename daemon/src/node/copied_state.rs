@@ -40,12 +40,12 @@ pub async fn check_not_a_copy(
     credentials: &Credentials,
 ) -> anyhow::Result<StartingMember> {
     let dialler = Dialler::new(credentials.clone());
-    check_not_at(member.advertise, &member, &dialler).await?;
+    check_no_duplicate_at(member.advertise, &member, &dialler).await?;
     let own = member.advertise.to_string();
     let others: Vec<String> = member.seeds().into_iter().filter(|addr| *addr != own).collect();
     match last_known_address(&dialler, &others, &member.listed).await {
         Some(found) if found.addr != member.advertise => {
-            check_not_at(found.addr, &member, &dialler).await?;
+            check_no_duplicate_at(found.addr, &member, &dialler).await?;
             // A daemon writes each move (change of its address) to disk before it reports it. So a count above the one on disk
             // comes from another daemon.
             let raft_is_outdated = found.moves > member.moves;
@@ -57,7 +57,12 @@ pub async fn check_not_a_copy(
     }
 }
 
-async fn check_not_at(addr: SocketAddr, member: &Membership, dialler: &Dialler) -> anyhow::Result<()> {
+/// Fails if a daemon with this node's certificate responds at `addr`. An address of this host is not tried.
+async fn check_no_duplicate_at(
+    addr: SocketAddr,
+    member: &Membership,
+    dialler: &Dialler,
+) -> anyhow::Result<()> {
     let ip = addr.ip();
     if ip.is_loopback() || crate::host::addresses().iter().any(|address| address.ip == ip) {
         return Ok(());

@@ -26,6 +26,9 @@ use tonic::transport::Channel;
 const OTHER_ADDRESS: &str = "other nodes cannot reach this manager yet; if its address has changed permanently, run \
     `swarmctl rejoin --advertise-addr IP MANAGER`";
 
+/// For `check_disk_space`: a new manager has no replicated state yet.
+pub const NO_STATE_BYTES: usize = 0;
+
 /// Starts this host's worker and manager, with the daemon's settings and state directory.
 pub struct Launcher {
     pub config: Arc<Config>,
@@ -38,23 +41,27 @@ pub struct Launcher {
 pub struct Start {
     pub member: Membership,
     pub credentials: Credentials,
-    /// The UDP port of VXLAN until the worker has an assignment; 0 if it is not known.
+    /// The UDP port of VXLAN until the worker has an assignment, or `UNKNOWN_PORT`.
     pub data_path_port: u16,
+}
+
+impl Start {
+    pub const UNKNOWN_PORT: u16 = 0;
 }
 
 impl Launcher {
     /// Starts the first manager of a new cluster.
     pub async fn bootstrap(&self, start: Start, cluster: NewCluster) -> Result<Arc<RunningNode>, Status> {
         let server = self.start_manager(&start).await?;
-        let has_cluster = server.manager.bootstrap(cluster).await.map_err(to_status);
-        self.finish_start(start, server, has_cluster).await
+        let cluster_setup = server.manager.bootstrap(cluster).await.map_err(to_status);
+        self.finish_start(start, server, cluster_setup).await
     }
 
     /// Starts the only manager of a restored cluster, whose Raft directory is already complete.
     pub async fn start_restored(&self, start: Start) -> Result<Arc<RunningNode>, Status> {
         let server = self.start_manager(&start).await?;
-        let has_cluster = server.wait_for_quorum().await;
-        self.finish_start(start, server, has_cluster).await
+        let cluster_setup = server.wait_for_quorum().await;
+        self.finish_start(start, server, cluster_setup).await
     }
 
     /// Starts the worker of a node that was just admitted, and for the role manager also the manager. On an error both are stopped
@@ -69,7 +76,7 @@ impl Launcher {
             let worker = self.start_worker_and_store(&start, None).await?;
             return Ok(RunningNode::new(start.member, start.credentials, worker, None));
         }
-        self.check_disk_space(0)?;
+        self.check_disk_space(NO_STATE_BYTES)?;
         let server = self.start_manager(&start).await?;
         let addresses: Vec<String> = managers.iter().map(|m| m.addr.to_string()).collect();
         let joined = cancellation.run_step(server.manager.join_raft(&addresses).map_err(to_status)).await;
@@ -80,15 +87,15 @@ impl Launcher {
         self.finish_start(start, server, joined).await
     }
 
-    /// Makes this host a member if `has_cluster` is `Ok`, that is, if its manager has created, restored or joined the cluster.
+    /// Makes this host a member if `cluster_setup` is `Ok`, that is, if its manager has created, restored or joined the cluster.
     /// Otherwise stops the manager.
     async fn finish_start(
         &self,
         start: Start,
         server: ManagerServer,
-        has_cluster: Result<(), Status>,
+        cluster_setup: Result<(), Status>,
     ) -> Result<Arc<RunningNode>, Status> {
-        let started = match has_cluster {
+        let started = match cluster_setup {
             Ok(()) => self.start_worker_and_store(&start, Some(&server)).await,
             Err(error) => Err(error),
         };
@@ -117,27 +124,15 @@ impl Launcher {
             self.state.remove_raft().context("cannot remove this node's leftover manager files")?;
         }
         let credentials = Credentials::new(identity)?;
-        let before = member.clone();
-        let member = match member.role {
-            Role::Manager => self.refuse_copied_state(member, &credentials).await?,
-            Role::Worker => member,
-        };
-        let next = member.with_next_addresses(&CurrentNetwork::read(), None);
-        if let Some(next) = &next
-            && next.addresses() != before.addresses()
-        {
-            tracing::info!(from = %before.advertise, to = %next.advertise, "this node's addresses have changed since the last start");
-        }
-        let member = next.unwrap_or(member);
-        if member != before {
-            self.state.set_member(&member)?;
-        }
-        let start = Start { member, credentials, data_path_port: 0 };
-        let server = match (start.member.role, start.credentials.peer().role) {
-            // A manager that still has a worker's certificate needs a new one first. The task in `upkeep/role` gets one and then
-            // starts the manager.
-            (Role::Worker, _) | (_, Role::Worker) => None,
-            (Role::Manager, Role::Manager) => Some(self.continue_manager(&start).await.map_err(to_error)?),
+        let member = self.refresh_membership(member, &credentials).await?;
+        let start = Start { member, credentials, data_path_port: Start::UNKNOWN_PORT };
+        // A manager that still has a worker's certificate needs a new one first. The task in `upkeep/role` gets one and then starts
+        // the manager.
+        let has_manager_certificate = start.credentials.peer().role == Role::Manager;
+        let server = if start.member.role == Role::Manager && has_manager_certificate {
+            Some(self.continue_manager(&start).await.map_err(to_error)?)
+        } else {
+            None
         };
         let worker = self.start_worker(&start, server.as_ref()).await.map_err(to_error)?;
         if let Some(later) = followed(&self.state.old_raft())
@@ -148,6 +143,28 @@ impl Launcher {
             worker.expect_epoch(later);
         }
         Ok(RunningNode::new(start.member, start.credentials, worker, server))
+    }
+
+    /// Updates the stored membership with what has changed while the daemon was stopped.
+    async fn refresh_membership(
+        &self,
+        stored: Membership,
+        credentials: &Credentials,
+    ) -> anyhow::Result<Membership> {
+        let mut member = stored.clone();
+        if member.role == Role::Manager {
+            member = self.refuse_copied_state(member, credentials).await?;
+        }
+        if let Some(next) = member.with_next_addresses(&CurrentNetwork::read(), None) {
+            if next.addresses() != stored.addresses() {
+                tracing::info!(from = %stored.advertise, to = %next.advertise, "this node's addresses have changed since the last start");
+            }
+            member = next;
+        }
+        if member != stored {
+            self.state.set_member(&member)?;
+        }
+        Ok(member)
     }
 
     /// Fails if these files are a copy and the original still runs. If the original has stopped, but ran after the copy was made,
@@ -293,7 +310,7 @@ impl Launcher {
 
     /// Starts the worker of a manager whose files are locked. This worker cannot connect to any manager.
     pub async fn start_locked(&self, member: Membership) -> anyhow::Result<Arc<LockedManager>> {
-        let config = self.worker_config(&member, 0);
+        let config = self.worker_config(&member, Start::UNKNOWN_PORT);
         let worker = Worker::start(config, Arc::new(UnreachableManagers)).await?;
         tracing::warn!("{LOCKED_MESSAGE}");
         Ok(Arc::new(LockedManager { member, worker }))

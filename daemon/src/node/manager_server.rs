@@ -22,7 +22,8 @@ pub struct ManagerServer {
     pub manager: Manager,
     pub connections: Connections,
     stop: Stop,
-    server: parking_lot::Mutex<Option<JoinHandle<()>>>,
+    /// The task that serves the port. `None` once `stop` has taken it.
+    port_task: parking_lot::Mutex<Option<JoinHandle<()>>>,
 }
 
 /// Signals to stop, in the order in which they are given.
@@ -47,9 +48,9 @@ impl ManagerServer {
         if listener.is_bound() {
             tracing::info!(addr = %listener.local_addr(), "listening for nodes");
         }
-        let server = tokio::spawn(serve(listener, manager.clone(), stop.port.clone()));
+        let port_task = tokio::spawn(serve(listener, manager.clone(), stop.port.clone()));
         tokio::spawn(report_unexpected_stop(fatal, manager.clone(), stop.manager.clone()));
-        Ok(Self { manager, connections, stop, server: parking_lot::Mutex::new(Some(server)) })
+        Ok(Self { manager, connections, stop, port_task: parking_lot::Mutex::new(Some(port_task)) })
     }
 
     /// Waits until the managers have a quorum.
@@ -83,8 +84,8 @@ impl ManagerServer {
 
     /// Hands over leadership, ends sessions and closes the port. Can be called more than once.
     pub async fn stop(&self) {
-        let server = self.server.lock().take();
-        shut_down(&self.manager, &self.stop, server, &self.connections).await;
+        let port_task = self.port_task.lock().take();
+        shut_down(&self.manager, &self.stop, port_task, &self.connections).await;
     }
 }
 
@@ -92,12 +93,12 @@ impl Drop for ManagerServer {
     /// If the task that owned this server was canceled before it called `stop`, the port and Raft are stopped here, because
     /// nothing else can stop them any more.
     fn drop(&mut self) {
-        let (Some(server), Ok(runtime)) = (self.server.get_mut().take(), Handle::try_current()) else {
+        let (Some(port_task), Ok(runtime)) = (self.port_task.get_mut().take(), Handle::try_current()) else {
             return;
         };
         let (manager, stop, connections) =
             (self.manager.clone(), self.stop.clone(), self.connections.clone());
-        runtime.spawn(async move { shut_down(&manager, &stop, Some(server), &connections).await });
+        runtime.spawn(async move { shut_down(&manager, &stop, Some(port_task), &connections).await });
     }
 }
 
@@ -105,19 +106,19 @@ impl Drop for ManagerServer {
 async fn shut_down(
     manager: &Manager,
     stop: &Stop,
-    server: Option<JoinHandle<()>>,
+    port_task: Option<JoinHandle<()>>,
     connections: &Connections,
 ) {
     stop.manager.cancel();
     manager.shutdown().await;
     stop.port.cancel();
-    let Some(mut server) = server else { return };
-    if tokio::time::timeout(DRAIN_TIMEOUT, &mut server).await.is_ok() {
+    let Some(mut port_task) = port_task else { return };
+    if tokio::time::timeout(DRAIN_TIMEOUT, &mut port_task).await.is_ok() {
         return;
     }
     connections.close_all();
-    if tokio::time::timeout(STOP_DEADLINE, &mut server).await.is_err() {
-        server.abort();
+    if tokio::time::timeout(STOP_DEADLINE, &mut port_task).await.is_err() {
+        port_task.abort();
     }
 }
 
@@ -127,8 +128,8 @@ async fn serve(listener: Listener, manager: Manager, stop: CancellationToken) {
     }
 }
 
-/// Exits the process when Raft stops although nobody stopped it, for example after a storage error, or when another daemon runs with
-/// this manager's identity. The network objects in the kernel stay.
+/// Reports a fatal error, which ends the process, when Raft stops although nobody stopped it, for example after a storage error, or
+/// when another daemon runs with this manager's identity. The network objects in the kernel stay.
 async fn report_unexpected_stop(fatal: FatalError, manager: Manager, stop: CancellationToken) {
     tokio::select! {
         // `stop` must be checked first. On a busy host this task may run only after a requested stop is complete, and would then

@@ -69,9 +69,10 @@ fn remove_readable_file(run_dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     // Kept until the file is gone, so that no daemon of an earlier release starts in the meantime.
-    let held = Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock);
+    let old_lock = Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock);
     // Any user may hold this lock. It belongs to a daemon only if the socket, which only root can bind, accepts connections.
-    if held.is_err() && UnixStream::connect(run_dir.join(SOCKET)).is_ok() {
+    let is_locked_by_other = old_lock.is_err();
+    if is_locked_by_other && UnixStream::connect(run_dir.join(SOCKET)).is_ok() {
         return Err(Errno::EWOULDBLOCK.into());
     }
     // Another daemon may have replaced the file by now.

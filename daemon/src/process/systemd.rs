@@ -76,10 +76,11 @@ fn send(message: &str, descriptors: &[RawFd]) -> io::Result<()> {
         [b'@', name @ ..] => UnixAddr::new_abstract(name)?,
         path => UnixAddr::new(path)?,
     };
-    let (socket, rights) = (UnixDatagram::unbound()?, [ControlMessage::ScmRights(descriptors)]);
-    let rights = if descriptors.is_empty() { &[] } else { rights.as_slice() };
+    let socket = UnixDatagram::unbound()?;
+    let rights = [ControlMessage::ScmRights(descriptors)];
+    let control_messages = if descriptors.is_empty() { &[] } else { rights.as_slice() };
     let parts = [IoSlice::new(message.as_bytes())];
-    sendmsg(socket.as_raw_fd(), &parts, rights, MsgFlags::MSG_NOSIGNAL, Some(&address))?;
+    sendmsg(socket.as_raw_fd(), &parts, control_messages, MsgFlags::MSG_NOSIGNAL, Some(&address))?;
     Ok(())
 }
 

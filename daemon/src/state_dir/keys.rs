@@ -14,7 +14,7 @@ use swarm_identity::{NodeKeySealing, UnlockKey, lock, random};
 use swarm_manager::StoreKey;
 use zeroize::Zeroizing;
 
-const KEY: usize = 32;
+const KEY_BYTES: usize = 32;
 /// Marks a locked file. An unlocked key begins with these 8 bytes by chance once in 2^64 times.
 const LOCKED: &[u8; 8] = b"SWMLOCK1";
 const SEAL_CONTEXT: &[u8] = b"raft.key";
@@ -44,6 +44,7 @@ pub enum UnlockError {
 }
 
 impl Keys {
+    /// The keys that this process has read or unlocked so far.
     pub fn held(&self) -> Option<OpenKeys> {
         self.0.lock().clone()
     }
@@ -71,17 +72,17 @@ impl Keys {
     /// The file is damaged, or locked.
     pub fn load(&self, path: &Path, write: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<StoreKey> {
         let mut held = self.0.lock();
-        if let Some(held) = &*held {
-            return Ok(held.ring.clone());
+        if let Some(open) = &*held {
+            return Ok(open.ring.clone());
         }
         let ring = match read(path)? {
-            File::None => {
+            File::Missing => {
                 let fresh = StoreKey::new(random::bytes());
-                write(&plain(&fresh))?;
+                write(&ring_bytes(&fresh))?;
                 fresh
             }
-            File::Plain(bytes) => ring(path, &bytes)?,
-            File::Locked(_) => return Err(locked(path)),
+            File::Plain(bytes) => parse_ring(path, &bytes)?,
+            File::Locked(_) => return Err(locked_error(path)),
         };
         *held = Some(OpenKeys { ring: ring.clone(), unlock: None });
         Ok(ring)
@@ -90,7 +91,7 @@ impl Keys {
     pub fn unlock(&self, path: &Path, key: UnlockKey) -> Result<(), UnlockError> {
         let File::Locked(sealed) = read(path)? else { return Err(UnlockError::NotLocked) };
         let bytes = lock::open(key.bytes(), SEAL_CONTEXT, &sealed).ok_or(UnlockError::WrongKey)?;
-        *self.0.lock() = Some(OpenKeys { ring: ring(path, &bytes)?, unlock: Some(key) });
+        *self.0.lock() = Some(OpenKeys { ring: parse_ring(path, &bytes)?, unlock: Some(key) });
         Ok(())
     }
 
@@ -110,7 +111,7 @@ pub fn is_locked(path: &Path) -> io::Result<bool> {
 }
 
 enum File {
-    None,
+    Missing,
     Plain(Zeroizing<Vec<u8>>),
     Locked(Vec<u8>),
 }
@@ -121,33 +122,33 @@ fn read(path: &Path) -> io::Result<File> {
             Some(sealed) => File::Locked(sealed.to_vec()),
             None => File::Plain(Zeroizing::new(bytes)),
         }),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(File::None),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(File::Missing),
         Err(e) => Err(io::Error::new(e.kind(), format!("{}: {e}", path.display()))),
     }
 }
 
-fn ring(path: &Path, bytes: &[u8]) -> io::Result<StoreKey> {
-    let (keys, rest) = bytes.as_chunks::<KEY>();
+fn parse_ring(path: &Path, bytes: &[u8]) -> io::Result<StoreKey> {
+    let (keys, rest) = bytes.as_chunks::<KEY_BYTES>();
     if rest.is_empty()
         && let Some(ring) = StoreKey::from_ring(keys)
     {
         return Ok(ring);
     }
-    let text = format!("{} is damaged: expected {KEY} bytes, found {}", path.display(), bytes.len());
+    let text = format!("{} is damaged: expected {KEY_BYTES} bytes, found {}", path.display(), bytes.len());
     Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
-fn locked(path: &Path) -> io::Error {
+fn locked_error(path: &Path) -> io::Error {
     let text = format!("{} is locked; run `swarmctl unlock`", path.display());
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }
 
-fn plain(ring: &StoreKey) -> Zeroizing<Vec<u8>> {
+fn ring_bytes(ring: &StoreKey) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(ring.ring().flatten().copied().collect())
 }
 
 fn encode(held: &OpenKeys) -> Zeroizing<Vec<u8>> {
-    let bytes = plain(&held.ring);
+    let bytes = ring_bytes(&held.ring);
     match &held.unlock {
         None => bytes,
         Some(key) => {
@@ -181,7 +182,7 @@ mod tests {
         keys.replace(OpenKeys { ring: both.clone(), unlock: Some(key.clone()) }, write_to(&path)).unwrap();
         assert!(is_locked(&path).unwrap());
         let bytes = std::fs::read(&path).unwrap();
-        assert!(!both.ring().any(|key| bytes.windows(KEY).any(|found| found == key)));
+        assert!(!both.ring().any(|key| bytes.windows(KEY_BYTES).any(|found| found == key)));
 
         let restarted = Keys::default();
         let refused = restarted.load(&path, |_| panic!("raft.key was overwritten")).unwrap_err();

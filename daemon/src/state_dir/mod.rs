@@ -125,6 +125,7 @@ impl StateDir {
     /// Removes the lock from this host's keys, because it stops being a manager. Workers have no lock.
     pub fn remove_lock(&self) -> io::Result<()> {
         let Some(held) = self.keys().held().filter(|held| held.unlock.is_some()) else { return Ok(()) };
+        // The node's key is stored unsealed first, so that it is readable whether or not the next step happens.
         if let Some(identity) = self.identity().map_err(io::Error::other)? {
             identity.store(&self.certificates()).map_err(io::Error::other)?;
         }
@@ -157,8 +158,9 @@ impl StateDir {
             remove_dir(&self.old_raft())?;
             std::fs::rename(self.raft(), self.old_raft())?;
         }
-        // The files were kept as `raft.old`, just now or before a crash. Their key must stay too.
-        if !self.raft().try_exists()? && followed(&self.old_raft()).is_some() {
+        // If the files were kept as `raft.old`, just now or before a crash, their key must stay too.
+        let is_kept_as_old = !self.raft().try_exists()? && followed(&self.old_raft()).is_some();
+        if is_kept_as_old {
             remove_dir(&self.path.join("raft.new"))?;
             return sync(&self.path);
         }

@@ -35,7 +35,7 @@ pub struct Membership {
     /// new address.
     #[serde(default)]
     pub names: Vec<String>,
-    /// The address flags from which the three addresses above were chosen. `None` in a file of an older release: then the
+    /// The address flags from which `advertise`, `listen` and `data_path` were chosen. `None` in a file of an older release: then the
     /// addresses are not updated when the host's addresses change.
     #[serde(default, rename = "wishes")]
     pub typed_addresses: Option<TypedAddresses>,
@@ -73,6 +73,7 @@ impl Membership {
         let is_typed = |typed: &TypedAddresses| !typed.advertised_data_path.is_empty();
         match self.advertised_data_path {
             Some(ip) => OuterDataPath::Translated(ip),
+            // `--data-path-advertise-addr` was given, but names an address of this host.
             None if self.typed_addresses.as_ref().is_some_and(is_typed) => OuterDataPath::Same,
             None => OuterDataPath::Unknown,
         }
@@ -121,7 +122,11 @@ impl Membership {
         let next = self.next_addresses(network, proven)?;
         let typed_addresses = self.typed_addresses.clone()?;
         let is_new = next.addresses != self.addresses() || next.history != self.history;
-        is_new.then(|| Self { history: next.history, ..self.with_addresses(next.addresses, typed_addresses) })
+        if !is_new {
+            return None;
+        }
+        // `with_addresses` forgets the history, which must continue here.
+        Some(Self { history: next.history, ..self.with_addresses(next.addresses, typed_addresses) })
     }
 
     /// The same membership with other addresses. Earlier ones are forgotten.

@@ -68,8 +68,8 @@ async fn update_if_changed(
     }
 }
 
-/// Returns the address that can replace a lost one if only another interface has an address left. A manager must be reachable
-/// from it.
+/// If this host has lost its address and another interface offers a candidate, returns the candidate once a connection from it
+/// has reached a manager.
 async fn proven_address(running: &RunningNode, network: &CurrentNetwork) -> Option<IpAddr> {
     let member = running.member();
     let candidate = member.next_addresses(network, None)?.candidate?;
@@ -120,8 +120,10 @@ pub async fn apply(
     match running.manager_server() {
         Some(server) if member.listen == before.listen => {
             server.manager.set_advertised_address(member.advertise, member.moves);
+            // Setting the same server again tells the worker its new address.
             running.set_manager_server(Some(server));
         }
+        // A new listen address needs a new socket, so the manager restarts.
         Some(server) => {
             server.stop().await;
             running.set_manager_server(None);
@@ -139,7 +141,11 @@ async fn restart_manager(
     running: &RunningNode,
     member: &Membership,
 ) -> Result<(), Status> {
-    let start = Start { member: member.clone(), credentials: running.credentials.clone(), data_path_port: 0 };
+    let start = Start {
+        member: member.clone(),
+        credentials: running.credentials.clone(),
+        data_path_port: Start::UNKNOWN_PORT,
+    };
     let server = daemon.launcher.continue_manager(&start).await?;
     running.set_manager_server(Some(Arc::new(server)));
     Ok(())

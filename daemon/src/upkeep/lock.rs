@@ -19,8 +19,17 @@ use tonic::Status;
 
 /// Time until the next check while this host is not a manager or its manager has not caught up, and after a failure.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The longest wait for a change of the lock. A stopped manager reports no changes, and may have been replaced.
+const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Time to encrypt the files of one manager.
 const DEADLINE: Duration = Duration::from_secs(15);
+
+enum LockStatus {
+    /// The manager's files are locked or unlocked as the cluster wants.
+    Applied,
+    /// The manager does not know yet what the cluster wants, or was demoted.
+    Unknown,
+}
 
 /// Runs until this host leaves or stops.
 pub async fn maintain(daemon: Arc<Daemon>, running: Arc<RunningNode>) {
@@ -34,13 +43,12 @@ async fn run(daemon: &Daemon, running: &RunningNode) {
             let mut locks = server.manager.watch_locks();
             locks.mark_unchanged();
             match apply_wanted_lock(daemon, running, &server.manager).await {
-                Ok(true) => {
+                Ok(LockStatus::Applied) => {
                     lock_worker_files(daemon, running);
-                    // The wait has a limit, because a stopped manager reports no changes and may have been replaced.
-                    let _ = tokio::time::timeout(PAUSE * 5, locks.changed()).await;
+                    let _ = tokio::time::timeout(MAX_WAIT, locks.changed()).await;
                     continue;
                 }
-                Ok(false) => {}
+                Ok(LockStatus::Unknown) => {}
                 Err(error) => {
                     tracing::warn!("cannot apply the autolock setting to this manager's files: {error:#}");
                 }
@@ -65,7 +73,8 @@ pub async fn wait_until_sealed(daemon: &Daemon) -> Result<(), Status> {
     let Some(server) = running.manager_server() else { return Ok(()) };
     let done = async {
         loop {
-            let is_applied = matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(true));
+            let is_applied =
+                matches!(apply_wanted_lock(daemon, &running, &server.manager).await, Ok(LockStatus::Applied));
             if is_applied && lock_worker_files(daemon, &running) {
                 break;
             }
@@ -83,40 +92,41 @@ pub async fn wait_until_sealed(daemon: &Daemon) -> Result<(), Status> {
     }
 }
 
-/// Locks or unlocks the files as the cluster wants. Returns false if that is not known yet.
+/// Locks or unlocks the files as the cluster wants.
 async fn apply_wanted_lock(
     daemon: &Daemon,
     running: &RunningNode,
     manager: &Manager,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<LockStatus> {
     let wanted = match manager.wanted_lock().await {
-        WantedLock::Unknown => return Ok(false),
+        WantedLock::Unknown => return Ok(LockStatus::Unknown),
         WantedLock::Off => None,
         WantedLock::On(key) => {
             Some(key.0.parse::<UnlockKey>().context("cannot parse the cluster's unlock key")?)
         }
     };
     if is_sealed_as_wanted(daemon, wanted.as_ref()) {
-        return Ok(true);
+        return Ok(LockStatus::Applied);
     }
     let _guard = daemon.lock_membership().await;
     // After `leave` and a new `join`, the files belong to another cluster.
     anyhow::ensure!(!running.stop.is_cancelled(), "this manager is stopping");
     // While this waited, the manager may have been demoted, or another task may have done the same work.
     if !running.is_manager() {
-        return Ok(false);
+        return Ok(LockStatus::Unknown);
     }
     if is_sealed_as_wanted(daemon, wanted.as_ref()) {
-        return Ok(true);
+        return Ok(LockStatus::Applied);
     }
     let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let locked = wanted.is_some();
+    // Step 1 above. It is already done if an earlier attempt was interrupted.
     if held.unlock != wanted {
         daemon.state.set_keys(OpenKeys { ring: held.ring.succeeded_by(random::bytes()), unlock: wanted })?;
     }
     reseal(daemon, manager).await?;
     tracing::info!(locked, "re-encrypted this manager's files with new keys");
-    Ok(true)
+    Ok(LockStatus::Applied)
 }
 
 fn is_sealed_as_wanted(daemon: &Daemon, wanted: Option<&UnlockKey>) -> bool {
@@ -127,12 +137,15 @@ fn is_sealed_as_wanted(daemon: &Daemon, wanted: Option<&UnlockKey>) -> bool {
         .is_some_and(|held| held.unlock.as_ref() == wanted && held.ring.has_only_current_key())
 }
 
+/// Steps 2 and 3 above.
 async fn reseal(daemon: &Daemon, manager: &Manager) -> anyhow::Result<()> {
     let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let identity = daemon.state.identity()?.context("the certificate is missing")?;
+    // Storing the identity again writes the node's key as the new keys require.
     daemon.state.set_identity(&identity)?;
     manager.change_key(&held.ring).await.context("cannot re-encrypt the Raft files")?;
     let current_key = held.ring.without_earlier_keys();
+    // All files have the new key now, so Raft can forget the old ones.
     manager.change_key(&current_key).await.context("cannot re-encrypt the Raft files")?;
     Ok(daemon.state.set_keys(OpenKeys { ring: current_key, ..held })?)
 }

@@ -51,8 +51,8 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
         Err(error) if cluster.is_some() && error.status == StatusCode::SERVICE_UNAVAILABLE => None,
         Err(error) => return Err(error),
     };
-    let (events, stream) = mpsc::channel(QUEUED);
-    let merging = Merging { api: api.clone(), filters, period, events };
+    let (client, stream) = mpsc::channel(QUEUED);
+    let merging = Merging { api: api.clone(), filters, period, client };
     tokio::spawn(merging.run(engine, cluster, past));
     Ok(response::stream("application/json", ReceiverStream::new(stream)))
 }
@@ -62,7 +62,7 @@ struct Merging {
     api: Arc<Api>,
     filters: Filters,
     period: Period,
-    events: mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
+    client: mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
 }
 
 impl Merging {
@@ -89,20 +89,21 @@ impl Merging {
         while !past.is_empty() {
             let line = tokio::select! {
                 biased;
-                () = self.events.closed() => return None,
+                () = self.client.closed() => return None,
                 line = next_line(engine) => line,
-                () = tokio::time::sleep(END_OF_PAST) => return self.send_of_cluster(past).await,
+                () = tokio::time::sleep(END_OF_PAST) => break,
                 () = &mut timer => None,
             };
             let Some(line) = line else {
-                // The period is over, so the remaining events are the last ones.
-                self.send_of_cluster(past).await?;
+                // The engine's stream or the timer has reached `until`, so the remaining events are the last ones.
+                self.send_cluster_events(past).await?;
                 return None;
             };
-            self.send_of_cluster(take_earlier(&mut past, &line)).await?;
-            self.send_of_engine(line).await?;
+            self.send_cluster_events(take_earlier(&mut past, &line)).await?;
+            self.send_engine_event(line).await?;
         }
-        Some(())
+        // Any events that are left are newer than all past events of the engine.
+        self.send_cluster_events(past).await
     }
 
     /// Sends events as they happen, until the stream is over.
@@ -117,21 +118,21 @@ impl Merging {
         loop {
             tokio::select! {
                 biased;
-                () = self.events.closed() => return None,
-                response = next(&mut cluster) => match response {
+                () = self.client.closed() => return None,
+                response = next_response(&mut cluster) => match response {
                     Some(response) => {
-                        self.send_of_cluster(response.event.filter(|event| period.contains(event))).await?;
+                        self.send_cluster_events(response.event.filter(|event| period.contains(event))).await?;
                     }
                     // This manager has stopped, or was demoted. The engine's events continue.
                     None => cluster = None,
                 },
-                line = next_line(&mut engine) => self.send_of_engine(line?).await?,
+                line = next_line(&mut engine) => self.send_engine_event(line?).await?,
                 () = &mut timer => return None,
             }
         }
     }
 
-    async fn send_of_cluster(&self, events: impl IntoIterator<Item = ClusterEvent>) -> Option<()> {
+    async fn send_cluster_events(&self, events: impl IntoIterator<Item = ClusterEvent>) -> Option<()> {
         for event in events {
             if let Some(shown) = of_cluster(&event, &self.filters) {
                 self.send(shown.to_string().as_bytes()).await?;
@@ -141,10 +142,10 @@ impl Merging {
     }
 
     async fn send(&self, line: &[u8]) -> Option<()> {
-        self.events.send(Ok(Frame::data([line, b"\n"].concat().into()))).await.ok()
+        self.client.send(Ok(Frame::data([line, b"\n"].concat().into()))).await.ok()
     }
 
-    async fn send_of_engine(&self, line: Bytes) -> Option<()> {
+    async fn send_engine_event(&self, line: Bytes) -> Option<()> {
         match classify(&line) {
             EngineEvent::Unchanged => self.send(&line).await,
             EngineEvent::Hidden => Some(()),
@@ -177,7 +178,7 @@ async fn next_line(engine: &mut Option<Lines>) -> Option<Bytes> {
 }
 
 /// Waits forever if there is no stream.
-async fn next(cluster: &mut Option<Streaming<WatchEventsResponse>>) -> Option<WatchEventsResponse> {
+async fn next_response(cluster: &mut Option<Streaming<WatchEventsResponse>>) -> Option<WatchEventsResponse> {
     match cluster {
         Some(stream) => stream.message().await.ok().flatten(),
         None => std::future::pending().await,

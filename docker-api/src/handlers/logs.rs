@@ -81,10 +81,12 @@ async fn stream(
         is_terminal,
         is_job,
         source: Arc::new(source),
-        opened: BTreeSet::new(),
+        opened_containers: BTreeSet::new(),
+        opened_tasks: BTreeSet::new(),
         merge: Merge::default(),
     };
     reading.open_new().await?;
+    // `tail` applies only to the containers that exist now.
     reading.options = reading.options.of_later_container();
     let (frames, receiver) = mpsc::channel(QUEUED);
     tokio::spawn(reading.run(frames));
@@ -111,8 +113,9 @@ struct Reading<S> {
     is_terminal: bool,
     is_job: bool,
     source: Arc<S>,
-    /// The IDs of the tasks and containers whose logs were opened.
-    opened: BTreeSet<String>,
+    /// The IDs of the containers whose logs were opened, and of their tasks.
+    opened_containers: BTreeSet<String>,
+    opened_tasks: BTreeSet<String>,
     merge: Merge,
 }
 
@@ -132,6 +135,7 @@ impl<S: LogSource> Reading<S> {
                 }
             };
             let Some(line) = line else { continue };
+            // Clients stop reading at a server error, so all errors are sent at the end.
             if line.channel == Channel::Server {
                 failures.insert(String::from_utf8_lossy(&line.text).into_owned());
                 continue;
@@ -156,20 +160,17 @@ impl<S: LogSource> Reading<S> {
             .map(|template| ((template.service.as_str(), template.version), has_terminal(template)))
             .collect();
         for task in &found.tasks {
-            let container = task.status.as_ref().map(|status| status.container.clone()).unwrap_or_default();
-            if container.is_empty() || !self.opened.insert(container.clone()) {
+            let Some(status) = &task.status else { continue };
+            if status.container.is_empty() || self.opened_containers.contains(&status.container) {
                 continue;
             }
-            let is_new_task = self.opened.insert(task.id.clone());
-            let status = task.status.as_ref();
-            let has_restarted =
-                status.is_some_and(|status| status.failures > 0 || status.exit_code.is_some());
-            let previous = format!("{}.previous", container_name(task, self.is_job));
-            let task = LoggedTask {
+            self.opened_containers.insert(status.container.clone());
+            let is_new_task = self.opened_tasks.insert(task.id.clone());
+            let current = LoggedTask {
                 id: task.id.clone(),
                 service: task.service.clone(),
                 node: task.node.clone(),
-                container,
+                container: status.container.clone(),
                 is_terminal: terminals
                     .get(&(task.service.as_str(), task.version))
                     .copied()
@@ -177,13 +178,15 @@ impl<S: LogSource> Reading<S> {
             };
             // After a restart, the node keeps the previous container so that its output can still be read. A client that
             // has been following the task has that output already.
+            let has_restarted = status.failures > 0 || status.exit_code.is_some();
             if has_restarted && is_new_task {
                 let mut options = self.options.clone();
                 options.follow = false;
-                let task = LoggedTask { container: previous, ..task.clone() };
-                self.merge.add(start_reading(self.source.clone(), task, options));
+                let container = format!("{}.previous", container_name(task, self.is_job));
+                let previous = LoggedTask { container, ..current.clone() };
+                self.merge.add(start_reading(self.source.clone(), previous, options));
             }
-            self.merge.add(start_reading(self.source.clone(), task, self.options.clone()));
+            self.merge.add(start_reading(self.source.clone(), current, self.options.clone()));
         }
         Ok(())
     }

@@ -32,9 +32,9 @@ const CLOSING_CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// All networks. Without an engine, only the cluster's.
 pub async fn all(api: &Api) -> Result<Vec<Listed>, ApiError> {
     let (engine, cluster) = tokio::join!(api.engine.read("/networks"), api.calls.networks());
-    let (cluster, is_complete) = cluster?;
+    let cluster = cluster?;
     let engine = engine.ok().and_then(|engine| engine.as_array().cloned()).unwrap_or_default();
-    Ok(merge(&cluster, engine, is_complete))
+    Ok(merge(&cluster.networks, engine, cluster.is_complete))
 }
 
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -43,8 +43,8 @@ pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
         [] => Vec::new(),
         values => dangling_ids(api, values).await?,
     };
-    let all = all(api).await?;
-    let shown = all
+    let shown = all(api)
+        .await?
         .into_iter()
         .filter(|network| is_listed(network, &filters, &dangling))
         .map(|network| network.shown);
@@ -67,12 +67,13 @@ async fn dangling_ids(api: &Api, values: &[String]) -> Result<Vec<String>, ApiEr
 }
 
 pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let mut all = all(api).await?;
+    let mut networks = all(api).await?;
     let scope = api_request.query.get("scope");
     // Clients also ask with scope `swarm` for the engines' built-in networks, which services can use on every host.
     let is_usable = |network: &Listed| scope == "swarm" && is_engine_built_in(network);
-    all.retain(|network| scope.is_empty() || at(&network.shown, "/Scope") == scope || is_usable(network));
-    let found = find(&all, reference)?;
+    networks
+        .retain(|network| scope.is_empty() || at(&network.shown, "/Scope") == scope || is_usable(network));
+    let found = find(&networks, reference)?;
     let Some(engine_id) = &found.engine_id else { return Ok(response::ok(&found.shown)) };
     let in_engine =
         api.engine.read(&format!("{}/networks/{engine_id}", api_request.version_prefix())).await?;
@@ -86,26 +87,30 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
 }
 
 pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let spec: CreateNetwork = parse(&api_request.body)?;
-    let name = spec.name.clone();
-    let taken = || ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"));
-    let is_taken = |all: &[Listed]| all.iter().any(|network| network.name() == name);
-    if !spec.is_swarm_scoped() {
-        let mut all = all(api).await?;
-        all.retain(Listed::is_swarm_scoped);
-        if is_taken(&all) {
-            return Err(taken());
+    let body: CreateNetwork = parse(&api_request.body)?;
+    let name = body.name.clone();
+    let name_conflict =
+        || ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"));
+    let is_taken = |networks: &[Listed]| networks.iter().any(|network| network.name() == name);
+    if !body.is_swarm_scoped() {
+        // The engine checks the names of its own networks, but does not know all of the cluster's.
+        let mut of_cluster = all(api).await?;
+        of_cluster.retain(Listed::is_swarm_scoped);
+        if is_taken(&of_cluster) {
+            return Err(name_conflict());
         }
         return pass(api, api_request, &api_request.target).await;
     }
     require_manager_for_network(&api.calls.info().await?)?;
-    let is_ingress = spec.ingress;
-    let spec = spec.into_spec()?;
-    let all = all(api).await?;
-    if is_taken(&all) {
-        return Err(taken());
+    let is_ingress = body.ingress;
+    let spec = body.into_spec()?;
+    let networks = all(api).await?;
+    if is_taken(&networks) {
+        return Err(name_conflict());
     }
-    if is_ingress && let Some(present) = all.iter().find(|network| *at(&network.shown, "/Ingress") == true) {
+    if is_ingress
+        && let Some(present) = networks.iter().find(|network| *at(&network.shown, "/Ingress") == true)
+    {
         let description = format!("ingress network ({}) is already present", present.id());
         return Err(ApiError::rpc(Code::AlreadyExists, description));
     }
@@ -152,8 +157,8 @@ pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, A
 }
 
 pub async fn remove(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let all = all(api).await?;
-    match find(&all, reference) {
+    let networks = all(api).await?;
+    match find(&networks, reference) {
         Ok(found) if found.is_swarm_scoped() => {
             require_manager(&api.calls.info().await?)?;
             remove_unused(api, found.id()).await?;
@@ -217,18 +222,16 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
         if is_excluded || !is_selected {
             continue;
         }
-        let is_removed = match (&network.engine_id, network.is_swarm_scoped()) {
-            (_, true) if is_manager => {
-                let request =
-                    pb::RemoveNetworkRequest { reference: network.id().to_owned(), ..Default::default() };
-                api.calls.control().remove_network(request).await.is_ok()
-            }
-            // The engine refuses to remove its own networks, and those in use.
-            (Some(id), false) => {
-                let path = format!("/networks/{id}");
-                api.engine.pass(Method::DELETE, &path, Default::default()).await?.status().is_success()
-            }
-            _ => false,
+        let is_removed = if network.is_swarm_scoped() {
+            let request =
+                pb::RemoveNetworkRequest { reference: network.id().to_owned(), ..Default::default() };
+            is_manager && api.calls.control().remove_network(request).await.is_ok()
+        } else if let Some(id) = &network.engine_id {
+            // The engine refuses to remove its built-in networks, and those in use.
+            let path = format!("/networks/{id}");
+            api.engine.pass(Method::DELETE, &path, Default::default()).await?.status().is_success()
+        } else {
+            false
         };
         if is_removed {
             removed.push(Value::from(network.name()));
@@ -244,12 +247,12 @@ pub async fn change_member(
     action: &str,
     api_request: &ApiRequest,
 ) -> Result<ApiResponse, ApiError> {
-    let all = all(api).await?;
-    let Some(found) = find(&all, reference).ok().filter(|found| found.is_swarm_scoped()) else {
+    let networks = all(api).await?;
+    let Some(found) = find(&networks, reference).ok().filter(|found| found.is_swarm_scoped()) else {
         return pass(api, api_request, &api_request.target).await;
     };
     let engine_id = match &found.engine_id {
-        // The containers of tasks are also on networks that are not attachable.
+        // A disconnect skips the check for `attachable`, because the containers of tasks are also on other networks.
         Some(id) if action == "disconnect" => id.clone(),
         _ => engine_id(api, found).await?,
     };

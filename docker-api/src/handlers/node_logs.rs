@@ -62,7 +62,8 @@ impl NodeLogs {
         query: &str,
         pieces: Sender<Bytes>,
     ) -> Result<(), ApiError> {
-        let (mut position, follows) = (Position::new(query, task.is_terminal), query.contains("follow=1"));
+        let mut position = Position::new(query, task.is_terminal);
+        let follows = query.contains("follow=1");
         loop {
             let pb::LogPiece { data, is_running, is_cut } = self.ask(task, position.query()).await?;
             for entry in position.entries(&data) {

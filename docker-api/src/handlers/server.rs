@@ -3,7 +3,7 @@
 use super::Api;
 use crate::body::{at, set};
 use crate::error::ApiError;
-use crate::node_role::{info_object, is_manager, swarm_header};
+use crate::node_role::{ClusterDetails, info_object, is_manager, swarm_header};
 use crate::request::ApiRequest;
 use crate::response::{self, ApiResponse};
 use crate::swarm::swarm;
@@ -75,11 +75,11 @@ pub async fn info(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, Ap
     Ok(response::ok(&shown))
 }
 
-/// Returns the swarm object, the number of nodes and the number of managers.
-async fn cluster(api: &Api) -> Result<(Value, usize, usize), ApiError> {
+async fn cluster(api: &Api) -> Result<ClusterDetails, ApiError> {
     let nodes = api.calls.nodes().await?;
     let managers = nodes.iter().filter(|node| node.role() == Role::Manager).count();
-    Ok((swarm(&api.calls.cluster().await?, &[]), nodes.len(), managers))
+    let no_tokens: &[String] = &[];
+    Ok(ClusterDetails { swarm: swarm(&api.calls.cluster().await?, no_tokens), nodes: nodes.len(), managers })
 }
 
 fn without_engine(node_info: &pb::InfoResponse, error: &ApiError) -> Value {

@@ -111,13 +111,15 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
 async fn read_spec(api: &Api, api_request: &ApiRequest) -> Result<ServiceSpec, ApiError> {
     let parsed = ServiceSpec::parse(&String::from_utf8_lossy(&api_request.body));
     let mut spec = parsed.map_err(|e| ApiError::bad_request(format!("invalid request body: {e}")))?;
-    if spec.networks_mut().next().is_some() {
+    let has_networks = spec.networks_mut().next().is_some();
+    if has_networks {
         resolve_networks(&mut spec, &all(api).await?)?;
     }
     Ok(spec)
 }
 
-/// Returns a warning if fields were kept, because the user may have meant to remove one, such as `Privileged`.
+/// Copies the fields that the client's API version lacks from the current spec. Returns a warning if there are any, because the
+/// user may have meant to remove one, such as `Privileged`.
 fn restore_unknown_fields(
     spec: &mut ServiceSpec,
     current: &pb::Service,

@@ -14,13 +14,13 @@ use swarm_proto::v1 as pb;
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let filters = read_filters(api_request.query.get("filters"))?;
     require_manager(&api.calls.info().await?)?;
-    let wanted = filters.values("service");
+    let references = filters.values("service");
     let summarize = |service| ServiceSummary::new(&service, &filters);
-    let services = match only(wanted) {
+    let services = match only(references) {
         "" => api.calls.services(summarize).await?,
         reference => vec![summarize(api.calls.service(reference).await?)],
     };
-    let of_services = ids(wanted, "service", &services, |service| (&service.id, &service.name))?;
+    let of_services = ids(references, "service", &services, |service| (&service.id, &service.name))?;
     let nodes = if filters.values("node").is_empty() { Vec::new() } else { api.calls.nodes().await? };
     let on_nodes = ids(filters.values("node"), "node", &nodes, |node| (&node.id, &node.hostname))?;
     let listing = Listing { calls: api.calls.clone(), filters, services, of_services, on_nodes };
@@ -42,7 +42,7 @@ impl Listing {
     async fn write(self, mut array: ArrayWriter) -> Result<ArrayWriter, ApiError> {
         let (page, networks) = tokio::join!(self.page(String::new()), self.calls.networks());
         let mut page = page?;
-        let (networks, _) = networks?;
+        let networks = networks?.networks;
         let is_one_of = |ids: &[String], id: &String| ids.is_empty() || ids.contains(id);
         loop {
             let context = TaskContext::new(&self.services, &page.templates, &networks);
@@ -60,16 +60,17 @@ impl Listing {
         }
     }
 
-    async fn page(&self, page: String) -> Result<pb::ListTasksResponse, ApiError> {
+    /// The first page has the empty token.
+    async fn page(&self, token: String) -> Result<pb::ListTasksResponse, ApiError> {
         let request = pb::ListTasksRequest {
             service: only(&self.of_services).to_owned(),
             node: only(&self.on_nodes).to_owned(),
             with_failed_attempts: true,
-            page: Some(page),
+            page: Some(token),
             ..Default::default()
         };
         match (self.filters.values("_up-to-date"), self.services.as_slice()) {
-            // The placeholder tasks depend on all tasks of the service.
+            // Docker's client is watching a rollout. The placeholders for it depend on all tasks of the service, so all pages are read.
             ([wanted], [service]) if wanted == "true" && service.is_rolling_out => {
                 let mut all = self.calls.tasks(request).await?;
                 all.tasks.extend(coming_tasks(service, &all.tasks));
@@ -110,7 +111,7 @@ pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError
     // The service may be gone already.
     let services: Vec<_> =
         service.iter().map(|service| ServiceSummary::new(service, &Filters::default())).collect();
-    let (networks, _) = networks?;
+    let networks = networks?.networks;
     Ok(response::ok(&TaskContext::new(&services, &found.templates, &networks).show(&task)))
 }
 

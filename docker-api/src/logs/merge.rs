@@ -21,7 +21,7 @@ struct Source {
 }
 
 impl Source {
-    /// True if a line or the end has arrived.
+    /// Fetches the next line into `head` if that is empty. Returns true if a line or the end has arrived just now.
     fn poll(&mut self, context: &mut Context<'_>) -> bool {
         if self.head.is_some() || self.has_ended {
             return false;
@@ -33,6 +33,7 @@ impl Source {
         true
     }
 
+    /// True if the merge must wait for this task before it returns the line of another.
     fn is_awaited(&self) -> bool {
         self.head.is_none() && !self.has_ended && !self.is_quiet
     }
@@ -65,7 +66,8 @@ impl Merge {
                 self.arrival().await;
             } else if self.0.iter().any(Source::is_awaited) {
                 // That task's next line may be earlier than the lines that have arrived.
-                if timeout(MAX_WAIT, self.arrival()).await.is_err() {
+                let has_timed_out = timeout(MAX_WAIT, self.arrival()).await.is_err();
+                if has_timed_out {
                     self.0.iter_mut().for_each(|source| source.is_quiet = source.head.is_none());
                 }
             } else {

@@ -13,33 +13,34 @@ use swarm_model::{DnsName, VirtualAddress};
 impl Placement<'_> {
     /// The virtual IPs for these aliases. An alias that has endpoints keeps its address. Any other alias gets the first of
     /// these that is free: its address in `previous`, the address that it has kept without endpoints, the next free address.
-    /// `own_addresses` holds the endpoint's own addresses, `found` collects those newly allocated.
+    /// `own_addresses` holds the endpoint's own addresses, and `allocated` collects the addresses that are newly allocated.
     pub fn virtuals(
         &self,
         aliases: &[DnsName],
         previous: &[VirtualAddress],
         own_addresses: &[ipnet::IpNet],
-        found: &mut Vec<FreeAddress>,
+        allocated: &mut Vec<FreeAddress>,
     ) -> Result<Vec<VirtualAddress>, Refusal> {
         let mut virtuals: Vec<VirtualAddress> = Vec::new();
         for alias in aliases.iter().filter(|alias| self.gives_virtual_address(alias)) {
             if virtuals.iter().any(|vip| vip.alias == *alias) {
                 continue;
             }
-            let taken = |ip: IpAddr| {
+            let is_taken = |ip: IpAddr| {
                 own_addresses.iter().any(|net| net.addr() == ip) || virtuals.iter().any(|vip| vip.ip == ip)
             };
-            let kept = self.kept_address(alias).filter(|ip| !taken((*ip).into()));
+            let kept = self.kept_address(alias).filter(|ip| !is_taken((*ip).into()));
             let restored = address_of(previous, alias)
-                .filter(|ip| !taken((*ip).into()) && self.check_requested((*ip).into()).is_ok());
+                .filter(|ip| !is_taken((*ip).into()) && self.check_requested((*ip).into()).is_ok());
             let ip = match self.existing_address(alias).or(restored).or(kept) {
                 Some(ip) => ip,
                 None => {
-                    let is_unavailable = |ip: IpAddr| taken(ip) || self.is_kept_for(aliases, ip);
+                    let is_unavailable = |ip: IpAddr| is_taken(ip) || self.is_kept_for(aliases, ip);
                     let (ipv4, with_mac) = (true, false);
                     let next = self.next_free_except(ipv4, with_mac, &is_unavailable)?;
+                    // The search was for IPv4, so this always matches.
                     let IpAddr::V4(ip) = next.address.addr() else { continue };
-                    found.push(next);
+                    allocated.push(next);
                     ip
                 }
             };
@@ -59,10 +60,11 @@ impl Placement<'_> {
         aliases.iter().any(|alias| self.kept_address(alias).is_some_and(|kept| kept == ip))
     }
 
+    /// The address that an alias has in an endpoint, whether that is stored already or only planned.
     fn existing_address(&self, alias: &DnsName) -> Option<Ipv4Addr> {
-        let placed = self.step.state.indices.virtuals.get(&(self.network.id, alias.clone()));
+        let stored = self.step.state.indices.virtuals.get(&(self.network.id, alias.clone()));
         let planned = || self.planned().find_map(|endpoint| address_of(&endpoint.virtuals, alias));
-        placed.map(|held| held.ip).or_else(planned)
+        stored.map(|shared| shared.ip).or_else(planned)
     }
 }
 

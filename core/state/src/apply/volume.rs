@@ -1,4 +1,6 @@
 //! Rules for local volumes: a task starts only on the node that holds its data, and only after the previous user has exited.
+//!
+//! The home of a slot's volume is the record that says on which node the volume is (`State::volume_for`).
 
 use super::{Step, node};
 use crate::limits::MAX_VOLUMES;
@@ -13,12 +15,14 @@ use swarm_model::{NodeId, NodeState, Service, Task, Volume};
 /// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
     let state = &*step.state;
-    let mut homes = task.volumes.iter().filter_map(|name| state.volume_for(service, task.slot, name));
-    if !service.spec.leaves_volumes && homes.any(|home| home.node != task.node) {
+    let is_on_other_node =
+        |name: &String| state.volume_for(service, task.slot, name).is_some_and(|home| home.node != task.node);
+    if !service.spec.leaves_volumes && task.volumes.iter().any(is_on_other_node) {
         return Err(Refusal::TaskOutdated(task.id));
     }
-    let is_new = |name: &&String| task.slot > 0 && !state.tables.volumes.contains_key(&key(task, name));
-    if task.volumes.iter().filter(is_new).count() > state.room_for_volumes() {
+    let needs_new_record =
+        |name: &&String| !is_global(task) && !state.tables.volumes.contains_key(&key(task, name));
+    if task.volumes.iter().filter(needs_new_record).count() > state.room_for_volumes() {
         return Err(Refusal::Limit { what: "volumes".into(), limit: MAX_VOLUMES });
     }
     // A held task does not start yet. It is checked again when it is released.
@@ -29,15 +33,18 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
         other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
     };
     for name in &task.volumes {
-        let predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
-        let mut users = predecessors
-            .filter(|other| other.volumes.contains(name))
-            .chain(state.closing_user(service, task.node, name));
-        if let Some(user) = users.next() {
+        let mut predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
+        let user_in_slot = predecessors.find(|other| other.volumes.contains(name));
+        if let Some(user) = user_in_slot.or_else(|| state.closing_user(service, task.node, name)) {
             return Err(in_use(step, name, user));
         }
     }
     Ok(())
+}
+
+/// The tasks of a global service have slot 0. Each node has its own volume for them, so they need no records.
+fn is_global(task: &Task) -> bool {
+    task.slot == 0
 }
 
 fn key(task: &Task, name: &str) -> VolumeKey {
@@ -66,13 +73,13 @@ fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
 }
 
 /// True if the slot gets a record of its own. A job only borrows the volume of another service, and follows it when it moves.
-fn keeps_record(step: &Step<'_>, service: &Service, task: &Task, name: &str) -> bool {
+fn gets_own_record(step: &Step<'_>, service: &Service, task: &Task, name: &str) -> bool {
     let home = step.state.volume_for(service, task.slot, name);
     let is_borrowed =
         service.spec.mode.is_job() && home.is_some_and(|home| home.service != service.spec.name);
     let has_room =
         step.state.room_for_volumes() > 0 || step.state.tables.volumes.contains_key(&key(task, name));
-    task.slot > 0 && !is_borrowed && has_room
+    !is_global(task) && !is_borrowed && has_room
 }
 
 /// Reserves the node of a new task for its volumes, so that other tasks with these volumes join it there.
@@ -84,13 +91,13 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
             // The task leaves its data behind. The record moves once it has a container.
             Some(_) => continue,
         };
-        if keeps_record(step, service, task, name) {
+        if gets_own_record(step, service, task, name) {
             step.state.put_volume(record(step, task, name, has_data), &mut step.events);
         }
     }
 }
 
-/// Call this after the reported task has been stored.
+/// Updates the records of a task's volumes when the task gets its first container or ends. The reported task must be stored already.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
     let service = step.state.tables.services.get(&task.service).cloned();
@@ -98,16 +105,20 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         && task.wanted
         && let Some(service) = service
     {
-        task.volumes.iter().for_each(|name| note_data(step, &service, task, name));
+        for name in &task.volumes {
+            note_data(step, &service, task, name);
+        }
     } else if has_first_container || task.status.state.is_final() {
-        step.state.settle_volume_claims(task, has_first_container, &mut step.events);
+        // The task is on its way out, so only its own reservations are settled, and no record moves.
+        let may_have_run = has_first_container;
+        step.state.settle_volume_claims(task, may_have_run, &mut step.events);
     }
 }
 
 /// Records that the current data of a volume is on the task's node.
 fn note_data(step: &mut Step<'_>, service: &Service, task: &Task, name: &str) {
     let home = step.state.volume_for(service, task.slot, name).cloned();
-    if !keeps_record(step, service, task, name) {
+    if !gets_own_record(step, service, task, name) {
         // The job may have written to a volume that its owner has only reserved.
         if let Some(home) = home.filter(|home| home.node == task.node && !home.has_data) {
             step.state.put_volume(Volume { has_data: true, ..home }, &mut step.events);
@@ -139,6 +150,7 @@ fn remove_superseded(
     superseded.iter().for_each(|key| step.state.remove_volume(key, &mut step.events));
 }
 
+/// Marks the records of a slot as no longer in use.
 pub fn note_scaled_down(step: &mut Step<'_>, service: &Service, slot: u32) {
     let volumes =
         step.state.recorded_volumes(&service.spec.name, slot).take_while(|volume| volume.slot == slot);
@@ -147,6 +159,7 @@ pub fn note_scaled_down(step: &mut Step<'_>, service: &Service, slot: u32) {
     }
 }
 
+/// Moves all records from a node that has left or was removed to an active node.
 pub fn reassign(step: &mut Step<'_>, reassign: &ReassignVolumes) -> Result<Reply, Refusal> {
     let to = node::active_node(step, reassign.to)?;
     if step.state.node(&reassign.from).is_some_and(|from| from.status.state != NodeState::Disconnected) {
@@ -165,6 +178,7 @@ pub fn reassign(step: &mut Step<'_>, reassign: &ReassignVolumes) -> Result<Reply
     Ok(reply)
 }
 
+/// Removes the records of a volume, on one node or on all, unless a task there still uses the volume.
 pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<Reply, Refusal> {
     let matches = |volume: &&Volume| volume.name == name && node.is_none_or(|node| volume.node == node);
     let volumes: Vec<Volume> = step.state.volumes().filter(matches).cloned().collect();

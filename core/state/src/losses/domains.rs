@@ -71,6 +71,7 @@ pub fn participant<'a>(
         _ => return None,
     };
     let zone = node.labels.get(ZONE_LABEL).filter(|zone| !zone.is_empty());
+    // The advice names a candidate in `swarmctl node promote`, where a shared host name would be ambiguous.
     let needs_id = kind == ParticipantKind::Candidate && !has_unique_name;
     let host = if needs_id { node.id.as_str() } else { node.hostname.as_str() };
     Some(Participant { host, zone: zone.map(|zone| zone.as_str()), kind })

@@ -92,8 +92,8 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
     let taking_part = hosts_with(&voters, Presence::takes_part).len();
     let crowded_zones = crowded_zones(&domains, voters.len());
     let promotion = propose_promotion(&domains, voters.len(), !crowded_zones.is_empty());
-    let is_solved =
-        crowded_zones.is_empty() || promotion.as_ref().is_some_and(|promotion| promotion.spreads_zones);
+    let is_fixed_by_promotion = promotion.as_ref().is_some_and(|promotion| promotion.spreads_zones);
+    let needs_replacement = !crowded_zones.is_empty() && !is_fixed_by_promotion;
     Losses {
         voters: voters.len(),
         taking_part,
@@ -108,7 +108,7 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
         critical_zones: critical_zones(&domains, voters.len(), taking_part),
         crowded_zones,
         promotion,
-        replacement: if is_solved { None } else { propose_replacement(&domains, voters.len()) },
+        replacement: if needs_replacement { propose_replacement(&domains, voters.len()) } else { None },
     }
 }
 
@@ -120,6 +120,7 @@ fn hosts_with(voters: &[&Participant<'_>], is_wanted: impl Fn(Presence) -> bool)
         .collect()
 }
 
+/// Empty if no voter has a zone, because the cluster does not use zones then.
 fn hosts_without_zone(voters: &[&Participant<'_>]) -> Vec<String> {
     if voters.iter().all(|voter| voter.zone.is_none()) {
         return Vec::new();
@@ -137,15 +138,15 @@ fn critical_zones(domains: &FailureDomains<'_>, voters: usize, taking_part: usiz
 }
 
 fn crowded_zones(domains: &FailureDomains<'_>, voters: usize) -> Vec<(String, usize)> {
-    let is_critical = |managers: usize| {
-        let loses_quorum = voters - managers < majority(voters);
+    let is_crowded = |in_zone: usize| {
+        let loses_quorum = voters - in_zone < majority(voters);
         // One manager, or two in two zones, cannot be spread any better.
-        let can_spread = voters > 2 || (voters == 2 && managers == 2);
+        let can_spread = voters > 2 || (voters == 2 && in_zone == 2);
         loses_quorum && can_spread
     };
     domains
         .zones()
-        .filter(|(_, members)| is_critical(members.voters()))
+        .filter(|(_, members)| is_crowded(members.voters()))
         .map(|(zone, members)| (zone.into(), members.voters()))
         .collect()
 }

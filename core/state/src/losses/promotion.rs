@@ -35,16 +35,16 @@ pub fn propose_promotion(
     if !needs_promotion || voters >= RECOMMENDED_MAX_MANAGERS {
         return None;
     }
-    let (mut totals, even_totals): (Vec<usize>, Vec<usize>) =
-        (voters + 1..=RECOMMENDED_MAX_MANAGERS).partition(|total| total % 2 == 1);
+    let larger = voters + 1..=RECOMMENDED_MAX_MANAGERS;
+    let mut totals: Vec<usize> = larger.clone().filter(|total| total % 2 == 1).collect();
     // An even number of managers is tried last, and only to relieve a crowded zone.
     if has_crowded_zone {
-        totals.extend(even_totals);
+        totals.extend(larger.filter(|total| total.is_multiple_of(2)));
     }
     for total in totals {
         // A domain may have only as many managers as the cluster can lose.
-        let max_managers = total - majority(total);
-        if let Some(workers) = promote(domains, total - voters, max_managers) {
+        let max_per_domain = total - majority(total);
+        if let Some(workers) = promote(domains, total - voters, max_per_domain) {
             return Some(Promotion { workers, spreads_zones: true });
         }
     }
@@ -52,14 +52,16 @@ pub fn propose_promotion(
         return None;
     }
     // No choice spreads the managers well, but one promotion in any domain at least makes their number odd.
-    promote(domains, 1, voters + 1).map(|workers| Promotion { workers, spreads_zones: false })
+    let no_limit = voters + 1;
+    promote(domains, 1, no_limit).map(|workers| Promotion { workers, spreads_zones: false })
 }
 
-/// Chooses `more` workers, always from the domain with the fewest voters, with at most `max_managers` voters in each.
+/// Chooses `more` workers, always from the domain with the fewest voters, with at most `max_per_domain` voters in each. `None` if that
+/// is not possible. The workers are sorted by zone.
 fn promote<'a>(
     domains: &FailureDomains<'a>,
     more: usize,
-    max_managers: usize,
+    max_per_domain: usize,
 ) -> Option<Vec<(String, Option<String>)>> {
     let plan = |(domain, members): (&FailureDomain<'a>, &DomainMembers<'a>)| DomainPlan {
         domain: *domain,
@@ -68,12 +70,13 @@ fn promote<'a>(
         candidates: members.candidates.iter().rev().copied().collect(),
     };
     let mut plans: Vec<DomainPlan<'a>> = domains.iter().map(plan).collect();
-    if plans.iter().any(|plan| plan.voters > max_managers) {
+    if plans.iter().any(|plan| plan.voters > max_per_domain) {
         return None;
     }
     let mut chosen = Vec::with_capacity(more);
     while chosen.len() < more {
-        let open = plans.iter_mut().filter(|plan| plan.voters < max_managers && !plan.candidates.is_empty());
+        let open =
+            plans.iter_mut().filter(|plan| plan.voters < max_per_domain && !plan.candidates.is_empty());
         let emptiest = open.min_by(|a, b| {
             a.voters.cmp(&b.voters).then_with(|| compare_hosts(a.domain.name(), b.domain.name()))
         })?;

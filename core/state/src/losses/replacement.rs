@@ -6,6 +6,9 @@ use super::{RECOMMENDED_MAX_MANAGERS, majority};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+/// The fewest managers that survive the loss of one.
+const MIN_MANAGERS: usize = 3;
+
 /// The workers are promoted before the managers are demoted, so there are never fewer managers than before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replacement {
@@ -21,22 +24,29 @@ struct DomainPlan<'a, 'b> {
     promoted: usize,
 }
 
+impl DomainPlan<'_, '_> {
+    fn voters(&self) -> usize {
+        self.staying + self.promoted
+    }
+}
+
 /// Proposes an odd number of managers of which no failure domain has too many: the current number if possible, else more, else
 /// fewer. `None` if there is no such choice.
 pub fn propose_replacement(domains: &FailureDomains<'_>, voters: usize) -> Option<Replacement> {
     let is_odd = |number: &usize| number % 2 == 1;
-    let more = (voters..=RECOMMENDED_MAX_MANAGERS).filter(is_odd);
-    let fewer = (3..voters.min(RECOMMENDED_MAX_MANAGERS + 1)).rev().filter(is_odd);
-    more.chain(fewer).filter(|target| *target >= 3).find_map(|target| fill_domains(domains, target))
+    let targets = (MIN_MANAGERS..=RECOMMENDED_MAX_MANAGERS).filter(is_odd);
+    let (fewer, same_or_more): (Vec<usize>, Vec<usize>) = targets.partition(|target| *target < voters);
+    same_or_more.into_iter().chain(fewer.into_iter().rev()).find_map(|target| fill_domains(domains, target))
 }
 
+/// Reaches exactly `target` managers by demoting in the fullest domains or promoting in the emptiest ones.
 fn fill_domains(domains: &FailureDomains<'_>, target: usize) -> Option<Replacement> {
     // A domain may have only as many managers as the cluster can lose.
-    let max_managers = target - majority(target);
+    let max_per_domain = target - majority(target);
     let plan = |(domain, members)| DomainPlan {
         domain,
         members,
-        staying: DomainMembers::voters(members).min(max_managers),
+        staying: DomainMembers::voters(members).min(max_per_domain),
         promoted: 0,
     };
     let mut plans: Vec<DomainPlan<'_, '_>> = domains.iter().map(plan).collect();
@@ -49,13 +59,11 @@ fn fill_domains(domains: &FailureDomains<'_>, target: usize) -> Option<Replaceme
         count -= 1;
     }
     while count < target {
-        let open = plans.iter_mut().filter(|plan| {
-            plan.staying + plan.promoted < max_managers && plan.promoted < plan.members.candidates.len()
-        });
+        let open = plans
+            .iter_mut()
+            .filter(|plan| plan.voters() < max_per_domain && plan.promoted < plan.members.candidates.len());
         let emptiest = open.min_by(|a, b| {
-            (a.staying + a.promoted)
-                .cmp(&(b.staying + b.promoted))
-                .then_with(|| compare_hosts(a.domain.name(), b.domain.name()))
+            a.voters().cmp(&b.voters()).then_with(|| compare_hosts(a.domain.name(), b.domain.name()))
         })?;
         emptiest.promoted += 1;
         count += 1;

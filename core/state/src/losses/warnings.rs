@@ -40,10 +40,9 @@ impl Losses {
             _ => "do",
         };
         let subject = self.count_of_voters(&self.unreachable);
-        let advice = match self.unreachable.iter().all(|host| self.wrong_address.contains(host)) {
-            true => "",
-            false => "; start them again",
-        };
+        // A manager with a wrong address runs already, and gets its advice from `wrong_addresses`.
+        let are_all_running = self.unreachable.iter().all(|host| self.wrong_address.contains(host));
+        let advice = if are_all_running { "" } else { "; start them again" };
         Some(format!(
             "{subject} {verb} not respond ({}): {}{advice}",
             self.unreachable.join(", "),
@@ -117,8 +116,10 @@ impl Losses {
     }
 
     fn tolerated_losses(&self) -> String {
+        if !self.has_quorum() {
+            return "the quorum is lost, and nothing can be changed".to_string();
+        }
         match self.survives() {
-            _ if !self.has_quorum() => "the quorum is lost, and nothing can be changed".to_string(),
             0 => "no further manager can be lost".to_string(),
             more => format!("{more} more can be lost{}", self.except_zones()),
         }

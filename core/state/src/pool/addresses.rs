@@ -48,12 +48,14 @@ impl Leases {
         }
     }
 
+    /// Notes that the address is in use again, so it no longer rests and no alias keeps it.
     pub fn take(&mut self, ip: IpAddr, now_ms: u64) {
         self.resting.remove_expired(now_ms);
         self.resting.remove(ip);
         self.kept.remove(ip);
     }
 
+    /// Keeps a released address from being allocated before `until_ms`.
     pub fn rest(&mut self, ip: IpAddr, now_ms: u64, until_ms: u64) {
         self.resting.remove_expired(now_ms);
         self.resting.insert(ip, until_ms);
@@ -67,21 +69,21 @@ impl Leases {
     }
 }
 
-/// Finds the next free address of one family. If there is none, reclaims one. `taken` is true for addresses that must not be used.
+/// Finds the next free address of one family. If there is none, reclaims one. `is_taken` is true for addresses that must not be used.
 pub fn find_address(
     network: &Network,
     leases: &Leases,
     ipv4: bool,
     now_ms: u64,
-    taken: &dyn Fn(IpAddr) -> bool,
+    is_taken: &dyn Fn(IpAddr) -> bool,
 ) -> Result<FreeAddress, NoFreeAddress> {
-    if let Some(found) = find_unused_address(network, leases, ipv4, now_ms, taken) {
+    if let Some(found) = find_unused_address(network, leases, ipv4, now_ms, is_taken) {
         return Ok(found);
     }
-    if ipv4 && let Some(found) = reclaim_ipv4(network, leases, now_ms, taken) {
+    if ipv4 && let Some(found) = reclaim_ipv4(network, leases, now_ms, is_taken) {
         return Ok(found);
     }
-    Err(count_resting(network, leases, ipv4, now_ms, taken))
+    Err(count_resting(network, leases, ipv4, now_ms, is_taken))
 }
 
 /// Takes back the retired address of a stopped task, or else the virtual IP that an alias without endpoints has kept. Both kinds are
@@ -90,20 +92,19 @@ fn reclaim_ipv4(
     network: &Network,
     leases: &Leases,
     now_ms: u64,
-    taken: &dyn Fn(IpAddr) -> bool,
+    is_taken: &dyn Fn(IpAddr) -> bool,
 ) -> Option<FreeAddress> {
     let retired = leases.retired.by_expiry().map(|(_, ip)| IpAddr::V4(ip));
     let of_tasks = retired.filter(|ip| !leases.resting.is_resting(*ip, now_ms));
     let of_aliases = leases.kept.unused(now_ms).map(IpAddr::V4);
-    of_tasks.chain(of_aliases).filter(|ip| !taken(*ip)).find_map(|ip| with_subnet(network, ip))
+    of_tasks.chain(of_aliases).filter(|ip| !is_taken(*ip)).find_map(|ip| with_subnet(network, ip))
 }
 
 /// `None` if the address is in no subnet of the network.
 fn with_subnet(network: &Network, ip: IpAddr) -> Option<FreeAddress> {
-    let (number, subnet) =
-        network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
+    let (index, subnet) = network.subnets.iter().enumerate().find(|(_, subnet)| subnet.cidr.contains(&ip))?;
     let address = IpNet::new(ip, subnet.cidr.prefix_len()).ok()?;
-    Some(FreeAddress { address, subnet: number })
+    Some(FreeAddress { address, subnet: index })
 }
 
 /// Uses the first subnet with a free address, and starts after the address that was allocated last there.
@@ -112,24 +113,24 @@ fn find_unused_address(
     leases: &Leases,
     ipv4: bool,
     now_ms: u64,
-    taken: &dyn Fn(IpAddr) -> bool,
+    is_taken: &dyn Fn(IpAddr) -> bool,
 ) -> Option<FreeAddress> {
     let is_unused = |ip: IpAddr| {
         !leases.resting.is_resting(ip, now_ms)
             && !leases.kept.contains(ip)
             && !leases.retired.contains(ip)
-            && !taken(ip)
+            && !is_taken(ip)
     };
-    for (number, subnet) in network.subnets.iter().enumerate() {
+    for (index, subnet) in network.subnets.iter().enumerate() {
         if subnet.cidr.addr().is_ipv4() != ipv4 {
             continue;
         }
         let free = |ip| !is_reserved(subnet, ip) && is_unused(ip);
-        let last = leases.last.get(number).copied().flatten();
+        let last = leases.last.get(index).copied().flatten();
         if let Some(ip) = first_free(subnet, last, &free) {
             // Cannot fail: the prefix length comes from the subnet.
             let address = IpNet::new(ip, subnet.cidr.prefix_len()).unwrap_or(subnet.cidr);
-            return Some(FreeAddress { address, subnet: number });
+            return Some(FreeAddress { address, subnet: index });
         }
     }
     None
@@ -141,7 +142,7 @@ fn count_resting(
     leases: &Leases,
     ipv4: bool,
     now_ms: u64,
-    taken: &dyn Fn(IpAddr) -> bool,
+    is_taken: &dyn Fn(IpAddr) -> bool,
 ) -> NoFreeAddress {
     let mut count = NoFreeAddress::default();
     for subnet in network.subnets.iter().filter(|subnet| subnet.cidr.addr().is_ipv4() == ipv4) {
@@ -154,7 +155,7 @@ fn count_resting(
     }
     if ipv4 {
         for (ip, until_ms) in leases.kept.resting(now_ms) {
-            if !taken(ip.into()) {
+            if !is_taken(ip.into()) {
                 count.add_resting(until_ms);
             }
         }

@@ -18,17 +18,19 @@ struct Blocks {
 
 impl Blocks {
     /// The number of host bits in a block.
-    fn bits(&self) -> u32 {
+    fn host_bits(&self) -> u32 {
         u32::from(self.pool.max_prefix_len() - self.prefix)
     }
 
+    /// The number of blocks. In a larger IPv6 pool, only as many are used as a `u64` can count.
     fn count(&self) -> u64 {
-        1u64 << u32::from(self.prefix.saturating_sub(self.pool.prefix_len())).min(63)
+        let number_bits = u32::from(self.prefix.saturating_sub(self.pool.prefix_len()));
+        1u64 << number_bits.min(u64::BITS - 1)
     }
 
     fn block(&self, number: u64) -> Option<IpNet> {
         let (pool_start, _) = bounds(&self.pool);
-        let first = pool_start + (u128::from(number) << self.bits());
+        let first = pool_start + (u128::from(number) << self.host_bits());
         match self.pool {
             IpNet::V4(_) => {
                 Ipv4Net::new(Ipv4Addr::from(u32::try_from(first).ok()?), self.prefix).ok().map(IpNet::V4)
@@ -37,12 +39,13 @@ impl Blocks {
         }
     }
 
-    /// The first block after `net`, which overlaps block `number`.
+    /// The number of the first block after the end of `net`. `net` overlaps block `number`, and the result is always above that.
     fn block_after(&self, net: &IpNet, number: u64) -> u64 {
         let (pool_start, _) = bounds(&self.pool);
         let (_, net_end) = bounds(net);
         let end_offset = net_end.saturating_sub(pool_start);
-        u64::try_from(end_offset >> self.bits()).unwrap_or(u64::MAX).saturating_add(1).max(number + 1)
+        let last_overlapped = u64::try_from(end_offset >> self.host_bits()).unwrap_or(u64::MAX);
+        last_overlapped.max(number).saturating_add(1)
     }
 
     /// The first free block in `[from, to)`. Each step skips a whole obstacle, so there are at most as many steps as obstacles.
@@ -70,10 +73,11 @@ struct Obstacles<'a> {
 
 impl Obstacles<'_> {
     fn find_overlap(&mut self, block: &IpNet) -> Option<IpNet> {
-        let used = self.indices.overlapping(block).map(|(net, _)| net);
-        let used = used.or_else(|| self.chosen.iter().find(|net| overlaps(net, block)).copied());
-        if used.is_some() {
-            return used;
+        if let Some((in_use, _)) = self.indices.overlapping(block) {
+            return Some(in_use);
+        }
+        if let Some(chosen) = self.chosen.iter().find(|net| overlaps(net, block)) {
+            return Some(*chosen);
         }
         // A default route does not mean that addresses are in use.
         let route = self.avoid.iter().find(|net| net.prefix_len() > 0 && overlaps(net, block)).copied();

@@ -74,8 +74,9 @@ impl State {
     pub fn is_full(&self, network: &Network) -> bool {
         let taken = |ip| self.indices.holder(network.id, ip).is_some();
         let Some(leases) = self.tables.leases.get(&network.id) else { return false };
-        let found = find_address(network, leases, true, self.tables.clock.ms, &taken);
-        found.is_err_and(|full| full.resting == 0)
+        let ipv4 = true;
+        let found = find_address(network, leases, ipv4, self.tables.clock.ms, &taken);
+        found.is_err_and(|none_free| none_free.resting == 0)
     }
 
     /// The node's hostname, or its id if it has been removed.
@@ -83,13 +84,14 @@ impl State {
         self.node(&node).map_or_else(|| node.to_string(), |node| node.hostname.clone())
     }
 
+    /// The network for published ports, which is the only predefined one.
     pub fn ingress(&self) -> Option<&Network> {
         self.network(self.indices.predefined.first()?)
     }
 
     /// The network, unless it has been removed and only waits for its last tasks to exit.
     pub fn open_network(&self, id: &NetworkId) -> Option<&Network> {
-        self.network(id).filter(|_| !self.tables.closing_networks.contains(id))
+        if self.tables.closing_networks.contains(id) { None } else { self.network(id) }
     }
 
     /// The networks that users see.
@@ -120,8 +122,8 @@ impl State {
     pub fn endpoints_of(&self, node: &NodeId) -> impl Iterator<Item = &Endpoint> {
         let networks = self.indices.networks_of.get(node).into_iter().flatten();
         let node = *node;
-        let held = networks.filter_map(move |network| self.indices.presence.get(network)?.get(&node));
-        held.flatten().filter_map(|id| self.endpoint(id))
+        let per_network = networks.filter_map(move |network| self.indices.presence.get(network)?.get(&node));
+        per_network.flatten().filter_map(|id| self.endpoint(id))
     }
 
     pub(crate) fn endpoint_ids_of_node(&self, node: &NodeId) -> Vec<EndpointId> {
@@ -140,7 +142,7 @@ impl State {
         existed_at: Revision,
     ) -> Vec<EndpointId> {
         let is_old =
-            |id: &EndpointId| self.tables.endpoints.get(id).is_some_and(|p| p.revision <= existed_at);
+            |id: &EndpointId| self.tables.endpoints.get(id).is_some_and(|row| row.revision <= existed_at);
         let is_of_task =
             |id: &EndpointId| self.endpoint(id).is_some_and(|endpoint| self.task_with(endpoint).is_some());
         let released = |id: &EndpointId| !held.contains(id) && is_old(id) && !is_of_task(id);

@@ -8,6 +8,9 @@ use alloc::collections::BTreeSet;
 use core::net::IpAddr;
 use swarm_model::{Discovery, DnsName, Network, NetworkId, NodeId, ServiceNetwork, ServiceSpec, mac_for_ip};
 
+/// A time at which no released address rests anymore.
+const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
+
 impl State {
     /// True if a network has addresses for this many tasks of a spec, and for the virtual IPs that it does not have yet. Addresses that were
     /// released a moment ago count as free.
@@ -41,9 +44,11 @@ impl State {
                         || self.indices.holder(id, ip).is_some()
                         || self.indices.macs.contains_key(&(id, mac_for_ip(ip)))
                 };
-                // At `u64::MAX`, no address is resting anymore.
-                let Ok(free) = find_address(network, leases, ipv4, u64::MAX, &is_taken) else { return false };
-                if !found.insert(free.address.addr()) {
+                let Ok(free) = find_address(network, leases, ipv4, AFTER_ALL_RESTS_MS, &is_taken) else {
+                    return false;
+                };
+                let is_new = found.insert(free.address.addr());
+                if !is_new {
                     return false;
                 }
             }
@@ -53,7 +58,7 @@ impl State {
 
     /// The networks on which a task of this spec has endpoints.
     pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
-        let ingress = self.indices.predefined.first().filter(|_| publishes_on_ingress(spec));
+        let ingress = if publishes_on_ingress(spec) { self.indices.predefined.first() } else { None };
         spec.networks
             .iter()
             .map(|attachment| &attachment.network)

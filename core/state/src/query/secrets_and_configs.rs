@@ -64,9 +64,8 @@ impl State {
     /// The versions of a secret or config that services use or can roll back to.
     pub(crate) fn versions_in_use(&self, file: &SecretOrConfigId) -> BTreeSet<Revision> {
         let specs = self.services().flat_map(|service| {
-            let previous =
-                service.previous.iter().chain(&service.last_changed).map(|previous| &previous.spec);
-            service.earlier.values().chain(previous).chain([&service.spec])
+            let for_rollback = service.previous.iter().chain(&service.last_changed).map(|kept| &kept.spec);
+            service.earlier.values().chain(for_rollback).chain([&service.spec])
         });
         let uses = specs.flat_map(|spec| spec.files.iter()).filter(|used| used.file == *file);
         uses.map(|used| used.version).collect()

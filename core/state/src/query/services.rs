@@ -16,6 +16,7 @@ pub fn endpoints_of_task(spec: &ServiceSpec) -> usize {
     spec.networks.len() + usize::from(publishes_on_ingress(spec))
 }
 
+/// Each port that is not published in host mode is published on `ingress`.
 pub(crate) fn publishes_on_ingress(spec: &ServiceSpec) -> bool {
     spec.ports.len() > spec.host_ports().count()
 }
@@ -142,17 +143,17 @@ impl State {
 
     /// The services that bind this port to an address of their nodes.
     pub(crate) fn services_binding(&self, port: HostPort) -> impl Iterator<Item = &Service> {
-        let is_bound = move |held: HostBinding| held.ip.is_some() && held.host_port() == port;
+        let is_bound = move |binding: HostBinding| binding.ip.is_some() && binding.host_port() == port;
         self.services().filter(move |service| service.spec.fixed_host_ports().any(is_bound))
     }
 
     /// The virtual IP of an alias on a network, with the prefix length of its subnet. An alias keeps it while it has no endpoint.
     pub fn virtual_address(&self, network: &NetworkId, alias: &DnsName) -> Option<IpNet> {
-        let held = self.indices.virtuals.get(&(*network, alias.clone())).map(|held| held.ip);
+        let in_use = self.indices.virtuals.get(&(*network, alias.clone())).map(|shared| shared.ip);
         let kept = || self.tables.leases.get(network)?.kept.address_of(alias);
-        let ip = IpAddr::V4(held.or_else(kept)?);
-        let subnets = self.network(network)?.subnets.iter().map(|subnet| subnet.cidr);
-        let subnet = subnets.into_iter().find(|subnet| subnet.contains(&ip))?;
+        let ip = IpAddr::V4(in_use.or_else(kept)?);
+        let mut subnets = self.network(network)?.subnets.iter().map(|subnet| subnet.cidr);
+        let subnet = subnets.find(|subnet| subnet.contains(&ip))?;
         IpNet::new(ip, subnet.prefix_len()).ok()
     }
 

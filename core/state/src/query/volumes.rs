@@ -21,14 +21,15 @@ impl State {
 
     /// The records of a service, and of earlier services with its name. Sorted by slot and name.
     pub fn volumes_of(&self, service: &Service) -> Vec<Cow<'_, Volume>> {
-        match self.has_slots() {
-            true => self.recorded_volumes(&service.spec.name, 0).map(Cow::Borrowed).collect(),
-            false => legacy::volumes(self, service).into_iter().map(Cow::Owned).collect(),
+        if !self.has_slots() {
+            return legacy::volumes(self, service).into_iter().map(Cow::Owned).collect();
         }
+        let first_slot = 0;
+        self.recorded_volumes(&service.spec.name, first_slot).map(Cow::Borrowed).collect()
     }
 
     /// The record that says where a slot's volume is: its own, or else that of another service with this volume. `None` if the volume
-    /// is new. Global services have a volume on each node, so none applies to them.
+    /// is new, and for slot 0: a global service has a volume on each node.
     pub fn volume_for(&self, service: &Service, slot: u32, name: &str) -> Option<&Volume> {
         if slot == 0 {
             return None;
@@ -36,24 +37,28 @@ impl State {
         if let Some(own) = self.volume(&service.spec.name, slot, name) {
             return Some(own);
         }
-        // Replicas share the volume of a service that still exists. Of a removed one, each record passes to one slot.
         let applies = |other: &&Volume| {
-            other.slot == slot
-                || slot == 1
-                || service.spec.mode.is_job()
-                || self.service_named(&other.service).is_some()
+            // All slots share the volume of a service that still exists, and a job borrows any volume.
+            let is_shared = service.spec.mode.is_job() || self.service_named(&other.service).is_some();
+            // The record of a removed service passes to the slot with the same number, or to the first slot.
+            let is_inherited = other.slot == slot || slot == 1;
+            is_inherited || is_shared
         };
         // Prefer a record with data, then one that is in use or was scaled down last, then that of the same slot.
-        let order = |other: &&Volume| (!other.has_data, other.scaled_down.map(Reverse), other.slot != slot);
-        self.volumes_of_others(service, slot, name).filter(applies).min_by_key(order)
+        let preference = |other: &&Volume| {
+            let (is_empty, is_of_other_slot) = (!other.has_data, other.slot != slot);
+            // `None`, which means "in use", sorts first.
+            (is_empty, other.scaled_down.map(Reverse), is_of_other_slot)
+        };
+        self.volumes_of_others(service, slot, name).filter(applies).min_by_key(preference)
     }
 
     fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
         self.tables.volumes.get(&(service.clone(), slot, name.to_string())).map(|volume| &**volume)
     }
 
-    /// For each other service with this volume, the record that corresponds to a slot: that of the same slot, or else the one with the
-    /// newest data.
+    /// For each other service with this volume, the record that corresponds to a slot: one that is in use, or else the one that was
+    /// scaled down last. Among equal records, that of the same slot wins.
     pub(crate) fn volumes_of_others<'s>(
         &'s self,
         service: &Service,
@@ -70,9 +75,9 @@ impl State {
         })
     }
 
-    /// A task that may still use this volume and is on its way out: it has been told to stop, or will be because its service, which is
-    /// not `user`, has no replicas or no longer mounts the volume.
-    pub fn closing_user(&self, user: &Service, node: NodeId, volume: &str) -> Option<&Task> {
+    /// A task that may still use this volume and is on its way out: it has been told to stop, or will be because its service has
+    /// no replicas or no longer mounts the volume. The second case does not apply to `next_user`, the service that wants the volume.
+    pub fn closing_user(&self, next_user: &Service, node: NodeId, volume: &str) -> Option<&Task> {
         let stopping = self.indices.closing_volumes.get(&(node, volume.to_string()));
         if let Some(task) = stopping.and_then(|tasks| self.task(tasks.first()?)) {
             return Some(task);
@@ -87,9 +92,11 @@ impl State {
                 && !task.is_held
                 && task.volumes.iter().any(|name| name == volume)
         };
-        for (name, slots) in self.indices.volume_slots.get(volume)? {
-            let (Some(other), Some(slot)) = (self.service_named(name), slots.first()) else { continue };
-            if other.id != user.id
+        for (service_name, slots) in self.indices.volume_slots.get(volume)? {
+            let (Some(other), Some(slot)) = (self.service_named(service_name), slots.first()) else {
+                continue;
+            };
+            if other.id != next_user.id
                 && is_leaving(other, *slot)
                 && let Some(task) = self.tasks_of(&other.id).find(uses)
             {

@@ -1,7 +1,7 @@
 //! Chooses this host's addresses again after the host's addresses have changed. Pure functions. `follow` has the rules for one address.
 
 use super::follow::{Followed, Surroundings, UsedAddresses};
-use super::{AddressFlags, ChosenAddresses, is_local, split};
+use super::{AddressFlags, ChosenAddresses, is_local, split_if_valid};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
@@ -51,32 +51,30 @@ pub fn choose_again(
 ) -> NextAddresses {
     let host = surroundings.network.addresses();
     let fixed = |ip| Followed { ip, candidate: None };
-    let listen = match interface_in(&typed_addresses.listen) {
-        Some(name) => surroundings.follow(Some(name), current.listen.ip(), &mut history.listen),
-        None => fixed(current.listen.ip()),
+    // A flag that names an interface follows the address of that interface. Any other value stays as it is.
+    let follow_flag = |given: &str, in_use: IpAddr, used: &mut UsedAddresses| match interface_in(given) {
+        Some(name) => surroundings.follow(Some(name), in_use, used),
+        None => fixed(in_use),
     };
+    let listen = follow_flag(&typed_addresses.listen, current.listen.ip(), &mut history.listen);
     let advertise = match typed_addresses.advertise.as_str() {
         // The address was taken from `--data-path-advertise-addr`, so it belongs to a NAT gateway.
         "" if current.advertised_data_path == Some(current.advertise.ip()) => fixed(current.advertise.ip()),
         // A node that listens on a single address advertises that address.
         "" if !listen.ip.is_unspecified() => listen,
         "" => surroundings.follow(None, current.advertise.ip(), &mut history.advertise),
-        given => match interface_in(given) {
-            Some(name) => surroundings.follow(Some(name), current.advertise.ip(), &mut history.advertise),
-            None => fixed(current.advertise.ip()),
-        },
+        given => follow_flag(given, current.advertise.ip(), &mut history.advertise),
     };
-    let can_keep_data_path = advertise.ip == current.advertise.ip() && is_local(current.data_path, host);
-    let default_data_path = if can_keep_data_path { current.data_path } else { advertise.ip };
     let data_path = match typed_addresses.data_path.as_str() {
-        "" if current.data_path == advertise.ip => fixed(advertise.ip),
-        "" if is_local(advertise.ip, host) => fixed(default_data_path),
-        // The advertised address belongs to a NAT gateway.
+        "" if current.data_path == advertise.ip => fixed(current.data_path),
+        // The data path moves to the advertised address if that has changed, or if the host has lost the data path's own address.
+        "" if is_local(advertise.ip, host) => {
+            let must_move = advertise.ip != current.advertise.ip() || !is_local(current.data_path, host);
+            fixed(if must_move { advertise.ip } else { current.data_path })
+        }
+        // The advertised address belongs to a NAT gateway, so the data path follows the host's addresses by itself.
         "" => surroundings.follow(None, current.data_path, &mut history.data_path),
-        given => match interface_in(given) {
-            Some(name) => surroundings.follow(Some(name), current.data_path, &mut history.data_path),
-            None => fixed(current.data_path),
-        },
+        given => follow_flag(given, current.data_path, &mut history.data_path),
     };
     NextAddresses {
         addresses: ChosenAddresses {
@@ -92,7 +90,7 @@ pub fn choose_again(
 
 /// The interface that a flag names. `None` if it is an IP address, which is used as typed because it may belong to a NAT gateway.
 fn interface_in(given: &str) -> Option<&str> {
-    let (name, _) = split("", given).ok()?;
+    let (name, _) = split_if_valid(given)?;
     (!name.is_empty() && name.parse::<IpAddr>().is_err()).then_some(name)
 }
 

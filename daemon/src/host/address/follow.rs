@@ -26,7 +26,9 @@ impl UsedAddresses {
         match self.0.iter().position(|used| used.ip == ip) {
             // If the node returns to an earlier address, the addresses that it has used since are forgotten.
             Some(at) => self.0.truncate(at),
-            None if self.0.len() >= MAX_USED => drop(self.0.remove(0)),
+            None if self.0.len() >= MAX_USED => {
+                self.0.remove(0);
+            }
             None => {}
         }
         self.0.push(in_use.clone());
@@ -77,6 +79,7 @@ impl Surroundings<'_> {
         followed
     }
 
+    /// Applies the rules at the top of this file.
     fn choose(&self, interface: Option<&str>, current: IpAddr, used: &UsedAddresses) -> Followed {
         let host = self.network.addresses();
         let decided = |ip| Followed { ip, candidate: None };
@@ -94,6 +97,7 @@ impl Surroundings<'_> {
         let new_lease = match expected_interface {
             Some(name) => self.address_on(name, current),
             None if towards_managers.is_none() => self.any_address(current),
+            // The route to a manager offers an address, which rule 4 checks below.
             None => None,
         };
         if let Some(ip) = new_lease {
@@ -119,9 +123,9 @@ impl Surroundings<'_> {
             .filter(|address| address.interface == interface)
             .map(|address| address.ip)
             .collect();
-        let routed = self.managers.iter().chain([&lost]).filter_map(|to| self.source(*to));
+        let mut routed = self.managers.iter().chain([&lost]).filter_map(|to| self.source(*to));
         let same_family = on_interface.iter().copied().find(|ip| ip.is_ipv4() == lost.is_ipv4());
-        routed.into_iter().find(|ip| on_interface.contains(ip)).or(same_family)
+        routed.find(|ip| on_interface.contains(ip)).or(same_family)
     }
 
     /// The address to use if the interface that had `lost` is not known, and no route leads to a manager. That is the source address

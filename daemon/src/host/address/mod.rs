@@ -18,6 +18,8 @@ use tonic::Status;
 
 /// The TCP port on which managers listen by default.
 pub const DEFAULT_PORT: u16 = 2377;
+/// The longest name of an interface that Linux allows.
+const MAX_INTERFACE_BYTES: usize = 15;
 
 /// One address of one interface of this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,9 +188,7 @@ pub fn choose(typed: AddressFlags<'_>, host: &[HostAddress]) -> Result<ChosenAdd
     let listen = match (typed.listen, requested_advertise) {
         // If the advertised address is this host's own, the host must listen on the advertised port. Behind NAT the ports may
         // differ.
-        ("", Some((ip, Some(port)))) if is_local(ip, host) => {
-            SocketAddr::new(listen_address("", host)?.ip(), port)
-        }
+        ("", Some((ip, Some(port)))) if is_local(ip, host) => SocketAddr::new(wildcard_address(host), port),
         (given, _) => listen_address(given, host)?,
     };
     let advertise = match requested_advertise {
@@ -220,18 +220,20 @@ fn translated_address(given: &str, host: &[HostAddress]) -> Result<Option<IpAddr
     }
     let not_an_address = |_| AddressError::NotAnIp { flag: DATA_PATH_ADVERTISE_FLAG, given: given.into() };
     let ip = unicast(DATA_PATH_ADVERTISE_FLAG, given, name.parse::<IpAddr>().map_err(not_an_address)?)?;
-    Ok(Some(ip).filter(|ip| !is_local(*ip, host)))
+    Ok(if is_local(ip, host) { None } else { Some(ip) })
 }
 
-/// The listen address. The default `[::]` accepts IPv4 too; on a host without IPv6 the default is `0.0.0.0`.
+/// `[::]`, which accepts IPv4 too, or `0.0.0.0` on a host without IPv6.
+fn wildcard_address(host: &[HostAddress]) -> IpAddr {
+    let has_ipv6 = host.iter().any(|address| address.ip.is_ipv6());
+    if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+}
+
+/// Reads `--listen-addr`. The default is the wildcard address.
 fn listen_address(given: &str, host: &[HostAddress]) -> Result<SocketAddr, AddressError> {
     const FLAG: &str = "--listen-addr";
-    let any: IpAddr = match host.iter().any(|a| a.ip.is_ipv6()) {
-        true => Ipv6Addr::UNSPECIFIED.into(),
-        false => Ipv4Addr::UNSPECIFIED.into(),
-    };
     if given.is_empty() {
-        return Ok(SocketAddr::new(any, DEFAULT_PORT));
+        return Ok(SocketAddr::new(wildcard_address(host), DEFAULT_PORT));
     }
     let (name, port) = split(FLAG, given)?;
     let ip = match name.parse::<IpAddr>() {
@@ -322,6 +324,11 @@ fn split<'a>(flag: &'static str, given: &'a str) -> Result<(&'a str, Option<u16>
     }
 }
 
+/// Like `split`, for a caller that reports no error and so needs no name of a flag.
+fn split_if_valid(given: &str) -> Option<(&str, Option<u16>)> {
+    split("", given).ok()
+}
+
 fn interface_address(
     flag: &'static str,
     given: &str,
@@ -345,9 +352,10 @@ fn unknown_interface(flag: &'static str, given: &str, interface: &str, host: &[H
     if flag == "--data-path-addr" {
         return AddressError::NotAnAddress { flag, given: given.into(), port: "" };
     }
-    // Linux allows at most 15 bytes in the name of an interface. A text with dots is more likely a mistyped address.
-    let looks_like_interface =
-        !interface.is_empty() && interface.len() < 16 && !interface.contains(['/', ' ', '.']);
+    // A text with dots is more likely a mistyped address.
+    let looks_like_interface = !interface.is_empty()
+        && interface.len() <= MAX_INTERFACE_BYTES
+        && !interface.contains(['/', ' ', '.']);
     let has_no_port = interface == given;
     if looks_like_interface && has_no_port {
         return AddressError::InterfaceWithout { flag, interface: interface.into(), has: host.to_vec() };
@@ -362,7 +370,7 @@ fn only_address(host: &[HostAddress]) -> Result<IpAddr, AddressError> {
     preferred_address(host).map_err(AddressError::Several)
 }
 
-/// The only IPv4 address, or the only IPv6 address if there is no IPv4 address.
+/// The only IPv4 address, or the only IPv6 address if there is no IPv4 address. Otherwise the error lists all addresses.
 fn preferred_address(addresses: &[HostAddress]) -> Result<IpAddr, Vec<HostAddress>> {
     let v4: Vec<_> = addresses.iter().filter(|a| a.ip.is_ipv4()).collect();
     match (v4.as_slice(), addresses) {

@@ -1,6 +1,6 @@
 //! Combines newly typed address flags with those that were typed before. Pure functions.
 
-use super::{AddressFlags, ChosenAddresses, HostAddress, TypedAddresses, is_local, split};
+use super::{AddressFlags, ChosenAddresses, HostAddress, TypedAddresses, is_local, split_if_valid};
 use std::net::{IpAddr, SocketAddr};
 
 /// The flags after an operator has typed some of them again.
@@ -21,7 +21,7 @@ pub fn retype(
     host: &[HostAddress],
 ) -> Retyped {
     let mut stored = before.cloned().unwrap_or_default();
-    let advertised = split("", requested.advertise).map_or("", |(name, _)| name);
+    let advertised = split_if_valid(requested.advertise).map_or("", |(name, _)| name);
     if !advertised.is_empty() {
         if names_lost_address(&stored.listen, host) {
             stored.listen = with_port(advertised, current.listen.port());
@@ -41,8 +41,12 @@ pub fn retype(
         }
     }
     let mut effective = stored.clone();
-    let is_default = effective.advertise.is_empty() && effective.listen.is_empty();
-    if is_default && requested.advertised_data_path.is_empty() {
+    // Each of these flags determines the advertised address. Without any, the node keeps the current one.
+    let has_deciding_flag =
+        [effective.advertise.as_str(), effective.listen.as_str(), requested.advertised_data_path]
+            .iter()
+            .any(|flag| !flag.is_empty());
+    if !has_deciding_flag {
         effective.advertise = current.advertise.ip().to_string();
     }
     if effective.listen.is_empty() {
@@ -53,14 +57,14 @@ pub fn retype(
 
 /// True if the value of a flag is a specific IP address that the host does not have.
 fn names_lost_address(given: &str, host: &[HostAddress]) -> bool {
-    let ip = split("", given).ok().and_then(|(name, _)| name.parse::<IpAddr>().ok());
+    let ip = split_if_valid(given).and_then(|(name, _)| name.parse::<IpAddr>().ok());
     ip.is_some_and(|ip| !ip.is_unspecified() && !is_local(ip, host))
 }
 
 /// The value of a flag with `ip` instead of its interface.
 pub fn with_ip(given: &str, ip: IpAddr) -> String {
-    match split("", given) {
-        Ok((_, Some(port))) => SocketAddr::new(ip, port).to_string(),
+    match split_if_valid(given) {
+        Some((_, Some(port))) => SocketAddr::new(ip, port).to_string(),
         _ => ip.to_string(),
     }
 }

@@ -29,8 +29,8 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(3);
 /// The new member, and warnings about its clock and its address if they are wrong.
 pub struct Joined {
     pub running: Arc<RunningNode>,
-    pub clock: Option<String>,
-    pub translated: Option<String>,
+    pub skew_warning: Option<String>,
+    pub nat_warning: Option<String>,
 }
 
 /// # Errors
@@ -44,16 +44,17 @@ pub async fn attempt(
     let key = pending.key().map_err(|e| Status::internal(e.to_string()))?;
     let csr = key.csr().map_err(|e| Status::internal(e.to_string()))?;
     let issued = request_certificate(daemon, pending, &token, csr, cancellation).await?;
-    let clock = ahead_ms(issued.now_ms).and_then(clock_warning);
-    let translated = translation_warning(pending, &issued.caller_addr);
+    let skew_warning = ahead_ms(issued.now_ms).and_then(clock_warning);
+    let nat_warning = translation_warning(pending, &issued.caller_addr);
     let (start, managers) = store_identity(daemon, pending, &token, key, &issued)?;
     let credentials = start.credentials.clone();
-    let joined = match cancellation.is_cancelled() {
-        true => Err(Status::cancelled("the join was cancelled")),
-        false => daemon.launcher.join(start, &managers, cancellation).await,
+    let joined = if cancellation.is_cancelled() {
+        Err(Status::cancelled("the join was cancelled"))
+    } else {
+        daemon.launcher.join(start, &managers, cancellation).await
     };
     match joined {
-        Ok(running) => Ok(Joined { running, clock, translated }),
+        Ok(running) => Ok(Joined { running, skew_warning, nat_warning }),
         Err(error) => {
             if super::is_final(&error) || cancellation.is_cancelled() {
                 undo_admission(&credentials, &managers).await;
@@ -71,22 +72,23 @@ async fn request_certificate(
     cancellation: &JoinCancellation,
 ) -> Result<pb::IssueResponse, Status> {
     // The port is held open during the request, because managers connect to a new manager's port before they admit it.
-    let port = bind_port(pending.listen).await;
-    let conflict = match &port {
-        Err(why) if why.kind() == ErrorKind::AddrInUse => daemon.launcher.swarm_mode_conflict().await,
-        _ => None,
-    };
-    let listen_port = if port.is_ok() { pending.advertise.port() } else { 0 };
+    let listener = bind_port(pending.listen).await;
+    let is_port_in_use = listener.as_ref().is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    let swarm_mode_conflict = if is_port_in_use { daemon.launcher.swarm_mode_conflict().await } else { None };
+    // A failed bind is no error yet: a worker needs no port.
+    let listen_port = if listener.is_ok() { pending.advertise.port() } else { 0 };
     let request = issue_request(daemon, pending, csr, listen_port);
     let issued = cancellation.run_step(ask_managers(&pending.remotes, token, &request)).await;
-    match (issued, &port) {
-        // Managers reject a new manager that cannot listen. The error then also says why it cannot.
-        (Err(refused), Err(why)) if refused.code() == Code::FailedPrecondition => Err(match conflict {
+    // Managers reject a new manager that cannot listen. The error then also says why it cannot.
+    if let (Err(rejection), Err(bind_error)) = (&issued, &listener)
+        && rejection.code() == Code::FailedPrecondition
+    {
+        return Err(match swarm_mode_conflict {
             Some(conflict) => Status::failed_precondition(conflict),
-            None => cannot_listen(pending, why, &refused),
-        }),
-        (issued, _) => issued,
+            None => cannot_listen(pending, bind_error, rejection),
+        });
     }
+    issued
 }
 
 fn cannot_listen(pending: &PendingJoin, why: &std::io::Error, refused: &Status) -> Status {
@@ -108,20 +110,20 @@ async fn ask_managers(
     token: &JoinToken,
     request: &pb::IssueRequest,
 ) -> Result<pb::IssueResponse, Status> {
-    let (mut failures, mut wrong_cluster) = (Vec::new(), None);
+    let (mut failures, mut first_untrusted) = (Vec::new(), None);
     for remote in remotes {
         match ask(remote, token, request.clone()).await {
             Ok(issued) => return Ok(issued),
-            Err(AskError::WrongCluster(status)) => {
+            Err(AskError::Untrusted(status)) => {
                 failures.push(status.message().to_owned());
-                wrong_cluster.get_or_insert(status);
+                first_untrusted.get_or_insert(status);
             }
             Err(AskError::Failed(status)) if super::is_final(&status) => return Err(status),
             Err(AskError::Failed(status)) => failures.push(status.message().to_owned()),
         }
     }
-    match wrong_cluster {
-        // There is no other address that might respond later.
+    match first_untrusted {
+        // With a single address the error is returned as it is and can end the join. With several, another may respond later.
         Some(status) if remotes.len() == 1 => Err(status),
         _ => Err(Status::unavailable(super::summarize(&failures))),
     }
@@ -153,7 +155,7 @@ fn issue_request(
 /// Why a request to one address gave no certificate.
 enum AskError {
     /// The server at this address has no valid certificate of a manager of this cluster. Another address may still be right.
-    WrongCluster(Status),
+    Untrusted(Status),
     Failed(Status),
 }
 
@@ -171,14 +173,14 @@ async fn ask(
     let channel = match admission::channel(remote, &token.digest()).await {
         Ok(channel) => channel,
         Err(error @ (DialError::NotYetValid { .. } | DialError::Expired { .. })) => {
-            return Err(AskError::WrongCluster(with_clock_skew(remote, token, &error).await));
+            return Err(AskError::Untrusted(with_clock_skew(remote, token, &error).await));
         }
         Err(e) => {
             return Err(match e.kind() {
                 // This also happens if another program uses the port. A manager may use it later, so the error counts as "no
                 // manager responded".
                 DialErrorKind::Unreachable => AskError::Failed(Status::unavailable(e.to_string())),
-                DialErrorKind::Untrusted => AskError::WrongCluster(e.to_status()),
+                DialErrorKind::Untrusted => AskError::Untrusted(e.to_status()),
                 DialErrorKind::Usage | DialErrorKind::Refused => AskError::Failed(e.to_status()),
             });
         }
@@ -219,17 +221,18 @@ fn ahead_ms(manager_ms: u64) -> Option<i64> {
 /// manager has seen it.
 fn translation_warning(pending: &PendingJoin, seen: &str) -> Option<String> {
     let external = seen.parse::<IpAddr>().ok()?.to_canonical();
-    let has_advertise_flag =
+    let has_nat_flag =
         pending.typed_addresses.as_ref().is_some_and(|typed| !typed.advertised_data_path.is_empty());
     let own = pending.data_path;
-    (!has_advertise_flag && !host::has(external)).then(|| {
-        format!(
-            "the manager sees this host at {external}, so a NAT gateway translates its address {own}, and containers here \
-             can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {external} to this host, \
-             run `swarmctl rejoin --data-path-advertise-addr {external} {}`",
-            pending.remotes.first().map_or("MANAGER", String::as_str)
-        )
-    })
+    if has_nat_flag || host::has(external) {
+        return None;
+    }
+    Some(format!(
+        "the manager sees this host at {external}, so a NAT gateway translates its address {own}, and containers here \
+         can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {external} to this host, \
+         run `swarmctl rejoin --data-path-advertise-addr {external} {}`",
+        pending.remotes.first().map_or("MANAGER", String::as_str)
+    ))
 }
 
 fn is_name(remote: &str) -> bool {
@@ -276,7 +279,7 @@ fn store_identity(
     daemon.state.mark_unfinished().map_err(|e| Status::internal(e.to_string()))?;
     daemon.state.set_identity(&identity).map_err(|e| Status::internal(e.to_string()))?;
     let credentials = Credentials::new(identity).map_err(|e| Status::internal(e.to_string()))?;
-    let port = u16::try_from(settings.data_path_port).unwrap_or(0);
+    let port = u16::try_from(settings.data_path_port).unwrap_or(Start::UNKNOWN_PORT);
     Ok((Start { member, credentials, data_path_port: port }, managers))
 }
 

@@ -77,13 +77,13 @@ async fn run(daemon: Arc<Daemon>, joining: Arc<Joining>, pending: PendingJoin) {
             () = joining.stop.cancelled() => break,
         };
         match result {
-            Ok(Joined { running, clock, translated }) => {
+            Ok(Joined { running, skew_warning, nat_warning }) => {
                 let member = running.member();
                 let role = pb::Role::from(member.role).into();
-                let advertised = member.addresses().warning(&crate::host::addresses());
+                let advertise_warning = member.addresses().warning(&crate::host::addresses());
                 let swarm_mode = daemon.launcher.swarm_mode_conflict().await.map(str::to_owned);
-                let address_warning = translated.or(advertised);
-                let warnings = [address_warning, clock, swarm_mode].into_iter().flatten().collect();
+                let address_warning = nat_warning.or(advertise_warning);
+                let warnings = [address_warning, skew_warning, swarm_mode].into_iter().flatten().collect();
                 let node = member.node.to_string();
                 let response = pb::JoinResponse { role, node, warnings, ..Default::default() };
                 become_member(&daemon, running);
@@ -199,6 +199,7 @@ pub fn summarize(failures: &[String]) -> String {
 /// `HOST:PORT`, or `HOST` with the default port.
 fn parse_manager(given: &str) -> Result<String, Status> {
     let is_bare_ipv6 = given.parse::<std::net::Ipv6Addr>().is_ok();
+    // The colons of `[::1]` do not start a port.
     let has_port = !given.ends_with(']') && given.rsplit_once(':').is_some_and(|(host, _)| !host.is_empty());
     let full = if is_bare_ipv6 {
         format!("[{given}]:{DEFAULT_PORT}")

@@ -73,17 +73,17 @@ fn normalize(given: &str) -> anyhow::Result<String> {
 /// # Errors
 /// Logging was already started.
 pub fn start(format: LogFormat, LogFilter { targets, repeats }: LogFilter) -> anyhow::Result<()> {
-    let lines =
+    let layer =
         tracing_subscriber::fmt::layer().with_writer(LogWriter::start(repeats.clone())).with_ansi(false);
-    let lines = match format {
-        LogFormat::Text => lines.boxed(),
-        LogFormat::Json => lines.json().boxed(),
+    let formatted = match format {
+        LogFormat::Text => layer.boxed(),
+        LogFormat::Json => layer.json().boxed(),
     };
-    let lines = match repeats {
-        Some(repeats) => lines.with_filter(targets.and(repeats)).boxed(),
-        None => lines.with_filter(targets).boxed(),
+    let filtered = match repeats {
+        Some(repeats) => formatted.with_filter(targets.and(repeats)).boxed(),
+        None => formatted.with_filter(targets).boxed(),
     };
-    tracing_subscriber::registry().with(lines).try_init().context("cannot start logging")
+    tracing_subscriber::registry().with(filtered).try_init().context("cannot start logging")
 }
 
 /// Turns the value of `--log-level` into a filter. If the value is only a level, our own crates log at that level, but libraries
@@ -108,7 +108,8 @@ fn directives(level: &str) -> String {
     }
 }
 
-/// The worker's kernel code has a crate of its own, `swarm_kernel`. A filter for `swarm_worker` covers it too, unless it names both.
+/// The worker's kernel code has a crate of its own, `swarm_kernel`. A filter for `swarm_worker` covers it too, unless it names both:
+/// the added part comes first, so that a later part overrides it.
 fn with_kernel_crate(filter: &str) -> String {
     let is_for_worker = |part: &&str| *part == "swarm_worker" || part.starts_with("swarm_worker=");
     match filter.split(',').map(str::trim).find(is_for_worker) {
@@ -134,26 +135,25 @@ impl LogWriter {
     fn start(repeats: Option<Repeats>) -> Self {
         let (queue, lines) = sync_channel::<Line>(QUEUED_LINES);
         // If the thread cannot start, the queue is disconnected, and `write` then writes to stderr itself.
-        let _ =
-            std::thread::Builder::new().name("log".into()).spawn(move || write_all(&lines, repeats.as_ref()));
+        let _ = std::thread::Builder::new()
+            .name("log".into())
+            .spawn(move || write_queued(&lines, repeats.as_ref()));
         Self { queue, priority: journal::priority(Level::INFO) }
     }
 }
 
 /// Writes the lines from the queue, and regularly logs how many repeated lines were left out.
-fn write_all(lines: &Receiver<Line>, repeats: Option<&Repeats>) {
+fn write_queued(lines: &Receiver<Line>, repeats: Option<&Repeats>) {
     let (mut last_report, to_journal) = (Instant::now(), journal::reads_stderr());
     loop {
         match lines.recv_timeout(REPORT_EVERY.saturating_sub(last_report.elapsed())) {
-            Ok(line) => {
-                let Line { priority, text } = line;
-                let written = match to_journal {
-                    true => io::stderr()
-                        .write_all(format!("{priority}{}", journal::without_time(&text)).as_bytes()),
-                    false => io::stderr().write_all(text.as_bytes()),
-                };
+            Ok(Line { priority, text }) => {
                 // An error is ignored, because there is nowhere to report it.
-                let _ = written;
+                let _ = if to_journal {
+                    io::stderr().write_all(format!("{priority}{}", journal::without_time(&text)).as_bytes())
+                } else {
+                    io::stderr().write_all(text.as_bytes())
+                };
                 recent::keep(text.into_bytes());
             }
             Err(RecvTimeoutError::Timeout) => {}

@@ -38,8 +38,8 @@ struct History {
 }
 
 struct Line {
-    written: u32,
-    last: Instant,
+    times_written: u32,
+    last_written: Instant,
     suppressed: Suppressed,
 }
 
@@ -83,31 +83,33 @@ impl History {
         self.record_line(hashes.line, now, &describe) && self.record_callsite(hashes.callsite, now, &describe)
     }
 
-    fn record_line(&mut self, digest: u64, now: Instant, describe: impl FnOnce() -> String) -> bool {
-        let is_recent = |line: &Line| now.saturating_duration_since(line.last) < REPORT_EVERY;
-        if self.lines.len() >= MAX_REMEMBERED && !self.lines.contains_key(&digest) {
+    /// Returns false if this line was repeated too often.
+    fn record_line(&mut self, hash: u64, now: Instant, describe: impl FnOnce() -> String) -> bool {
+        let is_recent = |line: &Line| now.saturating_duration_since(line.last_written) < REPORT_EVERY;
+        if self.lines.len() >= MAX_REMEMBERED && !self.lines.contains_key(&hash) {
             self.lines.retain(|_, line| is_recent(line));
             // Forgetting all lines does little harm: some of them are written again.
             if self.lines.len() >= MAX_REMEMBERED {
                 self.lines.clear();
             }
         }
-        let fresh = Line { written: 0, last: now, suppressed: Suppressed::default() };
-        let line = self.lines.entry(digest).or_insert(fresh);
-        // Once a repeat was left out, all further ones are left out too until the next report has counted them.
+        let fresh = Line { times_written: 0, last_written: now, suppressed: Suppressed::default() };
+        let line = self.lines.entry(hash).or_insert(fresh);
+        // A line above its limit is written again only after a quiet minute, and only if no repeat waits for the next report.
         let has_been_quiet = line.suppressed.count == 0 && !is_recent(line);
-        if line.written < WRITTEN_BEFORE_COUNTING || has_been_quiet {
-            line.written = line.written.saturating_add(1);
-            line.last = now;
+        if line.times_written < WRITTEN_BEFORE_COUNTING || has_been_quiet {
+            line.times_written = line.times_written.saturating_add(1);
+            line.last_written = now;
             return true;
         }
         line.suppressed.add(describe);
         false
     }
 
-    fn record_callsite(&mut self, digest: u64, now: Instant, describe: impl FnOnce() -> String) -> bool {
+    /// A token bucket: each line takes one token, and `REFILL_EVERY` adds one. Returns false if the bucket is empty.
+    fn record_callsite(&mut self, hash: u64, now: Instant, describe: impl FnOnce() -> String) -> bool {
         let fresh = Callsite { left: LINES_PER_CALLSITE, since: now, suppressed: Suppressed::default() };
-        let callsite = self.callsites.entry(digest).or_insert(fresh);
+        let callsite = self.callsites.entry(hash).or_insert(fresh);
         let refills = now.saturating_duration_since(callsite.since).as_millis() / REFILL_EVERY.as_millis();
         if refills > 0 {
             let more = u32::try_from(refills).unwrap_or(LINES_PER_CALLSITE);
@@ -130,7 +132,7 @@ impl History {
             if let Some(suppressed) = line.suppressed.take() {
                 repeated.push(suppressed);
                 // The report contains the text of the line, so the line counts as written now.
-                line.last = now;
+                line.last_written = now;
             }
         }
         let above_limit = self.callsites.values_mut().filter_map(|callsite| callsite.suppressed.take());

@@ -34,7 +34,8 @@ const REPORTED_AFTER: u32 = 3;
 /// Runs until this host leaves or stops.
 pub async fn maintain(daemon: Arc<Daemon>, running: Arc<RunningNode>) {
     let stop = running.stop.clone();
-    stop.run_until_cancelled(CertificateKeeper { daemon, running, seed: seed(), renewed: None }.run()).await;
+    stop.run_until_cancelled(CertificateKeeper { daemon, running, seed: seed(), last_renewal: None }.run())
+        .await;
 }
 
 struct CertificateKeeper {
@@ -42,7 +43,7 @@ struct CertificateKeeper {
     running: Arc<RunningNode>,
     /// Chooses the moment of the next renewal at random between the earliest and the latest possible one.
     seed: u32,
-    renewed: Option<tokio::time::Instant>,
+    last_renewal: Option<tokio::time::Instant>,
 }
 
 /// The failures in a row, and the pause after the next one.
@@ -61,12 +62,12 @@ fn seed() -> u32 {
 
 impl CertificateKeeper {
     async fn run(mut self) {
-        let mut roots = self.running.worker.watch_roots();
+        let mut roots_watch = self.running.worker.watch_roots();
         let mut backoff = Backoff::NONE;
         loop {
             let issuing_root = self.running.credentials.issuing_root();
             self.running.worker.set_trusted(issuing_root.map(|root| *root.as_bytes()));
-            let cluster_roots = roots.borrow_and_update().clone();
+            let cluster_roots = roots_watch.borrow_and_update().clone();
             let step = next_step(&self.status(&cluster_roots));
             let result = match step {
                 Step::Wait { for_ms } => {
@@ -78,7 +79,7 @@ impl CertificateKeeper {
                     let wait = Duration::from_millis(for_ms).min(MAX_WAIT);
                     tokio::select! {
                         () = tokio::time::sleep(wait) => {}
-                        changed = roots.changed() => if changed.is_err() { return },
+                        changed = roots_watch.changed() => if changed.is_err() { return },
                     }
                     continue;
                 }
@@ -94,7 +95,7 @@ impl CertificateKeeper {
             self.report_failure(step, &status, backoff.failures);
             tokio::select! {
                 () = tokio::time::sleep(backoff.pause) => {}
-                changed = roots.changed() => if changed.is_err() { return },
+                changed = roots_watch.changed() => if changed.is_err() { return },
             }
             backoff.pause = (backoff.pause * 2).min(LONGEST_PAUSE);
         }
@@ -124,7 +125,7 @@ impl CertificateKeeper {
             renew_at_ms: renew_at(validity, self.seed),
             from_ms: validity.from_ms,
             until_ms: validity.until_ms,
-            renewed_recently: self.renewed.is_some_and(|at| at.elapsed() < MIN_RENEWAL_INTERVAL),
+            renewed_recently: self.last_renewal.is_some_and(|at| at.elapsed() < MIN_RENEWAL_INTERVAL),
             cluster_roots,
             trusted: credentials.root_ca_pem(),
             issuing: credentials.issuing_root(),
@@ -146,11 +147,11 @@ impl CertificateKeeper {
     /// `wanted`: the root CA that should issue the new certificate.
     async fn renew(&mut self, due: Due, wanted: Option<CaDigest>) -> Result<(), Status> {
         let guard = self.daemon.lock_membership().await;
-        let RenewedCertificate { identity, .. } =
-            renew_for_same_role(&self.running, due == Due::OutOfTime).await?;
+        let is_expired = due == Due::OutOfTime;
+        let RenewedCertificate { identity, .. } = renew_for_same_role(&self.running, is_expired).await?;
         let role_differs = self.running.credentials.peer().role != identity.peer().role;
         // `upkeep/role` changes the role. Only a worker without a valid certificate takes one for another role here.
-        let may_change_role = due == Due::OutOfTime && !self.running.is_manager();
+        let may_change_role = is_expired && !self.running.is_manager();
         if role_differs && !may_change_role {
             return Err(Status::aborted("waiting for this node's role change to complete"));
         }
@@ -158,15 +159,14 @@ impl CertificateKeeper {
         drop(guard);
         self.running.renewals.add_renewal();
         self.seed = seed();
-        self.renewed = Some(tokio::time::Instant::now());
+        self.last_renewal = Some(tokio::time::Instant::now());
         tracing::info!(?due, "renewed this node's certificate");
         check_new_root(due, wanted, self.running.credentials.issuing_root())
     }
 }
 
-/// Fails if a renewal was due because of a new root CA and another root issued the certificate. Because this counts as a failure,
-/// the renewal is repeated only after a pause. Otherwise this host would request certificates without a pause until the new root
-/// issues them.
+/// Fails if a renewal was due because of a new root CA, but another root issued the certificate. The failure causes a pause, without
+/// which this host would request certificates in a tight loop until the new root issues them.
 fn check_new_root(due: Due, wanted: Option<CaDigest>, issued: Option<CaDigest>) -> Result<(), Status> {
     match due {
         Due::Root if wanted != issued => {

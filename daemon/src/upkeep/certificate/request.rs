@@ -26,21 +26,23 @@ impl RenewedCertificate {
 
 /// Addresses of all managers except the one on this host, which may not know this host's latest role.
 pub fn other_managers(running: &RunningNode) -> Vec<String> {
-    let (member, mut addresses) = (running.member(), running.managers());
+    let member = running.member();
+    let own = member.advertise.to_string();
     // The managers in the last list may be gone, while those through which this host joined may still run. So all known addresses
     // are returned.
-    addresses.extend(running.worker.status().managers.iter().map(|manager| manager.addr));
-    addresses.retain(|addr| *addr != member.advertise);
-    let seeds = member.seeds().into_iter().filter(|addr| *addr != member.advertise.to_string());
+    let mut listed = running.managers();
+    listed.extend(running.worker.status().managers.iter().map(|manager| manager.addr));
     let mut unique: Vec<String> = Vec::new();
-    for addr in addresses.iter().map(ToString::to_string).chain(seeds) {
-        if !unique.contains(&addr) {
+    for addr in listed.iter().map(ToString::to_string).chain(member.seeds()) {
+        if addr != own && !unique.contains(&addr) {
             unique.push(addr);
         }
     }
     unique
 }
 
+/// Asks the other managers in turn. The certificate is for the role that their records give this node.
+///
 /// # Errors
 /// No manager responded, or this node is no longer a member.
 pub async fn renew(running: &RunningNode) -> Result<RenewedCertificate, Status> {

@@ -20,7 +20,7 @@ pub fn warnings(running: &RunningNode) -> Vec<String> {
     let clock = running.worker.status().clock_ahead_ms.and_then(clock_warning);
     let status = running.worker.status();
     let reach = unreachable_nodes_warning(&status.out_of_reach);
-    certificate.into_iter().chain(root).chain(clock).chain(reach).chain(status.engine_troubles).collect()
+    [certificate, root, clock, reach].into_iter().flatten().chain(status.engine_troubles).collect()
 }
 
 fn renewal_warning(last_error: &str, until_ms: u64, now_ms: u64) -> Option<String> {

@@ -19,7 +19,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Lineage, Role};
-use tokio::sync::watch;
 use tonic::{Code, Status};
 
 /// Time until the next attempt. The leader needs a moment to remove a manager from Raft.
@@ -88,16 +87,17 @@ struct RoleKeeper {
 
 impl RoleKeeper {
     async fn run(self) {
-        let mut role = self.running.worker.watch_role();
+        let mut role_watch = self.running.worker.watch_role();
         let mut pause = PAUSE;
         // True while this manager has to step down because the cluster continued without it, in a later epoch.
         let mut superseded = false;
         loop {
-            let step = self.next_step(&mut role, superseded);
+            let assigned = *role_watch.borrow_and_update();
+            let step = self.decide(assigned, superseded);
             if step == Step::Nothing {
                 pause = PAUSE;
                 tokio::select! {
-                    changed = role.changed() => match changed {
+                    changed = role_watch.changed() => match changed {
                         Ok(()) => {}
                         // The channel closes only when the worker ends.
                         Err(_) => return,
@@ -168,6 +168,7 @@ impl RoleKeeper {
 
     /// Returns true if the later epoch still exists. Otherwise this host's manager and worker stay in the manager's own epoch.
     async fn recheck_later_epoch(&self) -> bool {
+        // Without a manager, the demotion is half done and must be finished.
         let Some(server) = self.running.manager_server() else { return true };
         let exists = server.manager.has_later_epoch().await;
         if !exists {
@@ -176,8 +177,8 @@ impl RoleKeeper {
         exists
     }
 
-    fn next_step(&self, role: &mut watch::Receiver<Option<Role>>, superseded: bool) -> Step {
-        let assigned = *role.borrow_and_update();
+    /// `assigned` is the role in this node's assignment, if it has one.
+    fn decide(&self, assigned: Option<Role>, superseded: bool) -> Step {
         // The role may come from this host's own manager. If that manager belongs to an earlier epoch, its record does not count.
         let wanted = if superseded { Some(Role::Worker) } else { assigned };
         let Some(wanted) = wanted else { return Step::Nothing };
@@ -228,7 +229,7 @@ impl RoleKeeper {
         self.store(member.clone())?;
         if !self.running.is_manager() {
             let credentials = self.running.credentials.clone();
-            let start = Start { member, credentials, data_path_port: 0 };
+            let start = Start { member, credentials, data_path_port: Start::UNKNOWN_PORT };
             let server = self.daemon.launcher.start_manager(&start).await?;
             self.running.set_manager_server(Some(Arc::new(server)));
         }
@@ -255,7 +256,7 @@ impl RoleKeeper {
         let discarded = self.daemon.state.discard_raft();
         discarded.map_err(|e| Status::internal(format!("cannot remove the outdated Raft files: {e}")))?;
         let (member, credentials) = (self.running.member(), self.running.credentials.clone());
-        let start = Start { member, credentials, data_path_port: 0 };
+        let start = Start { member, credentials, data_path_port: Start::UNKNOWN_PORT };
         let server = self.daemon.launcher.start_manager(&start).await?;
         self.running.set_manager_server(Some(Arc::new(server)));
         self.join_raft().await
@@ -266,6 +267,7 @@ impl RoleKeeper {
     async fn step_down(&self) -> Result<(), Status> {
         let runs_manager = self.running.is_manager();
         let renewed = match certificate::renew(&self.running).await {
+            // A manager has checked its records and rejects this node, so the node gets no new certificate.
             Err(status) if runs_manager && status.code() == Code::PermissionDenied => {
                 tracing::warn!(reason = status.message(), "this node is no longer a manager");
                 return self.stop_manager(self.running.member().managers).await;
