@@ -115,8 +115,10 @@ impl Losses {
     }
 
     fn tolerated_losses(&self) -> String {
+        if !self.has_quorum() {
+            return "the quorum is lost, and nothing can be changed".to_string();
+        }
         match self.survives() {
-            _ if !self.has_quorum() => "the quorum is lost, and nothing can be changed".to_string(),
             0 => "no further manager can be lost".to_string(),
             more => format!("{more} more can be lost{}", self.except_zones()),
         }
