@@ -8,7 +8,7 @@ use crate::api::{
 };
 use crate::process::EngineProcess;
 use crate::registry::{RegistryImage, resolve_image};
-use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse, with_login};
+use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse, request_without_body};
 use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -35,8 +35,9 @@ const PULL_SILENCE: Duration = Duration::from_secs(120);
 pub struct DockerClient {
     transport: Transport,
     version: Version,
-    /// The engine's oldest and newest version.
-    offered: (Version, Version),
+    /// The range of API versions that the engine supports.
+    oldest_offered: Version,
+    newest_offered: Version,
     engine_run: Arc<str>,
 }
 
@@ -45,12 +46,15 @@ impl DockerClient {
     pub async fn connect(engine: &EngineProcess, deadline: Duration) -> Result<Self, DockerError> {
         let transport = Transport { target: Target::Running(Arc::new(engine.clone())), deadline };
         let path = "/version";
-        let offered = transport.request(Method::GET, path, String::new()).await?;
-        let offered: EngineVersion = parse(path, &offered)?;
-        let version = choose_version(&offered)?;
-        let [oldest, newest] =
-            [&offered.oldest, &offered.newest].map(|text| parse_version(text).unwrap_or_default());
-        Ok(Self { transport, version, offered: (oldest, newest), engine_run: engine.run.as_str().into() })
+        let response = transport.request(Method::GET, path, String::new()).await?;
+        let offered: EngineVersion = parse(path, &response)?;
+        Ok(Self {
+            transport,
+            version: choose_version(&offered)?,
+            oldest_offered: parse_version(&offered.oldest).unwrap_or_default(),
+            newest_offered: parse_version(&offered.newest).unwrap_or_default(),
+            engine_run: engine.run.as_str().into(),
+        })
     }
 
     /// See [`EngineProcess::run`].
@@ -65,8 +69,7 @@ impl DockerClient {
 
     /// A client that uses this version of the API, or the nearest one that the engine has.
     fn nearest(&self, wanted: Version) -> Self {
-        let (oldest, newest) = self.offered;
-        Self { version: wanted.min(newest).max(oldest), ..self.clone() }
+        Self { version: wanted.min(self.newest_offered).max(self.oldest_offered), ..self.clone() }
     }
 
     pub async fn info(&self) -> Result<EngineInfo, DockerError> {
@@ -105,7 +108,7 @@ impl DockerClient {
     }
 
     pub async fn inspect_container(&self, id: &str) -> Result<ContainerDetails, DockerError> {
-        self.get(&format!("/containers/{}/json", checked(id)?)).await
+        self.get(&format!("/containers/{}/json", checked_id(id)?)).await
     }
 
     /// Like [`Self::inspect_container`], and with the container's `--mac-address` even if it is stopped.
@@ -114,7 +117,7 @@ impl DockerClient {
     }
 
     pub async fn start_container(&self, id: &str) -> Result<(), DockerError> {
-        self.post(&format!("/containers/{}/start", checked(id)?), String::new()).await
+        self.post(&format!("/containers/{}/start", checked_id(id)?), String::new()).await
     }
 
     /// Reads a container's log. `query`: as in the engine's API.
@@ -123,21 +126,21 @@ impl DockerClient {
         if !query.bytes().all(is_allowed) {
             return Err(DockerError::Invalid(query.into()));
         }
-        self.transport.pieces(&self.path(&format!("/containers/{}/logs?{query}", checked(id)?))).await
+        self.transport.pieces(&self.path(&format!("/containers/{}/logs?{query}", checked_id(id)?))).await
     }
 
     /// Returns the container's ID. `body`: as in the engine's API.
     pub async fn create_container(&self, name: &str, body: &Value) -> Result<String, DockerError> {
-        let path = self.path(&format!("/containers/create?name={}", checked(name)?));
+        let path = self.path(&format!("/containers/create?name={}", checked_id(name)?));
         let response = self.transport.request(Method::POST, &path, body.to_string()).await?;
         Ok(parse::<CreatedContainer>(&path, &response)?.id)
     }
 
     /// Stops a container with its own stop signal and timeout, and returns when it has exited. That may take as long as its grace period.
     pub async fn stop_container(&self, id: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/containers/{}/stop", checked(id)?));
+        let path = self.path(&format!("/containers/{}/stop", checked_id(id)?));
         let (head, body) =
-            self.transport.exchange(with_login(Method::POST, &path, None)?).await?.into_parts();
+            self.transport.exchange(request_without_body(Method::POST, &path, None)?).await?.into_parts();
         // 304: the container has already stopped.
         if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
             return Ok(());
@@ -146,13 +149,16 @@ impl DockerClient {
     }
 
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {
-        self.post(&format!("/containers/{}/rename?name={}", checked(id)?, checked(name)?), String::new())
-            .await
+        self.post(
+            &format!("/containers/{}/rename?name={}", checked_id(id)?, checked_id(name)?),
+            String::new(),
+        )
+        .await
     }
 
     /// Removes a container with its anonymous volumes. A running container is killed.
     pub async fn remove_container(&self, id: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/containers/{}?force=true&v=true", checked(id)?));
+        let path = self.path(&format!("/containers/{}?force=true&v=true", checked_id(id)?));
         self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
@@ -163,7 +169,7 @@ impl DockerClient {
 
     /// `None` if there is no such volume.
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, DockerError> {
-        self.find(&format!("/volumes/{}", checked(name)?)).await
+        self.find(&format!("/volumes/{}", checked_id(name)?)).await
     }
 
     /// `within`: how long the registry may take.
@@ -191,17 +197,19 @@ impl DockerClient {
         start_within: Duration,
     ) -> Result<(), DockerError> {
         // Without a tag the engine would pull all tags.
-        let name = image.rsplit('/').next().unwrap_or(image);
-        let tag = if name.contains([':', '@']) { "" } else { "&tag=latest" };
+        let last_segment = image.rsplit('/').next().unwrap_or(image);
+        let has_tag_or_digest = last_segment.contains([':', '@']);
+        let tag = if has_tag_or_digest { "" } else { "&tag=latest" };
         let image = utf8_percent_encode(image, NON_ALPHANUMERIC);
         let path = self.path(&format!("/images/create?fromImage={image}{tag}"));
-        let pulling = async {
-            let mut lines = self.transport.stream_answer(with_login(Method::POST, &path, login)?).await?;
-            let first = lines.next().await?;
-            Ok::<_, DockerError>((lines, first))
+        let begin_pull = async {
+            let mut lines =
+                self.transport.exchange_lines(request_without_body(Method::POST, &path, login)?).await?;
+            let first_line = lines.next().await?;
+            Ok::<_, DockerError>((lines, first_line))
         };
-        let begun = timeout(start_within, pulling).await.map_err(|_| DockerError::Timeout(start_within))?;
-        let (mut lines, mut line) = begun?;
+        let (mut lines, mut line) =
+            timeout(start_within, begin_pull).await.map_err(|_| DockerError::Timeout(start_within))??;
         // The engine responds with 200 before it pulls, so an error arrives as the last line.
         while let Some(progress) = line {
             if let Ok(PullProgress { error }) = serde_json::from_slice(&progress)
@@ -232,7 +240,7 @@ impl DockerClient {
     }
 
     pub async fn inspect_network(&self, id: &str) -> Result<EngineNetwork, DockerError> {
-        self.get(&format!("/networks/{}", checked(id)?)).await
+        self.get(&format!("/networks/{}", checked_id(id)?)).await
     }
 
     pub async fn create_network(&self, network: &CreateNetwork) -> Result<(), DockerError> {
@@ -244,14 +252,13 @@ impl DockerClient {
         network: &str,
         container: &ConnectContainer,
     ) -> Result<(), DockerError> {
-        let path = format!("/networks/{}/connect", checked(network)?);
+        let path = format!("/networks/{}/connect", checked_id(network)?);
         self.nearest(CONNECTS_WITH_MAC).post(&path, json!(container).to_string()).await
     }
 
     /// False if the engine ignores the MAC address in [`Self::connect_container`].
     pub fn connects_with_mac(&self) -> bool {
-        let (_, newest) = self.offered;
-        newest >= CONNECTS_WITH_MAC
+        self.newest_offered >= CONNECTS_WITH_MAC
     }
 
     /// Connects a container as a service describes it. `endpoint`: as in the engine's API.
@@ -262,7 +269,7 @@ impl DockerClient {
         endpoint: &Value,
     ) -> Result<(), DockerError> {
         let body = json!({ "Container": container, "EndpointConfig": endpoint });
-        self.post(&format!("/networks/{}/connect", checked(network)?), body.to_string()).await
+        self.post(&format!("/networks/{}/connect", checked_id(network)?), body.to_string()).await
     }
 
     pub async fn disconnect_container(
@@ -270,11 +277,12 @@ impl DockerClient {
         network: &str,
         container: &DisconnectContainer,
     ) -> Result<(), DockerError> {
-        self.post(&format!("/networks/{}/disconnect", checked(network)?), json!(container).to_string()).await
+        self.post(&format!("/networks/{}/disconnect", checked_id(network)?), json!(container).to_string())
+            .await
     }
 
     pub async fn remove_network(&self, id: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/networks/{}", checked(id)?));
+        let path = self.path(&format!("/networks/{}", checked_id(id)?));
         self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
@@ -331,7 +339,7 @@ pub fn parse_version(given: &str) -> Option<Version> {
 }
 
 /// Accepts only IDs that stay one segment of a path. Encoding them is not enough: the engine decodes a path before it resolves `..`.
-fn checked(id: &str) -> Result<&str, DockerError> {
+fn checked_id(id: &str) -> Result<&str, DockerError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let is_id = id.starts_with(|first: char| first.is_ascii_alphanumeric()) && id.bytes().all(is_allowed);
     is_id.then_some(id).ok_or_else(|| DockerError::Invalid(id.into()))

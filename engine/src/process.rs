@@ -35,26 +35,28 @@ impl EngineProcess {
 pub struct EngineSearch {
     /// The listening sockets, in the form in which `/proc` shows descriptors.
     listeners: BTreeSet<PathBuf>,
-    /// Processes that have none of these sockets. They cannot get one later, because sockets are inherited.
+    /// Processes that have none of these sockets. They cannot get one later: a process has a socket only if it created or inherited it.
     ruled_out: BTreeSet<i32>,
 }
 
 impl EngineSearch {
-    /// Finds the engine that serves this socket in this network namespace. An engine in another namespace could not use the interfaces made
-    /// here.
-    pub fn find(&mut self, socket: &Path, own: NsId) -> Option<EngineProcess> {
+    /// Finds the engine that serves this socket in the daemon's network namespace. An engine in another namespace could not use the
+    /// interfaces made here.
+    pub fn find(&mut self, socket: &Path, own_netns: NsId) -> Option<EngineProcess> {
         let path = socket.canonicalize().ok()?;
         let table = fs::read("/proc/net/unix").unwrap_or_default();
         let listeners = listeners(&String::from_utf8_lossy(&table), &path);
         if self.listeners != listeners {
+            // A process that was ruled out may hold one of the new sockets.
             *self = Self { listeners, ruled_out: BTreeSet::new() };
         }
         if self.listeners.is_empty() {
             return None;
         }
-        let running = running();
-        self.ruled_out.retain(|pid| running.contains(pid));
-        for pid in running {
+        let pids = running_pids();
+        // The PID of a process that has exited can be reused by an engine.
+        self.ruled_out.retain(|pid| pids.contains(pid));
+        for pid in pids {
             if self.ruled_out.contains(&pid) {
                 continue;
             }
@@ -62,7 +64,7 @@ impl EngineSearch {
                 self.ruled_out.insert(pid);
                 continue;
             };
-            let is_in_own_namespace = || NetNs::of_pid(pid).is_ok_and(|netns| netns.id() == own);
+            let is_in_own_namespace = || NetNs::of_pid(pid).is_ok_and(|netns| netns.id() == own_netns);
             if is_engine(pid)
                 && sees_socket(pid, &path)
                 && is_in_own_namespace()
@@ -80,8 +82,9 @@ fn listeners(table: &str, path: &Path) -> BTreeSet<PathBuf> {
     /// The flag `__SO_ACCEPTCON`: the socket listens.
     const LISTENS: &str = "00010000";
     let listener = |line: &str| {
-        let (columns, bound) = line.split_once(" /")?;
-        let bound = Path::new("/").join(bound);
+        // The path may contain spaces, so the line is split at the path's leading slash.
+        let (columns, after_slash) = line.split_once(" /")?;
+        let bound = Path::new("/").join(after_slash);
         let columns: Vec<&str> = columns.split_ascii_whitespace().collect();
         let [_number, _references, _protocol, flags, _type, _state, inode, ..] = *columns.as_slice() else {
             return None;
@@ -102,7 +105,7 @@ fn run_id(pid: i32) -> Option<String> {
     Some(format!("{}/{start_ticks}", boot.trim()))
 }
 
-fn running() -> BTreeSet<i32> {
+fn running_pids() -> BTreeSet<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
@@ -116,9 +119,12 @@ fn held_listener(pid: i32, listeners: &BTreeSet<PathBuf>) -> Option<(PathBuf, Pa
     })
 }
 
-/// True if a process that holds the socket is an engine. systemd holds the sockets of stopped services. A child of systemd also holds them
-/// until it executes the service's program, and until then its name is in brackets. Podman offers the engine's API, but has no plugins. swarmd
-/// offers it too, and passes requests on.
+/// True if a process that holds the socket is an engine. These processes are not:
+///
+/// - systemd, which holds the sockets of stopped services.
+/// - A child of systemd that has not executed the service's binary yet. Its name is in parentheses.
+/// - Podman, which offers the engine's API but has no plugins.
+/// - swarmd, which offers that API too and forwards the requests.
 fn is_engine(pid: i32) -> bool {
     const INIT: i32 = 1;
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();

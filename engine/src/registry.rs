@@ -1,6 +1,6 @@
 //! Looks up an image in its registry through the engine, which knows the host's mirrors, proxies and certificates.
 
-use crate::transport::{DockerError, Transport, parse, with_login};
+use crate::transport::{DockerError, Transport, parse, request_without_body};
 use hyper::Method;
 use serde::Deserialize;
 
@@ -43,7 +43,7 @@ pub async fn resolve_image(
         return Err(DockerError::Invalid(image.to_owned()));
     }
     let path = format!("/distribution/{image}/json");
-    let response = transport.exchange(with_login(Method::GET, &path, login)?).await?;
+    let response = transport.exchange(request_without_body(Method::GET, &path, login)?).await?;
     if !response.status().is_success() {
         return Err(DockerError::refused(response.status(), response.body()));
     }

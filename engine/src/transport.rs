@@ -112,7 +112,7 @@ impl Transport {
     }
 
     /// Sends a request and returns its response line by line, for as long as the engine sends.
-    pub async fn stream_answer(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
+    pub async fn exchange_lines(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
         let (head, response) = self.begin(request).await?;
         if !head.status.is_success() {
             return Err(DockerError::refused(head.status, &response.read().await?));
@@ -120,6 +120,7 @@ impl Transport {
         Ok(Lines::new(response))
     }
 
+    /// Builds a request and sends it. An error status becomes [`DockerError::Refused`].
     async fn send(&self, method: Method, path: &str, body: String) -> Result<OpenResponse, DockerError> {
         // HTTP/1.1 requires a host. The engine ignores it.
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, "docker");
@@ -129,7 +130,7 @@ impl Transport {
         let request = request.body(Full::<Bytes>::from(body));
         let request = request.map_err(|_| DockerError::Invalid(path.to_owned()))?;
         let (head, response) = self.begin(request).await?;
-        // 304: the container is already running.
+        // The engine responds with 304 if it is asked to start a container that already runs.
         if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
             return Ok(response);
         }
@@ -139,6 +140,7 @@ impl Transport {
         })
     }
 
+    /// Connects, sends the request and waits for the head of the response, whatever its status.
     async fn begin(&self, request: Request<Full<Bytes>>) -> Result<(Parts, OpenResponse), DockerError> {
         let stream = self.target.connect().await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -227,8 +229,8 @@ pub(crate) fn parse<T: DeserializeOwned>(path: &str, body: &[u8]) -> Result<T, D
     serde_json::from_slice(body).map_err(unreadable)
 }
 
-/// A request without a body. `login`: the value of `X-Registry-Auth`.
-pub(crate) fn with_login(
+/// `login`: the value of `X-Registry-Auth`, for a request that reaches a registry.
+pub(crate) fn request_without_body(
     method: Method,
     path: &str,
     login: Option<&str>,

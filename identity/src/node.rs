@@ -8,7 +8,7 @@ use crate::token::CaDigest;
 use crate::validity::Validity;
 use rustls::pki_types::CertificateDer;
 use std::fmt;
-use swarm_model::pem::certificates as certificates_alone;
+use swarm_model::pem::certificates as keep_only_certificates;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,7 +49,7 @@ impl NodeIdentity {
         let (peer, validity) = check_consistency(leaf, &chain, &roots, &key.public_key()?)?;
         // Everything except certificates is removed, because both texts are sent to other nodes. Managers of
         // an earlier release may have included the CA's private key.
-        let (chain_pem, root_pem) = (certificates_alone(chain_pem), certificates_alone(root_pem));
+        let (chain_pem, root_pem) = (keep_only_certificates(chain_pem), keep_only_certificates(root_pem));
         Ok(Self { key, chain, roots, chain_pem, root_pem, peer, validity })
     }
 
@@ -86,12 +86,14 @@ impl NodeIdentity {
 
     /// The chain sent to a server: the certificate and the CAs between it and a root.
     pub(crate) fn client_chain(&self) -> Vec<CertificateDer<'static>> {
+        // A root is its own issuer.
         let is_intermediate = |cert: &&CertificateDer<'_>| match X509Certificate::from_der(cert) {
             Ok((_, cert)) => cert.subject() != cert.issuer(),
             Err(_) => false,
         };
-        let (leaf, others) = (self.chain.iter().take(1), self.chain.iter().skip(1));
-        leaf.chain(others.filter(is_intermediate)).cloned().collect()
+        let leaf = self.chain.iter().take(1);
+        let intermediates = self.chain.iter().skip(1).filter(is_intermediate);
+        leaf.chain(intermediates).cloned().collect()
     }
 
     pub fn peer(&self) -> &Peer {
@@ -162,12 +164,12 @@ pub(crate) fn leads_to_root(
     roots: &[CertificateDer<'_>],
 ) -> bool {
     let is_issued_by_root = |cert: &X509Certificate<'_>| roots.iter().any(|root| is_issued_by(cert, root));
-    let is_cross_signed = |issuer: &CertificateDer<'_>| {
+    let links_leaf_to_root = |issuer: &CertificateDer<'_>| {
         is_issued_by(leaf, issuer)
             && X509Certificate::from_der(issuer)
                 .is_ok_and(|(_, cert)| cert.is_ca() && is_issued_by_root(&cert))
     };
-    is_issued_by_root(leaf) || chain.iter().skip(1).any(is_cross_signed)
+    is_issued_by_root(leaf) || chain.iter().skip(1).any(links_leaf_to_root)
 }
 
 fn is_issued_by(cert: &X509Certificate<'_>, issuer: &CertificateDer<'_>) -> bool {

@@ -11,6 +11,8 @@ use zeroize::Zeroizing;
 const MAX_CERTIFICATES: usize = 16;
 /// Characters per line, as is usual for PEM.
 const LINE_CHARS: usize = 64;
+/// An error quotes at most this much of the label of a block.
+const MAX_LABEL_CHARS: usize = 32;
 /// These bytes in front of an EC key (RFC 5915) make it PKCS#8 (RFC 5958): version 0, and the algorithm "EC
 /// on P-256".
 const P256_PREFIX: &[u8] =
@@ -19,7 +21,7 @@ const SEQUENCE: u8 = 0x30;
 const OCTET_STRING: u8 = 0x04;
 const BEGIN: &[u8] = b"-----BEGIN ";
 
-/// Why a text is not the expected PEM. No variant contains a part of the text.
+/// Why a text is not the expected PEM. No variant quotes more of the text than a label, because the text may be a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
     #[error("it is empty, expected PEM")]
@@ -79,7 +81,7 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, P
     for block in blocks(&text) {
         match block {
             Ok(block) if block.label == CERTIFICATE => found.push(decode(&block)?.to_vec().into()),
-            Err(cut) if cut.label == CERTIFICATE => return Err(damaged(cut.label)),
+            Err(truncated) if truncated.label == CERTIFICATE => return Err(damaged(truncated.label)),
             Ok(_) | Err(_) => {}
         }
         if found.len() > MAX_CERTIFICATES {
@@ -122,7 +124,9 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
             // Keys with another algorithm are rejected later, with a better error.
             Ok(block) if matches!(block.label, "PRIVATE KEY" | "RSA PRIVATE KEY") => return decode(&block),
             Ok(block) if block.label == "EC PRIVATE KEY" => return Ok(sec1_to_pkcs8(&decode(&block)?)),
-            Err(cut) if cut.label.ends_with("PRIVATE KEY") => return Err(damaged(cut.label)),
+            Err(truncated) if truncated.label.ends_with("PRIVATE KEY") => {
+                return Err(damaged(truncated.label));
+            }
             Ok(_) | Err(_) => {}
         }
     }
@@ -135,6 +139,7 @@ fn decode_text(pem: &[u8], expected: PemKind) -> Result<Cow<'_, str>, PemError> 
         Ok(text) => Ok(text),
         // Comments next to the blocks, such as the name that `openssl pkcs12` prints, may have any encoding.
         Err(_) if pem.windows(BEGIN.len()).any(|part| part == BEGIN) => Ok(String::from_utf8_lossy(pem)),
+        // DER certificates and keys begin with this tag.
         Err(_) if pem.first() == Some(&SEQUENCE) => Err(PemError::Der { expected }),
         Err(_) => Err(PemError::NotPem { expected }),
     }
@@ -154,13 +159,14 @@ fn decode(block: &Block<'_>) -> Result<Zeroizing<Vec<u8>>, PemError> {
 }
 
 fn damaged(label: &str) -> PemError {
-    PemError::Damaged { label: label.chars().take(32).collect() }
+    PemError::Damaged { label: label.chars().take(MAX_LABEL_CHARS).collect() }
 }
 
 /// The error for a text without a block of the expected kind.
 fn missing(text: &str, expected: PemKind) -> PemError {
-    let labels: Vec<&str> =
-        blocks(text).map(|block| block.map_or_else(|cut| cut.label, |block| block.label)).collect();
+    let labels: Vec<&str> = blocks(text)
+        .map(|block| block.map_or_else(|truncated| truncated.label, |block| block.label))
+        .collect();
     let has = |end: &str| labels.iter().any(|label| label.ends_with(end));
     match expected {
         _ if labels.is_empty() => PemError::NotPem { expected },

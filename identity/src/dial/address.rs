@@ -7,6 +7,8 @@ use std::str::FromStr;
 const DEFAULT_PORT: u16 = 2377;
 /// More than the 253 characters that DNS allows (RFC 1035 §2.3.4), so longer text is no hostname.
 const MAX_CHARACTERS: usize = 300;
+/// An error quotes at most this much of the input.
+const MAX_QUOTED_CHARACTERS: usize = 80;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Host {
@@ -38,31 +40,31 @@ pub enum AddressError {
 impl FromStr for Address {
     type Err = AddressError;
 
-    fn from_str(given: &str) -> Result<Self, AddressError> {
-        let text = given.trim();
-        let given = || text.chars().take(80).collect::<String>();
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        let text = text.trim();
+        let excerpt = || text.chars().take(MAX_QUOTED_CHARACTERS).collect::<String>();
         if text.is_empty() {
             return Err(AddressError::Empty);
         }
         let parse_port =
-            |digits: &str| port_from(digits).ok_or_else(|| AddressError::Port { given: given() });
+            |digits: &str| port_from(digits).ok_or_else(|| AddressError::Port { given: excerpt() });
         if let Some(rest) = text.strip_prefix('[') {
             let (inside, after) =
-                rest.split_once(']').ok_or_else(|| AddressError::Ipv6 { given: given() })?;
-            let ip: Ipv6Addr = inside.parse().map_err(|_| AddressError::Ipv6 { given: given() })?;
+                rest.split_once(']').ok_or_else(|| AddressError::Ipv6 { given: excerpt() })?;
+            let ip: Ipv6Addr = inside.parse().map_err(|_| AddressError::Ipv6 { given: excerpt() })?;
             let port = match after.strip_prefix(':') {
                 Some(digits) => parse_port(digits)?,
                 None if after.is_empty() => DEFAULT_PORT,
-                None => return Err(AddressError::Port { given: given() }),
+                None => return Err(AddressError::Port { given: excerpt() }),
             };
             return Ok(Self { host: Host::Ip(ip.into()), port });
         }
         let (host, port) = match text.split_once(':') {
-            Some((_, rest)) if rest.contains(':') => return Err(AddressError::Brackets { given: given() }),
+            Some((_, rest)) if rest.contains(':') => return Err(AddressError::Brackets { given: excerpt() }),
             Some((host, digits)) => (host, parse_port(digits)?),
             None => (text, DEFAULT_PORT),
         };
-        let host = host_from(host).ok_or_else(|| AddressError::Host { given: given() })?;
+        let host = host_from(host).ok_or_else(|| AddressError::Host { given: excerpt() })?;
         Ok(Self { host, port })
     }
 }

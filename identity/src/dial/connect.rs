@@ -44,6 +44,12 @@ pub(super) enum ExpectedPeer {
     Node(NodeId),
 }
 
+/// The result of a TLS handshake that did not fail.
+enum Handshake<S> {
+    Accepted(S),
+    NoHttp2,
+}
+
 /// Checks that something listens at `addr`: connects by TCP and closes the connection.
 pub async fn probe(addr: &Address) -> Result<(), DialError> {
     connect_tcp(addr, Instant::now() + CONNECT_DEADLINE).await.map(drop)
@@ -62,20 +68,22 @@ pub(super) async fn open(
     let handshake = async {
         let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
         let (_, session) = stream.get_ref();
-        let alpn_agreed = session.alpn_protocol() == Some(tls::ALPN);
-        // Only the server's first bytes show that it has accepted our certificate: see the documentation of `dial`.
-        if alpn_agreed && stream.fill_buf().await?.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        if session.alpn_protocol() != Some(tls::ALPN) {
+            return Ok(Handshake::NoHttp2);
         }
-        Ok((stream, alpn_agreed))
+        // Only the server's first bytes show that it has accepted our certificate: see the documentation of `dial`.
+        if stream.fill_buf().await?.is_empty() {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
+        }
+        Ok(Handshake::Accepted(stream))
     };
     match timeout_at(deadline, handshake).await {
         Err(_) => Err(DialError::Silent { addr: dial.addr, after_ms: CONNECT_DEADLINE.as_millis() as u64 }),
         Ok(Err(error)) => Err(dial.classify(&error)),
-        Ok(Ok((_, false))) => {
+        Ok(Ok(Handshake::NoHttp2)) => {
             Err(DialError::Protocol { addr: dial.addr, why: "it does not offer HTTP/2 (ALPN h2)".to_owned() })
         }
-        Ok(Ok((stream, true))) => Ok(stream),
+        Ok(Ok(Handshake::Accepted(stream))) => Ok(stream),
     }
 }
 
@@ -85,17 +93,17 @@ fn client_config(mode: &ClientMode) -> Result<Arc<ClientConfig>, DialError> {
         ClientMode::Joiner { config, .. } => Ok(config.clone()),
         ClientMode::WithoutCertificate(credentials) => Ok(credentials.config_without_certificate()),
         ClientMode::Member(credentials) => {
-            not_expired(credentials.validity().until_ms)?;
+            check_not_expired(credentials.validity().until_ms)?;
             Ok(credentials.member_config())
         }
         ClientMode::User { expires_ms, config } => {
-            not_expired(*expires_ms)?;
+            check_not_expired(*expires_ms)?;
             Ok(config.clone())
         }
     }
 }
 
-fn not_expired(until_ms: u64) -> Result<(), DialError> {
+fn check_not_expired(until_ms: u64) -> Result<(), DialError> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     match now_ms.checked_sub(until_ms) {
         Some(since_ms) => Err(DialError::OwnExpired { since_s: since_ms / 1_000 }),
@@ -131,9 +139,11 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<TcpStream, 
             }
         }
     }
-    let (addr, why) = last_failure.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();
-    let dialed = address.to_string();
-    let addr = if addr == dialed { addr } else { format!("{dialed} ({addr})") };
+    // `resolve` returns at least one address, so there is a failure.
+    let (last_tried, why) = last_failure.map(|(addr, why)| (addr.to_string(), why)).unwrap_or_default();
+    let given = address.to_string();
+    // A hostname is shown with the IP address that was tried last.
+    let addr = if last_tried == given { given } else { format!("{given} ({last_tried})") };
     Err(DialError::Unreachable { addr, why })
 }
 

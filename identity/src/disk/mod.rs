@@ -23,6 +23,8 @@ const CHAIN: &str = "swarm-node.crt";
 const KEY: &str = "swarm-node.key";
 /// Our own files are below 4 KiB. A bundle of roots may be longer.
 const MAX_BYTES: u64 = 256 * 1_024;
+/// The permission bits that the key file must not have.
+const GROUP_AND_OTHERS: u32 = 0o077;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -61,11 +63,11 @@ impl NodeIdentity {
             return Ok(None);
         }
         let path = dir.join(KEY);
-        let key = sealing.unseal_file(read_key(&path)?).ok_or(StoreError::Locked { path })?;
+        let key_pem = sealing.unseal_file(read_key(&path)?).ok_or(StoreError::Locked { path })?;
         let chain = read_text(&dir.join(CHAIN))?;
         let root = read_text(&dir.join(ROOT))?;
         let invalid = |source| StoreError::Invalid { dir: dir.to_owned(), source };
-        let key = NodeKey::from_pem(&key).map_err(|e| invalid(e.into()))?;
+        let key = NodeKey::from_pem(&key_pem).map_err(|e| invalid(e.into()))?;
         let identity = Self::new(key, &chain, &root).map_err(invalid)?;
         if has_private_key(&chain) || has_private_key(&root) {
             identity.remove_ca_key_from_files(dir);
@@ -118,7 +120,7 @@ impl NodeIdentity {
 fn read_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, StoreError> {
     let file = open(path)?;
     let mode = file.metadata().map_err(io_error("stat", path))?.mode() & 0o7777;
-    if mode & 0o077 != 0 {
+    if mode & GROUP_AND_OTHERS != 0 {
         return Err(StoreError::Exposed { path: path.to_owned(), mode });
     }
     read(file, path)

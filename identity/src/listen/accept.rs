@@ -80,7 +80,7 @@ impl Handshaker {
     async fn handshake(
         &self,
         (tcp, addr): (TcpStream, SocketAddr),
-        waits_for_turn: &AtomicBool,
+        is_spared: &AtomicBool,
     ) -> Result<Conn, AcceptError> {
         // Small responses are sent at once. If the kernel refuses the option, they are only slower.
         let _ = tcp.set_nodelay(true);
@@ -88,14 +88,14 @@ impl Handshaker {
         let handshake = async {
             match tcp.peek(&mut [0]).await {
                 Ok(0) | Err(_) => Err(AcceptError::Left),
-                Ok(_) => Ok(self.turns.run(waits_for_turn, acceptor.accept(tcp)).await?),
+                Ok(_) => Ok(self.turns.run(is_spared, acceptor.accept(tcp)).await?),
             }
         };
         let io = timeout(self.deadline, handshake).await.map_err(|_| AcceptError::Slow)??;
         let holder = self.certificate_holder(&io)?;
-        let limiter =
+        let connection_limiter =
             if holder.is_some() { &self.connections.members } else { &self.connections.unauthenticated };
-        let permit = limiter.enter(addr.ip()).ok_or(AcceptError::Full)?;
+        let permit = connection_limiter.enter(addr.ip()).ok_or(AcceptError::Full)?;
         let remaining_lifetime = self.remaining_lifetime(holder.as_ref());
         let receive_limiter =
             holder.is_none().then(|| ReceiveLimiter::new(self.unauthenticated_rate, Instant::now()));
@@ -114,6 +114,7 @@ impl Handshaker {
         Ok(Conn::new(io, ConnectedPeer { addr, peer, user }, state))
     }
 
+    /// How long a connection may stay open: until the client's certificate expires, or a fixed time if it has none.
     fn remaining_lifetime(&self, holder: Option<&CertificateHolder>) -> Duration {
         let Some(holder) = holder else { return self.unauthenticated_lifetime };
         let until = UNIX_EPOCH + Duration::from_millis(holder.expires_ms());
@@ -139,10 +140,10 @@ impl Handshaker {
     async fn accept_and_queue(
         &self,
         accepted: (TcpStream, SocketAddr),
-        waits_for_turn: &AtomicBool,
+        is_spared: &AtomicBool,
         queues: &Queues,
     ) -> Result<(), AcceptError> {
-        let conn = self.handshake(accepted, waits_for_turn).await?;
+        let conn = self.handshake(accepted, is_spared).await?;
         let queue =
             if conn.caller().is_unauthenticated() { &queues.unauthenticated } else { &queues.members };
         match timeout(self.deadline, queue.send(conn)).await {
@@ -201,11 +202,16 @@ fn spawn_handshake(
 /// host has run out of a resource, accept fails again at once, and without a pause the loop would use the
 /// whole CPU.
 pub fn pause_after(error: &io::Error, failures: u32) -> Duration {
-    let exhausted = [Errno::EMFILE, Errno::ENFILE, Errno::ENOBUFS, Errno::ENOMEM];
-    match error.raw_os_error().map(Errno::from_raw) {
-        Some(errno) if !exhausted.contains(&errno) => Duration::ZERO,
-        _ => Duration::from_millis(10 << failures.min(6)).min(Duration::from_millis(500)),
+    const OUT_OF_RESOURCES: [Errno; 4] = [Errno::EMFILE, Errno::ENFILE, Errno::ENOBUFS, Errno::ENOMEM];
+    const FIRST_PAUSE_MS: u64 = 10;
+    const MAX_DOUBLINGS: u32 = 6;
+    const MAX_PAUSE: Duration = Duration::from_millis(500);
+    let errno = error.raw_os_error().map(Errno::from_raw);
+    let concerns_one_connection = errno.is_some_and(|errno| !OUT_OF_RESOURCES.contains(&errno));
+    if concerns_one_connection {
+        return Duration::ZERO;
     }
+    Duration::from_millis(FIRST_PAUSE_MS << failures.min(MAX_DOUBLINGS)).min(MAX_PAUSE)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Limits the number of connections that wait for their client: to finish the handshake, or to send a request.
 //!
-//! A new connection always gets a slot, by evicting an old one if necessary. Connections are counted in groups, for example by
+//! If no slot is free, a new connection evicts an old one. Connections are counted in groups, for example by
 //! address. If the client's group is at its limit, the oldest connection of that group is evicted. If all slots are in use,
 //! the oldest connection of the largest group is. Honest clients proceed quickly, so this mostly evicts idle connections.
 //!
@@ -10,13 +10,14 @@
 
 use super::limits::Cap;
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_util::sync::CancellationToken;
 
-/// The connections that wait for their callers. `G` identifies a group of callers whose connections are
+/// The connections that wait for their clients. `G` identifies a group of clients whose connections are
 /// counted together.
 pub struct PendingConnections<G: Group> {
     cap: Cap,
@@ -27,7 +28,7 @@ pub trait Group: Copy + Ord + Hash {}
 impl<G: Copy + Ord + Hash> Group for G {}
 
 struct Slots<G> {
-    next: u64,
+    next_number: u64,
     total: usize,
     /// The connections of each group, by number. Each new one gets a higher number, so the first is the oldest.
     by_group: HashMap<G, BTreeMap<u64, Connection>>,
@@ -39,20 +40,21 @@ struct Connection {
     is_spared: Arc<AtomicBool>,
 }
 
-/// Whether spared connections may be ended for a new one.
+/// Which connections may be evicted for a new one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Spared {
-    MayEnd,
-    Stay,
+enum Evictable {
+    Any,
+    OnlyIdle,
 }
 
-/// When a slot is needed, the connection with the greatest rank is evicted. The fields are compared in order.
+/// When a slot is needed, the connection with the greatest rank is evicted. Every `Idle` is greater than every `Spared`. Both hold the
+/// connection's number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
-    /// False for a spared connection, so those rank lowest.
-    waits_for_caller: bool,
-    /// Greatest for the newest of the spared connections, and for the oldest of the others.
-    order: u64,
+enum Rank {
+    /// The newest connection is the greatest.
+    Spared(u64),
+    /// The connection waits for its client. The oldest is the greatest.
+    Idle(Reverse<u64>),
 }
 
 /// A connection that may be evicted. The greatest one is chosen, so `rank` is the first field.
@@ -66,9 +68,9 @@ struct Victim<G> {
 impl Connection {
     fn rank(&self, number: u64) -> Rank {
         if self.is_spared.load(Ordering::Relaxed) {
-            Rank { waits_for_caller: false, order: number }
+            Rank::Spared(number)
         } else {
-            Rank { waits_for_caller: true, order: u64::MAX - number }
+            Rank::Idle(Reverse(number))
         }
     }
 }
@@ -80,27 +82,30 @@ pub struct PendingConnection<G: Group> {
     number: u64,
     /// Canceled when a newer connection takes the slot.
     pub ended: CancellationToken,
-    /// Set this while the connection is to be spared.
+    /// Set this while the connection waits for this host, or once its client is known. It is then evicted last.
     pub is_spared: Arc<AtomicBool>,
 }
 
 impl<G: Group> PendingConnections<G> {
     /// `cap.per_address` is the limit of one group.
     pub fn new(cap: Cap) -> Arc<Self> {
-        Arc::new(Self { cap, slots: Mutex::new(Slots { next: 0, total: 0, by_group: HashMap::new() }) })
+        Arc::new(Self {
+            cap,
+            slots: Mutex::new(Slots { next_number: 0, total: 0, by_group: HashMap::new() }),
+        })
     }
 
     /// Takes a slot, from another connection if none is free.
     pub fn enter(self: &Arc<Self>, group: G) -> PendingConnection<G> {
         let mut slots = self.slots.lock();
-        slots.make_room(group, self.cap, Spared::MayEnd);
+        slots.make_room(group, self.cap, Evictable::Any);
         self.occupy(&mut slots, group)
     }
 
-    /// Like [`Self::enter`], but returns `None` if a spared connection would have to be ended.
+    /// Like [`Self::enter`], but never evicts a spared connection. Returns `None` if there is no other way to get a slot.
     pub fn enter_unless_spared(self: &Arc<Self>, group: G) -> Option<PendingConnection<G>> {
         let mut slots = self.slots.lock();
-        if !slots.make_room(group, self.cap, Spared::Stay) {
+        if !slots.make_room(group, self.cap, Evictable::OnlyIdle) {
             return None;
         }
         Some(self.occupy(&mut slots, group))
@@ -108,8 +113,8 @@ impl<G: Group> PendingConnections<G> {
 
     fn occupy(self: &Arc<Self>, slots: &mut Slots<G>, group: G) -> PendingConnection<G> {
         let connection = Connection::default();
-        let number = slots.next;
-        slots.next += 1;
+        let number = slots.next_number;
+        slots.next_number += 1;
         slots.total += 1;
         slots.by_group.entry(group).or_default().insert(number, connection.clone());
         let Connection { ended, is_spared } = connection;
@@ -122,12 +127,12 @@ impl<G: Group> PendingConnections<G> {
 }
 
 impl<G: Group> Slots<G> {
-    /// Ends a connection if there is no slot for a new one of this group. Returns false if none may be ended.
-    fn make_room(&mut self, group: G, cap: Cap, spared: Spared) -> bool {
+    /// Evicts a connection if there is no slot for a new one of this group. Returns whether there is a slot now.
+    fn make_room(&mut self, group: G, cap: Cap, evictable: Evictable) -> bool {
         let victim = if self.by_group.get(&group).map_or(0, BTreeMap::len) >= cap.per_address {
-            self.victim_in(group, spared)
+            self.victim_in(group, evictable)
         } else if self.total >= cap.total {
-            self.victim_in_largest_group(spared)
+            self.victim_in_largest_group(evictable)
         } else {
             return true;
         };
@@ -138,21 +143,22 @@ impl<G: Group> Slots<G> {
         true
     }
 
-    fn victim_in(&self, group: G, spared: Spared) -> Option<Victim<G>> {
+    fn victim_in(&self, group: G, evictable: Evictable) -> Option<Victim<G>> {
         let connections = self.by_group.get(&group)?.iter();
         let victim = connections
             .map(|(number, connection)| Victim { rank: connection.rank(*number), group, number: *number })
             .max()?;
-        (victim.rank.waits_for_caller || spared == Spared::MayEnd).then_some(victim)
+        let is_idle = matches!(victim.rank, Rank::Idle(_));
+        (is_idle || evictable == Evictable::Any).then_some(victim)
     }
 
-    /// Chooses the connection to end from the group with the most connections. If several groups are that
+    /// Chooses the connection to evict from the group with the most connections. If several groups are that
     /// large, it chooses their connection with the greatest rank.
-    fn victim_in_largest_group(&self, spared: Spared) -> Option<Victim<G>> {
+    fn victim_in_largest_group(&self, evictable: Evictable) -> Option<Victim<G>> {
         let victims = self
             .by_group
             .iter()
-            .filter_map(|(group, connections)| Some((connections.len(), self.victim_in(*group, spared)?)));
+            .filter_map(|(group, connections)| Some((connections.len(), self.victim_in(*group, evictable)?)));
         victims.max().map(|(_, victim)| victim)
     }
 

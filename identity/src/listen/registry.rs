@@ -17,8 +17,9 @@ pub struct Connections {
     pub(super) unauthenticated: Arc<ConnectionLimiter>,
     pub(super) members: Arc<ConnectionLimiter>,
     nodes: Arc<Mutex<HashMap<NodeId, NodeConnections>>>,
-    all: CancellationToken,
-    per_node: usize,
+    /// The parent of every `cut` token, so canceling it closes all connections.
+    cut_all: CancellationToken,
+    max_per_node: usize,
     handshake_counters: Arc<HandshakeCounters>,
 }
 
@@ -52,8 +53,8 @@ impl Connections {
             unauthenticated: ConnectionLimiter::new(limits.unauthenticated),
             members: ConnectionLimiter::new(limits.members),
             nodes: Arc::default(),
-            all: CancellationToken::new(),
-            per_node: limits.per_node,
+            cut_all: CancellationToken::new(),
+            max_per_node: limits.per_node,
             handshake_counters: Arc::default(),
         }
     }
@@ -77,8 +78,8 @@ impl Connections {
     /// Closes all connections of a node immediately. The node can connect again while its certificate is
     /// valid. The permission table decides what the node may do then.
     pub fn close_node(&self, node: NodeId) {
-        // The token is canceled while the lock is held, because a `RegisteredConnection` that is dropped
-        // sees by its token that its entry was removed.
+        // `RegisteredConnection::drop` takes a canceled token to mean that the entry is gone. So both must
+        // happen under one lock.
         let mut nodes = self.nodes.lock();
         if let Some(entry) = nodes.remove(&node) {
             entry.cut.cancel();
@@ -89,7 +90,7 @@ impl Connections {
     pub fn close_all(&self) {
         let mut nodes = self.nodes.lock();
         nodes.clear();
-        self.all.cancel();
+        self.cut_all.cancel();
     }
 
     /// `None` if the node has reached its limit.
@@ -97,14 +98,14 @@ impl Connections {
         let Some(node) = node else {
             return Some(RegisteredConnection {
                 connections: self.clone(),
-                node,
-                cut: self.all.child_token(),
+                node: None,
+                cut: self.cut_all.child_token(),
             });
         };
         let mut nodes = self.nodes.lock();
         let entry =
-            nodes.entry(node).or_insert_with(|| NodeConnections { cut: self.all.child_token(), open: 0 });
-        if entry.open >= self.per_node {
+            nodes.entry(node).or_insert_with(|| NodeConnections { cut: self.cut_all.child_token(), open: 0 });
+        if entry.open >= self.max_per_node {
             return None;
         }
         entry.open += 1;

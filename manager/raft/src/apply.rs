@@ -26,6 +26,7 @@ pub struct Applier {
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshots: Arc<Snapshots>,
+    /// Publishes the index of `applied`.
     progress: watch::Sender<u64>,
     /// The state of the disk that holds the snapshots.
     disk: watch::Receiver<DiskState>,
@@ -44,7 +45,7 @@ impl Applier {
         Self { machine: Mutex::new(machine), applied: None, membership, snapshots, progress, disk }
     }
 
-    /// Returns `None` if nobody waits for the reply.
+    /// `awaited`: a proposer waits for the reply. Otherwise no reply is made. Raft's own entries have an empty reply.
     fn apply_entry(&mut self, entry: Entry, awaited: bool) -> io::Result<Option<Reply>> {
         let index = entry.log_id.index;
         let machine = self.machine.get_mut();
@@ -112,9 +113,9 @@ impl RaftStateMachine<Types> for Applier {
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut replies = Vec::new();
-        let applied = self.apply_all(entries, &mut replies).await;
+        let result = self.apply_all(entries, &mut replies).await;
         self.report(&mut replies);
-        applied
+        result
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotEncoder {
@@ -140,8 +141,9 @@ impl RaftStateMachine<Types> for Applier {
         })?;
         let (snapshots, meta_to_save) = (self.snapshots.clone(), meta.clone());
         blocking(move || {
-            let is_saved = snapshots.is_newest(meta_to_save.last_log_id.as_ref())?;
-            if is_saved { Ok(()) } else { snapshots.save(&meta_to_save, &snapshot) }
+            // At startup, openraft installs the newest snapshot that is on disk.
+            let is_already_saved = snapshots.is_newest(meta_to_save.last_log_id.as_ref())?;
+            if is_already_saved { Ok(()) } else { snapshots.save(&meta_to_save, &snapshot) }
         })
         .await?;
         self.applied = meta.last_log_id;

@@ -31,7 +31,7 @@ impl MemberReport {
         self.acknowledged.last
     }
 
-    /// Returns what a member with this log has lost, if anything.
+    /// Called on the member that the report is about. Returns why its own log is outdated, or `None` if it has everything reported.
     pub fn missing_from(&self, own: &Acknowledged) -> Option<String> {
         if self.removed {
             return Some("this Raft member was replaced by a later one".to_owned());
@@ -40,22 +40,21 @@ impl MemberReport {
         let has_same_leader = own.vote.is_some_and(|vote| vote.leader_id == reported_vote.leader_id);
         if has_same_leader {
             let last = self.acknowledged.last?;
-            return (next_index(&own.last) <= last.index)
-                .then(|| format!("it has acknowledged entry {}", last.index));
+            let is_entry_lost = next_index(&own.last) <= last.index;
+            return is_entry_lost.then(|| format!("it has acknowledged entry {}", last.index));
         }
         // Entries are not compared here, because a later leader may have removed those that were not committed.
-        let has_later_vote = own.vote.is_some_and(|vote| may_follow(vote, reported_vote));
+        let has_later_vote = own.vote.is_some_and(|vote| can_come_after(vote, reported_vote));
         if has_later_vote {
-            None
-        } else {
-            Some(format!("it has voted in term {}", reported_vote.leader_id.term))
+            return None;
         }
+        Some(format!("it has voted in term {}", reported_vote.leader_id.term))
     }
 }
 
 /// True if a member can have the vote `later` after `earlier`. Within one term it votes only once, but it follows the winner of the
 /// election (a `committed` vote) even if it has voted for another candidate.
-fn may_follow(later: Vote, earlier: Vote) -> bool {
+fn can_come_after(later: Vote, earlier: Vote) -> bool {
     (later.leader_id.term, later.committed) > (earlier.leader_id.term, earlier.committed)
 }
 
@@ -67,6 +66,7 @@ impl MemberReports {
     /// Notes that the member has given this vote, and has the log of its leader up to `last` on disk.
     pub fn note(&self, member: u64, vote: Vote, last: Option<LogId>) {
         let mut members = self.0.lock();
+        // The map overflows only with members that are long gone. Current members are noted again with their next response.
         if members.len() >= MAX_MEMBERS && !members.contains_key(&member) {
             members.clear();
         }
@@ -74,7 +74,7 @@ impl MemberReports {
         let known_leader = known.vote.map(|vote| vote.leader_id);
         if known_leader == Some(vote.leader_id) {
             known.last = known.last.max(last);
-        } else if known.vote.is_none_or(|known| may_follow(vote, known)) {
+        } else if known.vote.is_none_or(|known_vote| can_come_after(vote, known_vote)) {
             *known = Acknowledged { vote: Some(vote), last };
         }
     }

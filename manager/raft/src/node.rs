@@ -42,7 +42,8 @@ pub const MAX_COMMAND_BYTES: usize = 1024 * 1024;
 /// How long a leader that stops, or whose disk is full, waits for another one to take over.
 const HAND_OVER: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for Raft to stop, and then for the log's files to be closed.
-const CLOSING: Duration = Duration::from_secs(5);
+const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A running Raft node. Clones are handles to the same node.
 #[derive(Clone)]
@@ -100,8 +101,8 @@ impl RaftNode {
     /// meantime. Until this returns, the ring of `key` must contain the earlier keys, also after a restart. If the log
     /// reports an error, this manager has stopped.
     pub async fn change_key(&self, key: &StoreKey) -> io::Result<()> {
-        let (snapshots, sealing) = (self.inner.snapshots.clone(), key.clone());
-        tokio::task::spawn_blocking(move || snapshots.change_key(&sealing))
+        let (snapshots, key_for_snapshots) = (self.inner.snapshots.clone(), key.clone());
+        tokio::task::spawn_blocking(move || snapshots.change_key(&key_for_snapshots))
             .await
             .map_err(io::Error::other)??;
         self.inner.log.change_key(key.clone()).await
@@ -134,12 +135,8 @@ impl RaftNode {
     }
 
     async fn ask_for_read_index(&self) -> Result<u64, ReadError> {
-        match timeout(
-            self.inner.request_timeout(),
-            self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex),
-        )
-        .await
-        {
+        let confirmation = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        match timeout(self.inner.request_timeout(), confirmation).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(error)) => Err(openraft_errors::read_error(error)),
             Err(_) => Err(ReadError::NoQuorum),
@@ -163,8 +160,8 @@ impl RaftNode {
         if self.inner.caught_up.load(Ordering::Relaxed) {
             return Ok(());
         }
-        // Do not wait for the end of the log: it moves under load, and a new leader may have removed uncommitted
-        // entries.
+        // The target is the end of the log as it was at the start, because the current end moves under load. It is lower
+        // if a new leader has since removed uncommitted entries.
         let target_index = move |metrics: &RaftMetrics<Types>| {
             metrics.last_log_index.map_or(at_start, |last| last.min(at_start))
         };
@@ -303,16 +300,16 @@ impl RaftNode {
         {
             tracing::warn!(%error, "could not transfer leadership before stopping");
         }
-        if timeout(CLOSING, self.inner.raft.shutdown()).await.is_err() {
-            tracing::warn!("Raft did not stop within {CLOSING:?}");
+        if timeout(CLOSE_DEADLINE, self.inner.raft.shutdown()).await.is_err() {
+            tracing::warn!("Raft did not stop within {CLOSE_DEADLINE:?}");
         }
         let closed = async {
             while !self.inner.log.is_closed() {
-                tokio::time::sleep(Duration::from_millis(2)).await;
+                tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
             }
         };
-        if timeout(CLOSING, closed).await.is_err() {
-            tracing::warn!("the Raft log was not closed within {CLOSING:?}");
+        if timeout(CLOSE_DEADLINE, closed).await.is_err() {
+            tracing::warn!("the Raft log was not closed within {CLOSE_DEADLINE:?}");
         }
     }
 }

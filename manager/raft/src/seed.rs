@@ -60,7 +60,7 @@ impl PreparedRaftDir {
     /// Moves the directory to its final path, which must be empty or missing. After a crash it is there completely or
     /// not at all. Blocks.
     pub fn install(self) -> Result<(), SeedError> {
-        self.synced(|| match fs::rename(&self.dir, &self.final_path) {
+        self.rename_durably(|| match fs::rename(&self.dir, &self.final_path) {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
                 Err(io::Error::other("manager state already exists"))
             }
@@ -71,8 +71,8 @@ impl PreparedRaftDir {
     /// Exchanges the directory with the existing one. After a crash either the old or the new one is in place. Then
     /// moves the old one to the returned path, and replaces any directory that an earlier call has left there. Blocks.
     pub fn replace(self) -> Result<PathBuf, SeedError> {
-        let kept = beside(&self.final_path, ".old");
-        self.synced(|| {
+        let old_path = beside(&self.final_path, ".old");
+        self.rename_durably(|| {
             renameat2(
                 AT_FDCWD,
                 self.dir.as_path(),
@@ -81,14 +81,16 @@ impl PreparedRaftDir {
                 RenameFlags::RENAME_EXCHANGE,
             )?;
             sync(parent(&self.final_path))?;
-            remove(&kept)?;
-            fs::rename(&self.dir, &kept)
+            // After the exchange, the old directory is at `self.dir`.
+            remove(&old_path)?;
+            fs::rename(&self.dir, &old_path)
         })?;
-        Ok(kept)
+        Ok(old_path)
     }
 
-    fn synced(&self, step: impl FnOnce() -> io::Result<()>) -> Result<(), SeedError> {
-        let work = sync_tree(&self.dir).and_then(|()| step()).and_then(|()| sync(parent(&self.final_path)));
+    /// Syncs the prepared directory, runs `rename`, and syncs the parent directory so that the new name survives a crash.
+    fn rename_durably(&self, rename: impl FnOnce() -> io::Result<()>) -> Result<(), SeedError> {
+        let work = sync_tree(&self.dir).and_then(|()| rename()).and_then(|()| sync(parent(&self.final_path)));
         work.map_err(|error| self.failed(error.to_string()))
     }
 
@@ -139,9 +141,10 @@ fn sync(path: &Path) -> io::Result<()> {
 fn sync_tree(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => sync_tree(&entry.path())?,
-            false => sync(&entry.path())?,
+        if entry.file_type()?.is_dir() {
+            sync_tree(&entry.path())?;
+        } else {
+            sync(&entry.path())?;
         }
     }
     sync(dir)

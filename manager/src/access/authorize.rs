@@ -321,6 +321,7 @@ fn node_role(
         // step of leaving changes the role.
         Some(_) if method == Method::LeaveRaft => Role::Manager,
         Some(node) => node.role,
+        // This manager has no records yet, so the certificate alone decides.
         None if needs_certificate_only(method) && records.cluster().is_none() => identity.role,
         // These calls need a join token, not a certificate.
         None if permits(method, CallerRole::Anonymous) => return Ok(CallerRole::Anonymous),
@@ -341,9 +342,10 @@ pub fn authorise_by_certificate(caller: &CallingNode, method: Method) -> Result<
         Role::Manager => CallerRole::Manager,
         Role::Worker => CallerRole::Worker,
     };
-    match needs_certificate_only(method) && permits(method, caller_role) {
-        true => Ok(()),
-        false => Err(Denied::NotPermitted { method, caller_role }),
+    if needs_certificate_only(method) && permits(method, caller_role) {
+        Ok(())
+    } else {
+        Err(Denied::NotPermitted { method, caller_role })
     }
 }
 

@@ -34,24 +34,25 @@ impl Claim<'_> {
             check_host_name(self.hostname).map_err(|e| e.to_string())?;
         }
         if before.is_none_or(|node| node.addr != self.addr) {
-            self.check_host("address", self.addr)?;
+            self.check_usable("address", self.addr)?;
         }
-        if before.is_some_and(|node| node.data_path_addr == self.data_path_addr) {
-            return Ok(());
+        if before.is_none_or(|node| node.data_path_addr != self.data_path_addr) {
+            self.check_usable("data-path address", self.data_path_addr)?;
+            let others: Vec<&Node> = nodes.filter(|node| node.id != self.node && is_member(node)).collect();
+            self.check_family(&others)?;
+            self.check_owner(&others)?;
         }
-        self.check_host("data-path address", self.data_path_addr)?;
-        let others: Vec<&Node> = nodes.filter(|node| node.id != self.node && is_member(node)).collect();
-        self.check_family(&others)?;
-        self.check_owner(&others)
+        Ok(())
     }
 
-    fn check_host(&self, what: &str, ip: IpAddr) -> Result<(), String> {
+    fn check_usable(&self, what: &str, ip: IpAddr) -> Result<(), String> {
         let kind = match ip {
             _ if ip.is_unspecified() => "unspecified",
             _ if ip.is_multicast() => "multicast",
             IpAddr::V4(v4) if v4.is_broadcast() => "broadcast",
             IpAddr::V4(v4) if v4.is_link_local() => "link-local",
             IpAddr::V6(v6) if v6.is_unicast_link_local() => "link-local",
+            // Loopback is usable only by a node on this manager's own host.
             _ if ip.is_loopback() && !self.from.to_canonical().is_loopback() => "loopback",
             _ => return Ok(()),
         };
@@ -77,12 +78,12 @@ impl Claim<'_> {
     }
 
     /// Rejects an address that belongs to another node that is Ready, because packets would go to that node. If the
-    /// connection itself comes from the address, this host has it now, so the claim is accepted. But connections of all
-    /// hosts behind one NAT gateway can come from the same address.
+    /// connection itself comes from the address, the claiming node has it now, so the claim is accepted. That does not
+    /// hold behind a NAT gateway, where the connections of several hosts come from the same address.
     fn check_owner(&self, others: &[&Node]) -> Result<(), String> {
         let ip = self.data_path_addr;
-        let host_has_address = ip == self.from.to_canonical() && !self.is_translated;
-        if host_has_address || ip.is_loopback() {
+        let claimant_has_address = ip == self.from.to_canonical() && !self.is_translated;
+        if claimant_has_address || ip.is_loopback() {
             return Ok(());
         }
         match others.iter().find(|node| node.data_path_addr == ip && node.status.state == NodeState::Ready) {

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// How many bytes at the end of a file are searched for an incomplete line. Longer than any single write.
-const TAIL: u64 = 1 << 20;
+const TAIL_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -57,6 +57,7 @@ impl Files {
             Some(open) => open,
             None => self.open_file()?,
         };
+        // An empty file takes the lines even if they exceed the limit, because rotating it would not help.
         if open.size > 0 && open.size + added > self.limits.bytes {
             drop(open);
             self.rotate()?;
@@ -99,15 +100,15 @@ impl Files {
 
     fn rotate(&self) -> io::Result<()> {
         for number in (1..self.limits.older).rev() {
-            rename_if_exists(&self.older(number), &self.older(number + 1))?;
+            rename_if_exists(&self.rotated_path(number), &self.rotated_path(number + 1))?;
         }
-        match self.limits.older {
-            0 => fs::remove_file(self.path()),
-            _ => rename_if_exists(&self.path(), &self.older(1)),
+        if self.limits.older == 0 {
+            return fs::remove_file(self.path());
         }
+        rename_if_exists(&self.path(), &self.rotated_path(1))
     }
 
-    fn older(&self, number: u32) -> PathBuf {
+    fn rotated_path(&self, number: u32) -> PathBuf {
         self.dir.join(format!("{}.{number}", self.name))
     }
 }
@@ -118,10 +119,10 @@ fn identity(meta: &Metadata) -> (u64, u64) {
 
 /// The length of the file without an incomplete last line, which an interrupted write leaves.
 fn length_of_complete_lines(file: &mut File, size: u64) -> io::Result<u64> {
-    let from = size.saturating_sub(TAIL);
+    let from = size.saturating_sub(TAIL_BYTES);
     let mut tail = Vec::new();
     file.seek(SeekFrom::Start(from))?;
-    file.take(TAIL).read_to_end(&mut tail)?;
+    file.take(TAIL_BYTES).read_to_end(&mut tail)?;
     let end = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
     Ok(from + end as u64)
 }

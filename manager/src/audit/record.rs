@@ -50,14 +50,17 @@ pub fn local<R>(request: &Request<R>) -> CallerInfo {
 }
 
 fn remote<R>(request: &Request<R>, replica: &StateReplica) -> CallerInfo {
-    let (connection, addr) = CallOrigin::connection(request);
+    // If a manager forwarded the call, that manager is the direct caller.
+    let (direct_caller, addr) = CallOrigin::connection(request);
     let from = addr.map_or_else(String::new, |addr| addr.to_string());
     match CallOrigin::of(request).ok().and_then(|origin| origin.forwarded) {
         Some(caller) => {
-            let via = Some(name(&connection, replica));
+            let via = Some(name(&direct_caller, replica));
             CallerInfo { who: name(&caller, replica), from, via, kind: kind(&caller) }
         }
-        None => CallerInfo { who: name(&connection, replica), from, via: None, kind: kind(&connection) },
+        None => {
+            CallerInfo { who: name(&direct_caller, replica), from, via: None, kind: kind(&direct_caller) }
+        }
     }
 }
 
@@ -141,8 +144,8 @@ struct Missing<'a> {
 }
 
 impl Record {
-    /// Whether the rate limit applies to this record. Beyond the limit, records are only counted. For callers
-    /// without a certificate it applies to every call that did not succeed, because such a call achieved nothing.
+    /// Whether the rate limit applies to this record. Beyond the limit, records are only counted. A call that
+    /// succeeded is always written. Failures are limited too if the caller has no certificate, because anybody can cause them.
     pub fn is_rate_limited(&self) -> bool {
         match self.who.kind {
             CallerKind::Local => false,
@@ -151,7 +154,8 @@ impl Record {
         }
     }
 
-    /// Whether this record goes to `others.log`. An attacker can cause any number of such records.
+    /// Whether this record goes to `others.log`. An attacker can cause any number of such records, which must not push the
+    /// operators' records out of their file.
     pub fn belongs_to_others_file(&self) -> bool {
         self.who.kind == CallerKind::Node || self.is_rate_limited()
     }
@@ -200,7 +204,7 @@ fn cut(text: &str) -> &str {
 fn json_len(c: char) -> usize {
     match c {
         '"' | '\\' => 2,
-        c if is_control_character(c) => 6,
+        c if is_control_character(c) => r"\u0000".len(),
         c => c.len_utf8(),
     }
 }

@@ -10,14 +10,16 @@ pub trait AuditSummary {
 /// Maximum number of objects of one request that are listed by name. For the others, only their number is given.
 const MAX_NAMED: usize = 5;
 
-fn listed<'a>(what: &str, names: impl ExactSizeIterator<Item = &'a str>) -> String {
+/// `a, b, c, d, e and 2 more`.
+fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let count = names.len();
     let named: Vec<&str> = names.take(MAX_NAMED).collect();
     let more = count.saturating_sub(MAX_NAMED);
     let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!("{what} {}{rest}", named.join(", "))
+    format!("{}{rest}", named.join(", "))
 }
 
+/// ` rack=7 zone=b`, with a leading space, or nothing if there are no labels.
 fn pairs(map: &std::collections::BTreeMap<String, String>) -> String {
     let named: String =
         map.iter().take(MAX_NAMED).map(|(key, value)| format!(" {}", pair(key, value))).collect();
@@ -63,13 +65,13 @@ impl AuditSummary for v1::RenewExpiredRequest {
 
 impl AuditSummary for v1::UpdateClusterRequest {
     fn audit_summary(&self) -> String {
-        let setting = |name: &str, value: Option<u64>| value.map(|ms| format!("{name} {ms} ms"));
+        let duration = |name: &str, value: Option<u64>| value.map(|ms| format!("{name} {ms} ms"));
         let count = |name: &str, value: Option<u64>| value.map(|count| format!("{name} {count}"));
         let named = [
-            setting("certificate expiry", self.cert_expiry_ms),
-            setting("grace", self.cert_grace_ms),
-            setting("heartbeat", self.heartbeat_ms),
-            setting("key rotation", self.key_rotation_ms),
+            duration("certificate expiry", self.cert_expiry_ms),
+            duration("grace", self.cert_grace_ms),
+            duration("heartbeat", self.heartbeat_ms),
+            duration("key rotation", self.key_rotation_ms),
             count("snapshot interval", self.snapshot_interval),
             count("old snapshots", self.max_snapshots.map(u64::from)),
             count("log entries kept", self.log_entries_kept),
@@ -140,9 +142,9 @@ impl AuditSummary for v1::RemoveUserRequest {
 
 impl AuditSummary for v1::UpdateNodeRequest {
     fn audit_summary(&self) -> String {
-        let role = match role(self.role) {
+        let new_role = match role(self.role) {
             "" => String::new(),
-            role => format!(" role={role}"),
+            name => format!(" role={name}"),
         };
         let availability = match v1::Availability::try_from(self.availability) {
             Ok(v1::Availability::Active) => " availability=active",
@@ -151,11 +153,12 @@ impl AuditSummary for v1::UpdateNodeRequest {
             Ok(v1::Availability::Unspecified) | Err(_) => "",
         };
         let removed: Vec<String> = self.labels_remove.iter().map(|label| format!("-{label}")).collect();
-        let removed_labels = match removed.is_empty() {
-            true => String::new(),
-            false => listed("", removed.iter().map(String::as_str)),
+        let removed_labels = if removed.is_empty() {
+            String::new()
+        } else {
+            format!(" {}", list(removed.iter().map(String::as_str)))
         };
-        format!("node {}{role}{availability}{}{removed_labels}", self.reference, pairs(&self.labels_add))
+        format!("node {}{new_role}{availability}{}{removed_labels}", self.reference, pairs(&self.labels_add))
     }
 }
 
@@ -213,13 +216,13 @@ impl AuditSummary for v1::CreateEndpointsRequest {
         let describe =
             |endpoint: &v1::NewEndpoint| format!("{} on network {}", endpoint.name, endpoint.network);
         let named: Vec<String> = self.endpoints.iter().map(describe).collect();
-        listed("endpoints", named.iter().map(String::as_str))
+        format!("endpoints {}", list(named.iter().map(String::as_str)))
     }
 }
 
 impl AuditSummary for v1::ReleaseEndpointsRequest {
     fn audit_summary(&self) -> String {
-        listed("endpoints", self.ids.iter().map(String::as_str))
+        format!("endpoints {}", list(self.ids.iter().map(String::as_str)))
     }
 }
 

@@ -17,7 +17,9 @@ const MAX_BATCH_LINES: usize = 64;
 const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Writer {
+    /// The calls of operators and users.
     operators: LogFile,
+    /// The calls of nodes, and rate-limited rejections.
     others: LogFile,
     counters: Arc<LineCounters>,
     /// When the log last said how many rejections were not written.
@@ -27,8 +29,8 @@ pub struct Writer {
 /// A log file and whether it can be written.
 struct LogFile {
     files: Files,
-    /// The last write failed, and the daemon's log says so.
-    failed: bool,
+    /// Keeps a series of failures from being logged more than once.
+    has_last_write_failed: bool,
 }
 
 /// The lines of the next write.
@@ -55,8 +57,10 @@ impl Batch {
 
 impl Writer {
     pub fn new(dir: &Path, name: &'static str, counters: Arc<LineCounters>) -> Self {
-        let file =
-            |name| LogFile { files: Files::new(dir.to_owned(), name, Limits::default()), failed: false };
+        let file = |name| LogFile {
+            files: Files::new(dir.to_owned(), name, Limits::default()),
+            has_last_write_failed: false,
+        };
         Self { operators: file(name), others: file(OTHERS), counters, refusals_reported_at: None }
     }
 
@@ -86,7 +90,8 @@ impl Writer {
         let counters = &self.counters;
         for (file, lines) in [(&mut self.operators, &batch.operators), (&mut self.others, &batch.others)] {
             let count = lines.len() as u64;
-            if file.append(lines) {
+            let is_written = file.append(lines);
+            if is_written {
                 counters.written.fetch_add(count, Ordering::Relaxed);
             } else {
                 counters.lose(count);
@@ -119,6 +124,7 @@ impl Writer {
             return;
         }
         self.refusals_reported_at = Some(now);
+        // The counts are kept until they are in the file.
         let unreported = self.counters.refusals.lock().unreported();
         let line = |(who, count): &(String, u64)| {
             missing(Some(who), *count, "further refusals of this caller were not written")
@@ -144,14 +150,14 @@ impl LogFile {
         if lines.is_empty() {
             return true;
         }
-        let done = self.files.append(&lines.join("\n"));
-        if let Err(error) = &done
-            && !self.failed
+        let result = self.files.append(&lines.join("\n"));
+        if let Err(error) = &result
+            && !self.has_last_write_failed
         {
             let path = self.files.path();
             tracing::error!(%error, path = %path.display(), "cannot write the audit log; its records are counted as lost");
         }
-        self.failed = done.is_err();
-        done.is_ok()
+        self.has_last_write_failed = result.is_err();
+        result.is_ok()
     }
 }

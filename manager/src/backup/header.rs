@@ -14,7 +14,7 @@ const FIXED_BYTES: usize = 12;
 pub const SALT_BYTES: usize = 16;
 pub const TAG_BYTES: usize = 16;
 /// Length of this version's fields: cost (three numbers), salt, number of encrypted bytes, proof of the passphrase.
-const FIELDS_BYTES: usize = 12 + SALT_BYTES + 8 + TAG_BYTES;
+const FIELDS_BYTES: usize = 3 * size_of::<u32>() + SALT_BYTES + size_of::<u64>() + TAG_BYTES;
 pub const HEADER_BYTES: usize = FIXED_BYTES + FIELDS_BYTES + SHA256_OUTPUT_LEN;
 /// No version may have a longer header.
 const MAX_HEADER_BYTES: usize = 4 * 1024;

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 /// Size of one piece before encryption. Two of them fit into one message.
 pub const PIECE_BYTES: usize = 1 << 20;
 /// The number from which the nonce of the header's proof is made.
-const PROOF: u64 = u64::MAX;
+const PROOF_NONCE: u64 = u64::MAX;
 
 /// The cost of trying one passphrase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +33,7 @@ impl Cost {
 
     /// Checked before a key is derived, because a file must not exhaust its reader's memory or time.
     pub fn is_within_limits(self) -> bool {
+        // Argon2 needs at least 8 KiB for each lane.
         (8..=512 * 1024).contains(&self.kib)
             && (1..=64).contains(&self.passes)
             && (1..=64).contains(&self.lanes)
@@ -58,6 +59,7 @@ impl Sealer {
         }
         let salt = random::bytes();
         let key = derive(passphrase.text(), &salt, cost).ok_or(BackupError::Seal)?;
+        // The proof covers only the fields before it, so its placeholder does not matter.
         let mut header = Header { cost, salt, length, proof: [0; TAG_BYTES] };
         header.proof = proof(&key, &header)?;
         Ok(Self { key, header: header.to_bytes(), plain, next: None })
@@ -68,6 +70,7 @@ impl Sealer {
         file_bytes(self.plain.len() as u64)
     }
 
+    /// Encrypts the piece with this number. `None` after the last one.
     fn piece(&self, number: u64) -> Option<Result<Vec<u8>, BackupError>> {
         let at = usize::try_from(number).ok()?.checked_mul(PIECE_BYTES)?;
         let rest = self.plain.get(at..).filter(|rest| !rest.is_empty())?;
@@ -143,7 +146,8 @@ fn derive(passphrase: &str, salt: &[u8; SALT_BYTES], cost: Cost) -> Option<LessS
 
 fn proof(key: &LessSafeKey, header: &Header) -> Result<[u8; TAG_BYTES], BackupError> {
     let aad = Aad::from(header.before_proof());
-    let tag = key.seal_in_place_separate_tag(nonce(PROOF), aad, &mut []).map_err(|_| BackupError::Seal)?;
+    let tag =
+        key.seal_in_place_separate_tag(nonce(PROOF_NONCE), aad, &mut []).map_err(|_| BackupError::Seal)?;
     tag.as_ref().try_into().map_err(|_| BackupError::Seal)
 }
 
@@ -152,9 +156,10 @@ fn file_bytes(length: u64) -> u64 {
     HEADER_BYTES as u64 + length + length.div_ceil(PIECE_BYTES as u64) * TAG_BYTES as u64
 }
 
+/// Four zero bytes, then `number` in big-endian order.
 fn nonce(number: u64) -> Nonce {
     let mut bytes = [0; 12];
-    let (_, low) = bytes.split_at_mut(4);
-    low.copy_from_slice(&number.to_be_bytes());
+    let (_zeros, counter) = bytes.split_at_mut(4);
+    counter.copy_from_slice(&number.to_be_bytes());
     Nonce::assume_unique_for_key(bytes)
 }

@@ -89,7 +89,7 @@ pub struct Proposer {
 
 enum Attempt {
     Done(Done),
-    /// Not done. Try again, perhaps at another manager.
+    /// The command was certainly not carried out. Try again, perhaps at another manager.
     NotNow,
     /// The command may have been carried out. It is safe to repeat it with the same request ID.
     Unconfirmed,
@@ -204,7 +204,9 @@ impl Proposer {
         let needed = command.level();
         self.replica.read(|state| match state.cluster().map(|cluster| cluster.feature_level) {
             Some(level) if needed > level => {
-                Err(LevelTooLow { needed, level, old: managers_below_level(state, &BTreeMap::new(), needed) })
+                // No manager has been asked for its level here, so only the records count.
+                let reported = BTreeMap::new();
+                Err(LevelTooLow { needed, level, old: managers_below_level(state, &reported, needed) })
             }
             _ => Ok(()),
         })
@@ -231,6 +233,7 @@ impl Proposer {
             client.propose(message).await.map_err(|status| self.classify_leader_error(member, status))
         };
         match while_it_leads(&self.raft, member, deadline, call).await {
+            // The leader changed or the deadline passed while the call was under way.
             None => Attempt::Unconfirmed,
             Some(Err(attempt)) => attempt,
             Some(Ok(response)) => {
@@ -262,6 +265,7 @@ impl Proposer {
             Code::ResourceExhausted | Code::OutOfRange => {
                 Attempt::Failed(ProposeFailed::TooLarge(status.message().to_owned()))
             }
+            // The connection may have failed after the leader received the command.
             _ => {
                 self.links.failed(member);
                 Attempt::Unconfirmed

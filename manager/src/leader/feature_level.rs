@@ -26,13 +26,14 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
         return;
     }
     let heard = super::heard_managers(status);
-    let levels = |state: &State| {
+    let recorded_levels = |state: &State| {
         state.nodes().filter(|node| node.reads_log()).map(|node| (node.id, node.features)).collect()
     };
-    if !backoff.try_begin((heard.clone(), ctx.replica.read(levels)), Instant::now()) {
+    if !backoff.try_begin((heard.clone(), ctx.replica.read(recorded_levels)), Instant::now()) {
         return;
     }
     let me = ctx.me().node;
+    // The lineage is a placeholder: `next_feature_level` reads this manager's own from the state.
     let mut reports = vec![ManagerReport { node: me, lineage: Lineage::default(), features: own_level }];
     // Each manager is asked for its level, because this manager's record may be wrong. It is too low if this manager
     // had an older release until now, which dropped the field. It is too high if the other manager was rolled back.
@@ -60,7 +61,7 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
 pub struct ManagerReport {
     pub node: NodeId,
     pub lineage: Lineage,
-    /// 0 if the manager has responded with its epochs only.
+    /// The manager's feature level. 0 if it did not report one.
     pub features: u32,
 }
 
@@ -78,7 +79,8 @@ pub fn next_feature_level(
         .map(|report| (report.node, report.features))
         .collect();
     let level_of = |node: &Node| reported_levels.get(&node.id).copied().unwrap_or(node.features);
-    let level = state.nodes().filter(|node| node.reads_log()).map(level_of).min()?.min(own);
+    let lowest_level = state.nodes().filter(|node| node.reads_log()).map(level_of).min()?;
+    let level = lowest_level.min(own);
     let Lineage { epoch, past } = latest_lineage(cluster.lineage(), reports);
     let features = state.nodes().map(|node| (node.id, level_of(node))).collect();
     (cluster.feature_level < level).then_some((level, LeaderRecords { epoch, features, past }))

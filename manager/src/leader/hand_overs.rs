@@ -28,7 +28,8 @@ pub async fn run_hand_overs(ctx: Arc<ManagerContext>, stop: CancellationToken) {
 
 async fn finish_hand_overs(ctx: &ManagerContext) {
     let mut changes = ctx.replica.watch_hand_overs();
-    let (mut batches, mut tasks_in_progress) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut batches = FuturesUnordered::new();
+    let mut tasks_in_progress = BTreeSet::new();
     loop {
         tokio::select! {
             Ok(()) = changes.changed() => {}
@@ -66,12 +67,16 @@ async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
     tasks
 }
 
-/// Waits for the acknowledgments of the nodes. If a node cannot acknowledge, this waits for all of
+/// Waits until the nodes acknowledge that their rules no longer send to `tasks`. If a node cannot acknowledge, this waits for all of
 /// `ACKNOWLEDGE_WITHIN`, which is probably enough for that node to load its rules.
 async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
     let (begun, deadline) = (Instant::now(), Instant::now() + ACKNOWLEDGE_WITHIN);
     let (revision, nodes) = ctx.replica.read(|state| (state.revision(), state.nodes_to_acknowledge(tasks)));
-    let Some(nodes) = nodes else { return sleep_until(deadline).await };
+    let Some(nodes) = nodes else {
+        // A node runs an older release or has just lost its session, so it cannot acknowledge.
+        sleep_until(deadline).await;
+        return;
+    };
     match timeout_at(deadline, acknowledgements::wait_for_all(ctx, revision, nodes)).await {
         Ok(Ok(())) => {
             tracing::debug!(tasks = tasks.len(), after = ?begun.elapsed(), "all nodes have rules without stopping tasks")
@@ -93,10 +98,12 @@ async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
 async fn expire_addresses(ctx: &ManagerContext) {
     loop {
         sleep(EXPIRY_INTERVAL).await;
-        if leader_now(&ctx.raft) == Leader::Here
-            && ctx.replica.read(|state| state.has_expired_addresses(now_ms()))
-            && let Err(reason) = ctx.write_own(Command::ExpireRetiredAddresses).await
-        {
+        let is_due = leader_now(&ctx.raft) == Leader::Here
+            && ctx.replica.read(|state| state.has_expired_addresses(now_ms()));
+        if !is_due {
+            continue;
+        }
+        if let Err(reason) = ctx.write_own(Command::ExpireRetiredAddresses).await {
             tracing::debug!(reason, "could not expire retired addresses yet");
         }
     }

@@ -93,6 +93,7 @@ impl Rounds {
         }
         let leads = current_leader == Leader::Here;
         if leads != self.leads {
+            // The leader watches other nodes than a follower does, so the grace periods begin again.
             self.liveness = Liveness::default();
         }
         self.leads = leads;
@@ -108,8 +109,8 @@ impl Rounds {
     }
 
     /// Forwards to the leader which nodes cannot be reached, as reported in sessions with this manager. An
-    /// empty list is sent once, to withdraw earlier reports. If a message is lost, the next round repeats it,
-    /// or the reports expire.
+    /// empty list is sent once, to withdraw earlier reports. If reports are lost, the next round repeats them.
+    /// If the withdrawal is lost, they expire on the leader.
     async fn forward_reports(&mut self, ctx: &ManagerContext, leader: &Member) {
         let reports = ctx.no_answer_reports.own_reports();
         if reports.is_empty() && !self.leader_has_reports {
@@ -143,10 +144,10 @@ impl Rounds {
                 grace_periods,
             )
         });
-        let records = changes
+        let proposals = changes
             .into_iter()
             .map(|change| record_state_change(ctx, change, unreachable.contains(&change.node)));
-        futures::stream::iter(records).buffer_unordered(PARALLEL_PROPOSALS).collect::<()>().await;
+        futures::stream::iter(proposals).buffer_unordered(PARALLEL_PROPOSALS).collect::<()>().await;
     }
 }
 
@@ -157,9 +158,10 @@ async fn record_state_change(
     is_unreachable: bool,
 ) {
     let session = ctx.replica.read(|s| s.session(&node).map(|session| session.id));
-    let message = match is_unreachable {
-        true => "no manager has heard from it, and other nodes have no answer from it",
-        false => "no manager has heard from it",
+    let message = if is_unreachable {
+        "no manager has heard from it, and other nodes have no answer from it"
+    } else {
+        "no manager has heard from it"
     };
     let message = message.to_owned();
     if let Err(e) = ctx.propose_own(Command::SetNodeStatus { node, state, message, session }).await {
@@ -181,8 +183,8 @@ struct ManagerView {
 }
 
 impl ManagerView {
-    /// The leader updates all nodes. Another manager updates only those that have a session with it, according to the
-    /// record.
+    /// The leader updates all nodes. Another manager updates only the Ready nodes that have a session with it,
+    /// according to the record.
     fn is_responsible_for(&self, state: &State, node: &Node) -> bool {
         let has_session_here = state.session(&node.id).is_some_and(|session| session.manager == self.me);
         self.leads || (has_session_here && node.status.state == NodeState::Ready)
@@ -220,29 +222,34 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
         if let Departure::Remove { raft_id } = departure
             && let Err(reason) = check_remaining_quorum(ctx, &status, raft_id).await
         {
-            return tracing::warn!(
+            tracing::warn!(
                 raft_id,
                 reason,
                 "keeping a manager in Raft, because the others would have no quorum without it"
             );
+            return;
         }
-        let done = match departure {
+        let result = match departure {
             Departure::HandOver { to } => ctx.raft.transfer_leader(to).await,
             Departure::Remove { raft_id } => ctx.raft.remove(raft_id).await,
             Departure::Blocked { raft_id, host } => {
-                return tracing::debug!(
+                tracing::debug!(
                     raft_id,
                     host,
                     "keeping a manager in Raft, because the others would have no quorum without it or none could replace it as leader"
                 );
+                return;
             }
         };
-        match done {
+        match result {
             Ok(()) => {
                 *backoff = Backoff::default();
                 tracing::info!(?departure, "removing a manager");
             }
-            Err(e) => return tracing::warn!(?departure, reason = %e, "could not remove a manager yet"),
+            Err(e) => {
+                tracing::warn!(?departure, reason = %e, "could not remove a manager yet");
+                return;
+            }
         }
         if leader_now(&ctx.raft) != Leader::Here {
             return;

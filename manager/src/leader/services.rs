@@ -18,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 const RETRY: Duration = Duration::from_millis(250);
 /// The pause stays that short for this many rejections in a row, and then doubles up to `RECHECK`.
 const QUICK_RETRIES: u32 = 16;
+/// Enough for `RETRY` to reach `RECHECK`.
+const MAX_DOUBLINGS: u32 = 8;
 /// How often all services are planned without a change, in case an event was lost.
 const RECHECK: Duration = Duration::from_secs(60);
 /// A service is not planned again for this multiple of the time that its last plan took. So the many reports of a large service share
@@ -42,8 +44,8 @@ struct Schedule {
 impl Schedule {
     /// Makes the service due at `at` or at the end of its pause, whichever is later, unless it is due sooner.
     fn plan_at(&mut self, at: Instant) {
-        let at = self.not_before.map_or(at, |not_before| at.max(not_before));
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+        let after_pause = self.not_before.map_or(at, |not_before| at.max(not_before));
+        self.due = Some(self.due.map_or(after_pause, |due| due.min(after_pause)));
     }
 
     fn retry_after_rejection(&mut self, id: ServiceId, reason: &str) {
@@ -53,7 +55,7 @@ impl Schedule {
         } else {
             tracing::debug!(service = %id, reason, "could not update the tasks of a service yet");
         }
-        let doublings = self.rejections.saturating_sub(QUICK_RETRIES).min(8);
+        let doublings = self.rejections.saturating_sub(QUICK_RETRIES).min(MAX_DOUBLINGS);
         self.plan_at(Instant::now() + (RETRY * (1 << doublings)).min(RECHECK));
     }
 }
@@ -65,23 +67,24 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
         let clock_origin = Instant::now();
         let mut schedules = BTreeMap::<ServiceId, Schedule>::new();
         let mut leads = false;
-        let mut recheck = clock_origin + RECHECK;
+        let mut next_recheck = clock_origin + RECHECK;
         loop {
-            let next = schedules.values().filter_map(|schedule| schedule.due).fold(recheck, Instant::min);
-            // An error means that nothing has changed, but something is due.
-            let _ = tokio::time::timeout_at(next, changes.changed()).await;
+            let wake_at =
+                schedules.values().filter_map(|schedule| schedule.due).fold(next_recheck, Instant::min);
+            // Wait for a change, or until something is due.
+            let _ = tokio::time::timeout_at(wake_at, changes.changed()).await;
             let was_leader = leads;
             leads = leader_now(&ctx.raft) == Leader::Here;
             let (changed, now) = (ctx.replica.service_changes().take(), Instant::now());
             if !leads {
                 schedules.clear();
-                recheck = now + RECHECK;
+                next_recheck = now + RECHECK;
                 continue;
             }
             let mut services = changed.services;
             // A new leader plans all services, because it does not know how far the last one got.
-            if changed.all || !was_leader || recheck <= now {
-                recheck = now + RECHECK;
+            if changed.all || !was_leader || next_recheck <= now {
+                next_recheck = now + RECHECK;
                 ctx.replica.read(|state| services.extend(state.services().map(|service| service.id)));
             }
             if changed.has_freed_resources {
@@ -107,7 +110,7 @@ async fn plan_due_services(
     let mut removed = Vec::new();
     for (id, schedule) in schedules.iter_mut() {
         if schedule.due.is_some_and(|due| due <= now) {
-            let exists = advance(ctx, *id, schedule, clock_origin).await;
+            let exists = plan_service(ctx, *id, schedule, clock_origin).await;
             if !exists {
                 removed.push(*id);
             }
@@ -119,7 +122,7 @@ async fn plan_due_services(
 }
 
 /// Plans a service once and proposes the commands. Returns false if the service is gone.
-async fn advance(
+async fn plan_service(
     ctx: &ManagerContext,
     id: ServiceId,
     schedule: &mut Schedule,
@@ -151,6 +154,7 @@ async fn advance(
     match propose_all(ctx, plan.commands).await {
         Ok(()) => {
             schedule.rejections = 0;
+            // The commands have changed the state, so the next step may be possible.
             if has_commands {
                 schedule.plan_at(Instant::now());
             }
@@ -160,11 +164,13 @@ async fn advance(
     true
 }
 
-/// A task that is rejected does not hold up the others: the error is returned after all commands.
+/// Stops at the first command that fails. A command that succeeds may still reject single tasks. That does not hold up the others:
+/// such an error is returned after all commands.
 async fn propose_all(ctx: &ManagerContext, commands: Vec<Command>) -> Result<(), String> {
     let mut result = Ok(());
     for command in commands {
-        if let Reply::Placed { refused } = ctx.write_own(command).await?.reply
+        let reply = ctx.write_own(command).await?.reply;
+        if let Reply::Placed { refused } = reply
             && let Some((_, refusal)) = refused.first()
         {
             result = Err(refusal.to_string());

@@ -24,9 +24,10 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
     let work = async {
         let (mut lag, mut timer) = (Lag::default(), ProblemTimer::default());
         loop {
-            let pause = match ctx.peers.other_epochs.is_quorum_in_doubt() {
-                true => heartbeat(&ctx).min(epochs::RECHECK_QUORUM_AFTER),
-                false => heartbeat(&ctx),
+            let pause = if ctx.peers.other_epochs.is_quorum_in_doubt() {
+                heartbeat(&ctx).min(epochs::RECHECK_QUORUM_AFTER)
+            } else {
+                heartbeat(&ctx)
             };
             tokio::time::sleep(pause).await;
             let (quorum, leader_applied) = quorum_and_leader(&ctx.peers).await;
@@ -34,10 +35,12 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
             ctx.peers.other_epochs.note_quorum_check(has_quorum, ctx.raft.timing().longest_election());
             let (now, timeout) = (Instant::now(), heartbeat(&ctx) * STALE_AFTER);
             let behind_for = lag.update(leader_applied, ctx.raft.status().applied, now);
-            let is_disk_full = ctx.raft.disk() != DiskState::Writable;
-            let problem = problem(has_quorum, is_disk_full, behind_for >= timeout);
+            let is_disk_unwritable = ctx.raft.disk() != DiskState::Writable;
+            let is_behind = behind_for >= timeout;
+            let problem = problem(has_quorum, is_disk_unwritable, is_behind);
+            let problem_for = timer.update(problem, now);
             // `Behind` needs no timer: it is only reported once the lag has lasted for the timeout.
-            let has_lasted = timer.update(problem, now) >= timeout || problem == Some(EndReason::Behind);
+            let has_lasted = problem_for >= timeout || problem == Some(EndReason::Behind);
             let lasting_problem = if has_lasted { problem } else { None };
             update_sessions(&ctx, lasting_problem).await;
         }
@@ -52,10 +55,10 @@ fn heartbeat(ctx: &ManagerContext) -> Duration {
 }
 
 /// Why this manager does not learn of changes.
-fn problem(has_quorum: bool, is_disk_full: bool, is_behind: bool) -> Option<EndReason> {
+fn problem(has_quorum: bool, is_disk_unwritable: bool, is_behind: bool) -> Option<EndReason> {
     if !has_quorum {
         Some(EndReason::Stale)
-    } else if is_disk_full {
+    } else if is_disk_unwritable {
         Some(EndReason::Full)
     } else if is_behind {
         Some(EndReason::Behind)
@@ -79,6 +82,7 @@ async fn update_sessions(ctx: &ManagerContext, problem: Option<EndReason>) {
             }
             sessions.end_all(problem);
         }
+        // There is no problem, or no other manager would serve the workers better.
         _ => {
             sessions.set_refusal(None);
         }
@@ -95,8 +99,8 @@ async fn has_better_manager(ctx: &ManagerContext) -> bool {
     })
 }
 
-/// How long this manager has been behind the leader: an entry that the leader had applied at the start of this time
-/// is still missing here.
+/// Measures how long this manager has been behind the leader. Holds an index that the leader had applied and this manager
+/// had not, and when that was seen. Once this manager reaches that index, the measurement starts again.
 #[derive(Debug, Default)]
 struct Lag(Option<(u64, Instant)>);
 

@@ -26,10 +26,10 @@ pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerE
     let mut last_error = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
     loop {
         for addr in managers {
-            match attempt(manager, addr).await {
+            match join_raft_at_address(manager, addr).await {
                 Ok(()) => return wait_for_state(manager, deadline).await,
-                Err(status) if is_final(&status) => return Err(ManagerError::Refused(status)),
-                Err(status) => last_error = status,
+                Err(status) if is_transient(&status) => last_error = status,
+                Err(status) => return Err(ManagerError::Refused(status)),
             }
         }
         if Instant::now() + PAUSE >= deadline || managers.is_empty() {
@@ -39,15 +39,15 @@ pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerE
     }
 }
 
-/// True if this response is a decision. False if another manager, or the same one later, may respond differently.
-fn is_final(status: &Status) -> bool {
-    !matches!(
+/// True if another manager, or the same one later, may respond differently.
+fn is_transient(status: &Status) -> bool {
+    matches!(
         status.code(),
         Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Unknown | Code::Cancelled
     )
 }
 
-async fn attempt(manager: &Manager, addr: &str) -> Result<(), Status> {
+async fn join_raft_at_address(manager: &Manager, addr: &str) -> Result<(), Status> {
     let ctx = &manager.ctx;
     let channel =
         Dialler::new(ctx.peers.credentials.clone()).to_manager(addr).await.map_err(|e| e.to_status())?;
@@ -84,7 +84,7 @@ pub async fn undo_join(manager: &Manager, managers: &[String]) {
     let mut last_error = "no manager was specified".to_owned();
     while Instant::now() < deadline {
         for addr in managers {
-            match timeout_at(deadline, ask_to_remove_from_raft(manager, addr)).await {
+            match timeout_at(deadline, leave_raft_at_address(manager, addr)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(status)) => last_error = status.message().to_owned(),
                 Err(_) => last_error = format!("{addr} did not respond in time"),
@@ -98,7 +98,7 @@ pub async fn undo_join(manager: &Manager, managers: &[String]) {
     );
 }
 
-async fn ask_to_remove_from_raft(manager: &Manager, addr: &str) -> Result<(), Status> {
+async fn leave_raft_at_address(manager: &Manager, addr: &str) -> Result<(), Status> {
     let dialler = Dialler::new(manager.ctx.peers.credentials.clone());
     let channel = dialler.to_manager(addr).await.map_err(|e| e.to_status())?;
     match MembershipClient::new(channel).leave_raft(v1::LeaveRaftRequest {}).await {
@@ -127,7 +127,7 @@ pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
         match try_leave(manager, force).await {
             Ok(LeaveStep::Done) => return Ok(()),
             Ok(LeaveStep::Again) => {}
-            Err(ManagerError::Refused(status)) if !is_final(&status) => last_error = status,
+            Err(ManagerError::Refused(status)) if is_transient(&status) => last_error = status,
             Err(_) if force => {
                 let refused_since = *first_refusal.get_or_insert_with(Instant::now);
                 if refused_since.elapsed() >= FORCE_AFTER {
@@ -145,14 +145,15 @@ pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
 async fn try_leave(manager: &Manager, force: bool) -> Result<LeaveStep, ManagerError> {
     let ctx = &manager.ctx;
     let status = ctx.raft.status();
-    if status.voters.keys().all(|id| *id == status.id) {
+    let is_last_voter = status.voters.keys().all(|id| *id == status.id);
+    if is_last_voter {
         return if force { Ok(LeaveStep::Done) } else { Err(ManagerError::LastManager) };
     }
     match leader(&status) {
         Leader::Here => hand_over(manager, &status).await.map(|()| LeaveStep::Again),
         Leader::Nowhere => ask_all_voters(manager, &status).await,
-        Leader::There(member) => match ask_to_remove(manager, &member, LEAVE_DEADLINE).await {
-            Err(ManagerError::Refused(refused)) if !is_final(&refused) => {
+        Leader::There(member) => match leave_raft_at_member(manager, &member, LEAVE_DEADLINE).await {
+            Err(ManagerError::Refused(refused)) if is_transient(&refused) => {
                 ask_all_voters(manager, &status).await
             }
             result => result,
@@ -164,13 +165,13 @@ async fn try_leave(manager: &Manager, force: bool) -> Result<LeaveStep, ManagerE
 /// and its own status names none or the last one. The other voters know the leader.
 async fn ask_all_voters(manager: &Manager, status: &RaftStatus) -> Result<LeaveStep, ManagerError> {
     let others = status.voters.iter().filter(|(id, _)| **id != status.id);
-    let calls = others.map(|(_, member)| ask_to_remove(manager, member, ASK_DEADLINE));
+    let calls = others.map(|(_, member)| leave_raft_at_member(manager, member, ASK_DEADLINE));
     let results = futures::future::join_all(calls).await;
     let is_removed = results.iter().any(|result| matches!(result, Ok(LeaveStep::Done)));
     Ok(if is_removed { LeaveStep::Done } else { LeaveStep::Again })
 }
 
-async fn ask_to_remove(
+async fn leave_raft_at_member(
     manager: &Manager,
     member: &Member,
     deadline: Duration,
@@ -193,18 +194,20 @@ async fn ask_to_remove(
 /// manager is recorded as a worker first, so that nobody hands leadership back to it.
 async fn hand_over(manager: &Manager, status: &RaftStatus) -> Result<(), ManagerError> {
     let ctx = &manager.ctx;
-    if !status.voters.keys().any(|id| *id != status.id && status.heard.contains(id)) {
+    let another_voter_responds = status.voters.keys().any(|id| *id != status.id && status.heard.contains(id));
+    if !another_voter_responds {
         return Err(ManagerError::Refused(Status::failed_precondition(
             "no other manager could become leader; start the others first, or leave with `--force`",
         )));
     }
     record_as_worker(ctx, ctx.me().node).await.map_err(ManagerError::Refused)?;
-    let Some(next_leader) = ctx.replica.read(|state| next_leader(status, state)) else {
+    let Some(successor) = ctx.replica.read(|state| next_leader(status, state)) else {
         return Err(ManagerError::Refused(Status::unavailable(
             "the remaining managers are not connected yet; try again shortly",
         )));
     };
-    match manager.ctx.raft.transfer_leader(next_leader).await {
+    match manager.ctx.raft.transfer_leader(successor).await {
+        // The next attempt to leave finds out who leads now.
         Ok(()) | Err(MemberError::NotLeader(_) | MemberError::Unknown) => Ok(()),
         Err(e @ (MemberError::Refused(_) | MemberError::Stopped(_))) => {
             Err(ManagerError::Refused(Status::unavailable(e.to_string())))

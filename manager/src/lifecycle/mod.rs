@@ -271,7 +271,7 @@ impl Manager {
     }
 
     /// Changes the address that this manager advertises. The other managers are told, and the leader then updates
-    /// the record.
+    /// the record. `moves` counts this manager's address changes, so that the others can tell which address is newer.
     pub fn set_advertised_address(&self, advertise: SocketAddr, moves: u64) {
         self.ctx.peers.links.forget_all();
         self.ctx.peers.addresses.set_own(advertise, moves);
@@ -347,7 +347,8 @@ impl Manager {
     /// How this manager's files should be locked. `Unknown` after a restart until this manager has caught up,
     /// so that an old setting is not applied again.
     pub async fn wanted_lock(&self) -> WantedLock {
-        if self.ctx.raft.wait_recovered(Duration::ZERO).await.is_err() {
+        let has_caught_up = self.ctx.raft.wait_recovered(Duration::ZERO).await.is_ok();
+        if !has_caught_up {
             return WantedLock::Unknown;
         }
         self.ctx.replica.read(|state| match state.cluster() {

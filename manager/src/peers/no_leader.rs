@@ -35,7 +35,7 @@ pub async fn explain_missing_leader(
                 name: name.clone(),
                 stays: has_manager_role(replica, peer.node),
                 answers: answer.is_some(),
-                misses_this_one: answer.as_ref().is_some_and(|answer| answer.misses_caller),
+                cannot_reach_this_one: answer.as_ref().is_some_and(|answer| answer.misses_caller),
                 leads_without_this_one: answer.is_some_and(|answer| answer.leads && answer.caller.is_none()),
             });
         }
@@ -74,25 +74,26 @@ struct OtherManager {
     /// The other manager is not being demoted.
     stays: bool,
     answers: bool,
-    /// The other manager says that it cannot reach this one at its advertised address.
-    misses_this_one: bool,
+    /// The other manager says so about this manager's advertised address.
+    cannot_reach_this_one: bool,
     /// The other manager leads with a majority, and no longer has this manager on record.
     leads_without_this_one: bool,
 }
 
 /// `stays`: this manager is not being demoted, by its own record, which may be out of date.
-fn no_leader_reason(stays: bool, managers: usize, others: &[OtherManager]) -> NoLeaderReason {
+fn no_leader_reason(stays: bool, manager_count: usize, others: &[OtherManager]) -> NoLeaderReason {
     let leaders = names_where(others, |other| other.leads_without_this_one);
     if !leaders.is_empty() {
         return NoLeaderReason::Demoted(leaders.join(", "));
     }
+    // A manager that is being demoted is not needed if a majority of the remaining ones respond.
     let staying = others.iter().filter(|other| other.stays).count();
     let successors = names_where(others, |other| other.stays && other.answers);
     if !stays && successors.len() > staying / 2 {
         return NoLeaderReason::Demoted(successors.join(", "));
     }
     let responding: Vec<&OtherManager> = others.iter().filter(|other| other.answers).collect();
-    if !responding.is_empty() && responding.iter().all(|other| other.misses_this_one) {
+    if !responding.is_empty() && responding.iter().all(|other| other.cannot_reach_this_one) {
         return NoLeaderReason::WrongAddress;
     }
     let silent = names_where(others, |other| !other.answers);
@@ -100,7 +101,7 @@ fn no_leader_reason(stays: bool, managers: usize, others: &[OtherManager]) -> No
         return NoLeaderReason::NotElected;
     }
     NoLeaderReason::NoAnswer(format!(
-        "{} of {managers} managers are not responding: {}",
+        "{} of {manager_count} managers are not responding: {}",
         silent.len(),
         silent.join(", ")
     ))
@@ -115,7 +116,13 @@ mod tests {
     use super::*;
 
     fn other(name: &str, (stays, answers, leads_without_this_one): (bool, bool, bool)) -> OtherManager {
-        OtherManager { name: name.to_owned(), stays, answers, misses_this_one: false, leads_without_this_one }
+        OtherManager {
+            name: name.to_owned(),
+            stays,
+            answers,
+            cannot_reach_this_one: false,
+            leads_without_this_one,
+        }
     }
 
     /// Regression: a manager that was just demoted reported a lost quorum and advised to force a new cluster.

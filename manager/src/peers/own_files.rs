@@ -30,11 +30,13 @@ pub async fn check_files(peers: Arc<Peers>, stop: CancellationToken) {
     if *peers.raft.watch_files().borrow() != FileStatus::Unchecked {
         return;
     }
-    if let Some(()) = stop.run_until_cancelled(ask_others(&peers)).await {
+    let has_finished = stop.run_until_cancelled(ask_others(&peers)).await.is_some();
+    if has_finished {
         peers.raft.confirm_files();
     }
 }
 
+/// Returns once all other voters have responded, or a grace period after a leader or a majority has.
 async fn ask_others(peers: &Peers) {
     let others = other_voters(peers).await;
     let voters = u32::try_from(others.len() + 1).unwrap_or(u32::MAX);
@@ -48,11 +50,16 @@ async fn ask_others(peers: &Peers) {
                 // `None`: all managers have responded.
                 let Some(leads) = response else { return };
                 answered += 1;
-                let grace = if leads { GRACE_WITH_LEADER } else { GRACE };
-                if leads || answered >= majority(voters) {
-                    let end = Instant::now() + grace;
-                    deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
-                }
+                let grace = if leads {
+                    GRACE_WITH_LEADER
+                } else if answered >= majority(voters) {
+                    GRACE
+                } else {
+                    continue;
+                };
+                // A later response can only shorten the wait.
+                let end = Instant::now() + grace;
+                deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
             }
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => return,
         }
@@ -73,7 +80,8 @@ async fn other_voters(peers: &Peers) -> Vec<ManagerPeer> {
     voters.values().filter_map(to_peer).filter(|peer| peer.node != peers.own_id()).collect()
 }
 
-/// Asks one manager until it responds. Returns whether it leads with a majority.
+/// Asks one manager until it responds, and lets Raft compare that manager's report with the log here, which marks the files
+/// as outdated if something is missing. Returns whether that manager leads with a majority.
 async fn ask(peers: &Peers, peer: &ManagerPeer) -> bool {
     loop {
         if let Some(response) = survey_manager(&peers.links, peer, survey_request(peers)).await {

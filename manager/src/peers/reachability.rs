@@ -27,6 +27,7 @@ const WRONG_ADDRESS: &str = "no answer at its address";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManagerReachability {
     leader: Option<u64>,
+    /// The Raft IDs of the managers that respond, to the leader or to this manager.
     heard: BTreeSet<u64>,
     /// Managers that report that they store no changes, and why.
     storage_problems: BTreeMap<u64, Presence>,
@@ -40,6 +41,7 @@ impl ManagerReachability {
     pub fn presence(&self, raft_id: u64) -> Presence {
         let leads = self.leader == Some(raft_id);
         let answers = leads || self.heard.contains(&raft_id);
+        // The first arm that applies wins: storage problems come before a wrong address.
         match self.storage_problems.get(&raft_id) {
             // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
             Some(problem @ (Presence::Outdated | Presence::DiskHangs)) => *problem,
@@ -104,12 +106,15 @@ async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachabil
         // The leader that Raft still names has no majority.
         known.leader = None;
     }
-    let is_asked = |node| !has_quorum || raft_id_of(status, node).is_some_and(|id| known.heard.contains(&id));
+    let responds_to_leader = |node| raft_id_of(status, node).is_some_and(|id| known.heard.contains(&id));
     let me = peers.own_id();
     // While the quorum stays lost, reuse the last responses instead of waiting for silent managers.
     let answers = match peers.last_answers.recent() {
         Some(answers) if quorum_was_lost && !has_quorum => answers,
-        _ => survey::survey_managers(peers, |node| node != me && is_asked(node)).await,
+        _ if has_quorum => {
+            survey::survey_managers(peers, |node| node != me && responds_to_leader(node)).await
+        }
+        _ => survey::survey_others(peers).await,
     };
     known.wrong_address = wrong_addresses(peers, status, survey::is_own_address_wrong(&answers));
     known.heard.extend(answers.iter().filter_map(|(peer, _)| raft_id_of(status, peer.node)));
@@ -140,12 +145,14 @@ fn storage_problems(peers: &Peers, status: &Status, answers: Answers) -> BTreeMa
     problems
 }
 
-/// The voters with a wrong address. `own`: whether this manager is one of them.
-fn wrong_addresses(peers: &Peers, status: &Status, own: bool) -> BTreeSet<u64> {
+/// The voters with a wrong address.
+fn wrong_addresses(peers: &Peers, status: &Status, is_own_wrong: bool) -> BTreeSet<u64> {
     let (book, now) = (peers.links.book(), Instant::now());
-    let is_wrong = |id: u64, member: &Member| match id == status.id {
-        true => own,
-        false => member.node.parse().is_ok_and(|node| book.has_wrong_address(node, now)),
+    let is_wrong = |id: u64, member: &Member| {
+        if id == status.id {
+            return is_own_wrong;
+        }
+        member.node.parse().is_ok_and(|node| book.has_wrong_address(node, now))
     };
     status.voters.iter().filter(|(id, member)| is_wrong(**id, member)).map(|(id, _)| *id).collect()
 }
@@ -159,7 +166,8 @@ async fn leader_reachability(peers: &Peers, status: &Status, deadline: Duration)
     to_reachability(status, answer)
 }
 
-/// Combines a Raft status with the leader's response. A leader that does not respond is not shown as the leader.
+/// Combines a Raft status with the leader's response: the Raft IDs that it hears from, and its last applied index.
+/// A leader that does not respond is not shown as the leader.
 fn to_reachability(status: &Status, answer: Option<(BTreeSet<u64>, u64)>) -> ManagerReachability {
     match answer {
         Some((mut heard, leader_applied)) => {

@@ -35,13 +35,14 @@ pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
             .replica
             .read(|state| state.node(&peers.own_id()).map(|me| me.hostname.clone()))
             .unwrap_or_default(),
-        caller: None,
         features: peers.features,
         disk_full: peers.raft.disk() != DiskState::Writable,
-        misses_caller: false,
-        caller_log: Vec::new(),
         outdated: has_outdated_files(peers),
         disk_hangs: peers.raft.disk() == DiskState::Hangs,
+        // These fields describe the caller, so the RPC handler sets them.
+        caller: None,
+        misses_caller: false,
+        caller_log: Vec::new(),
     }
 }
 
@@ -99,11 +100,13 @@ pub fn is_own_address_wrong(answers: &[(ManagerPeer, v1::SurveyResponse)]) -> bo
 pub async fn feature_levels(links: &Links, replica: &StateReplica) -> BTreeMap<NodeId, u32> {
     let calls = replica.read(State::managers).into_iter().map(|peer| async move {
         let answer = survey_manager(links, &peer, v1::SurveyRequest::default()).await?;
+        // 0 means that the manager did not report a level.
         (answer.features > 0).then_some((peer.node, answer.features))
     });
     futures::future::join_all(calls).await.into_iter().flatten().collect()
 }
 
+/// Asks one manager, over the open channel if that still works and otherwise over a new one. `None` if it does not respond in time.
 pub async fn survey_manager(
     links: &Links,
     peer: &ManagerPeer,
@@ -131,6 +134,7 @@ pub async fn check_quorum_without(peers: &Peers, leaving: NodeId) -> Result<(), 
     let answers = survey_all(&peers.links, &managers, me).await;
     let (mut silent, mut unwritable) = (Vec::new(), Vec::new());
     for ((peer, host), answer) in managers.iter().zip(answers) {
+        // `survey_all` does not ask this manager.
         let answer = if peer.node == me { Some(own_survey(peers)) } else { answer };
         let Some(answer) = answer else {
             silent.push(format!("{host} ({})", peer.addr));

@@ -70,12 +70,15 @@ impl Default for EventFeed {
 }
 
 impl EventFeed {
-    /// Starts to watch after the given state, where the history ends. `None`: there are too many watchers already.
+    /// Returns a watcher of the events after `state`, and the history up to `state`. `None`: there are too many watchers already.
     pub fn watch(&self, state: &State) -> Option<(Watcher, History)> {
         let slot = self.slots.clone().try_acquire_owned().ok()?;
         let mut known = self.known.lock();
         let items = self.sender.subscribe();
-        known.endpoints.get_or_insert_with(|| known_endpoints(state));
+        // The first watcher turns on the tracking of endpoints.
+        if known.endpoints.is_none() {
+            known.endpoints = Some(known_endpoints(state));
+        }
         Some((Watcher { items, stopped: self.stopped.clone(), _slot: slot }, self.history.lock().clone()))
     }
 
@@ -86,7 +89,8 @@ impl EventFeed {
         if self.sender.receiver_count() == 0 {
             known.endpoints = None;
         }
-        for event in events.iter().filter_map(|event| known.make_event(state, event)) {
+        for change in events {
+            let Some(event) = known.record_change(state, change) else { continue };
             let event = Arc::new(ClusterEvent { at_ms, ..event });
             if event.r#type != ENDPOINT {
                 let mut history = self.history.lock();
@@ -183,8 +187,9 @@ impl KnownObjects {
         }
     }
 
-    /// `None` for internal changes, and for those that another event of the same entry covers.
-    fn make_event(&mut self, state: &State, change: &Event) -> Option<ClusterEvent> {
+    /// Updates the known objects and returns the event for watchers. `None` for internal changes, and for those that another event
+    /// of the same entry covers.
+    fn record_change(&mut self, state: &State, change: &Event) -> Option<ClusterEvent> {
         match *change {
             Event::NodeChanged(id) => {
                 let now = state.node(&id)?.clone();
@@ -348,15 +353,17 @@ fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String
     changed_pairs(attributes_of(before), attributes_of(now))
 }
 
-/// `KEY.old` and `KEY.new` for each value that has changed.
+/// `KEY.old` and `KEY.new` for each value that has changed. Both arrays have the same keys in the same order.
 fn changed_pairs<const N: usize>(
     before: [(&str, String); N],
     now: [(&str, String); N],
 ) -> BTreeMap<String, String> {
     let mut attributes = BTreeMap::new();
-    for ((key, old), (_, new)) in before.into_iter().zip(now).filter(|(old, new)| old != new) {
-        attributes.insert(format!("{key}.old"), old);
-        attributes.insert(format!("{key}.new"), new);
+    for ((key, old), (_, new)) in before.into_iter().zip(now) {
+        if old != new {
+            attributes.insert(format!("{key}.old"), old);
+            attributes.insert(format!("{key}.new"), new);
+        }
     }
     attributes
 }
@@ -373,7 +380,8 @@ fn node_event(before: Option<&Node>, now: &Node) -> Option<ClusterEvent> {
     if !attributes.is_empty() {
         return Some(ClusterEvent { attributes, ..with_action("update") });
     }
-    if before.status.message == now.status.message || now.status.state != NodeState::Ready {
+    let has_new_message = now.status.state == NodeState::Ready && now.status.message != before.status.message;
+    if !has_new_message {
         return None;
     }
     if now.status.message.is_empty() {
@@ -393,7 +401,7 @@ fn node_changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
             ("address", node.addr.to_string()),
             ("hostname", node.hostname.clone()),
             ("version", node.version.clone()),
-            ("labels", labels(&node.labels)),
+            ("labels", joined_labels(&node.labels)),
         ]
     };
     let mut attributes = changed_pairs(attributes_of(before), attributes_of(now));
@@ -413,7 +421,7 @@ fn label_attributes(side: &str, labels: &Labels, others: &Labels) -> Vec<(String
     changed.map(|(key, value)| (format!("label.{key}.{side}"), value.to_string())).collect()
 }
 
-fn labels(labels: &Labels) -> String {
+fn joined_labels(labels: &Labels) -> String {
     let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     pairs.join(",")
 }

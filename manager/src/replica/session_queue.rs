@@ -29,13 +29,14 @@ impl Queue {
         Self { sent: revision, changes: Vec::new(), has_overflowed: false }
     }
 
-    /// Adds the changes of the entry at `index` for this node. Entries must come in order.
+    /// Adds the changes of the entry at `index` for this node. Entries must come in order. An entry that the node already has is ignored.
     pub fn push(&mut self, index: Revision, changes: Vec<Change>) {
         if self.has_overflowed || changes.is_empty() || index <= self.sent {
             return;
         }
         if self.changes.len() + changes.len() > MAX_CHANGES {
-            return self.overflow();
+            self.overflow();
+            return;
         }
         self.changes.extend(changes);
     }
@@ -52,9 +53,10 @@ impl Queue {
     }
 
     /// The revision that the node must acknowledge to show that it has all its changes up to `revision`. A node learns only of
-    /// revisions that change something for it.
+    /// revisions that change something for it. So if nothing waits to be sent, the last revision sent is enough.
     pub fn revision_covering(&self, revision: Revision) -> Revision {
-        if self.has_overflowed || !self.changes.is_empty() { revision } else { revision.min(self.sent) }
+        let is_all_sent = !self.has_overflowed && self.changes.is_empty();
+        if is_all_sent { revision.min(self.sent) } else { revision }
     }
 
     /// Returns all waiting changes as one message, which leads to the state's current revision. `members`: the changes of gossip members

@@ -14,10 +14,10 @@ use tokio::sync::{Notify, watch};
 
 /// Changes of gossip members wake all sessions only while at most this many are open. Otherwise each node that joins would cause a
 /// message to every other one. Sessions also look for such changes with each heartbeat.
-const MAX_WOKEN: usize = 100;
+const MAX_SESSIONS_TO_WAKE: usize = 100;
 /// After all sessions were woken, the next wake-up waits this long per open session. That limits these messages to a
 /// thousand a second.
-const MEMBERS_PAUSE: Duration = Duration::from_millis(1);
+const WAKE_PAUSE_PER_SESSION: Duration = Duration::from_millis(1);
 
 /// Why this manager ends a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct Outbox {
     wakeup: Notify,
     node_changed: Notify,
     ended: watch::Sender<Option<EndReason>>,
-    /// The revision that the node's kernel matches.
+    /// The last revision whose rules the node has loaded into its kernel.
     programmed: watch::Sender<Revision>,
 }
 
@@ -156,7 +156,9 @@ impl SessionRegistry {
     /// Rejects new sessions for this reason, or accepts them again (`None`). True: this is a change.
     pub fn set_refusal(&self, reason: Option<EndReason>) -> bool {
         let mut sessions = self.sessions.lock();
-        std::mem::replace(&mut sessions.refused, reason) != reason
+        let has_changed = sessions.refused != reason;
+        sessions.refused = reason;
+        has_changed
     }
 
     pub fn refusal(&self) -> Option<EndReason> {
@@ -179,11 +181,11 @@ impl SessionRegistry {
     /// Removes this session. False: the node has a newer session with this manager.
     pub fn close(&self, node: NodeId, outbox: &Arc<Outbox>) -> bool {
         let mut sessions = self.sessions.lock();
-        let current = sessions.open.get(&node).is_some_and(|open| Arc::ptr_eq(open, outbox));
-        if current {
+        let is_current = sessions.open.get(&node).is_some_and(|open| Arc::ptr_eq(open, outbox));
+        if is_current {
             sessions.open.remove(&node);
         }
-        current
+        is_current
     }
 
     /// The open session of this node.
@@ -219,8 +221,8 @@ impl SessionRegistry {
         }
         let mut sessions = self.sessions.lock();
         for event in events {
-            let affects_no_assignment = matches!(event, Event::NodeChanged(_) | Event::LockChanged);
-            if !affects_no_assignment {
+            let may_affect_assignments = !matches!(event, Event::NodeChanged(_) | Event::LockChanged);
+            if may_affect_assignments {
                 sessions.recent.push(index, *event);
             }
         }
@@ -244,12 +246,14 @@ impl SessionRegistry {
     /// Returns what a session has to send next. `state` is the current state.
     pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Next {
         let sent = outbox.queue.lock().sent();
-        let (members, must_send_revision) = {
+        // A node can resume with another manager only from a revision whose later events are still known. So an idle node gets the
+        // current revision before those events are dropped.
+        let (member_events, must_send_revision) = {
             let sessions = self.sessions.lock();
             (sessions.members.after(sent), sessions.recent.forgets_soon(sent))
         };
-        let Some(members) = members else { return Next::StartOver };
-        let changes = state.changes_for(node, &members);
+        let Some(member_events) = member_events else { return Next::StartOver };
+        let changes = state.changes_for(node, &member_events);
         outbox.queue.lock().take(state.revision(), changes, must_send_revision)
     }
 
@@ -293,10 +297,10 @@ impl Sessions {
     }
 
     fn wake_for_members(&mut self, now: Instant) {
-        if self.open.len() > MAX_WOKEN {
+        if self.open.len() > MAX_SESSIONS_TO_WAKE {
             return;
         }
-        let pause = MEMBERS_PAUSE.saturating_mul(u32::try_from(self.open.len()).unwrap_or(u32::MAX));
+        let pause = WAKE_PAUSE_PER_SESSION.saturating_mul(u32::try_from(self.open.len()).unwrap_or(u32::MAX));
         if self.woken.is_none_or(|woken| now.saturating_duration_since(woken) >= pause) {
             self.woken = Some(now);
             self.open.values().for_each(|outbox| outbox.wake());

@@ -69,7 +69,8 @@ impl StateReplica {
         let changes_roles = outcome.events.iter().any(|event| concerns_managers(&state, event));
         let settings = snapshot_settings(&state);
         let has_hand_overs = state.tasks_handing_over().next().is_some();
-        // Sending waits for receivers that borrow the old value, and one of them may be waiting for the state.
+        // Unlock before sending, or this could deadlock: a `watch` sender waits for receivers that borrow its value, and one of
+        // them may be waiting for the state.
         drop(state);
         if changes_roles {
             self.roles.send_modify(|count| *count += 1);
@@ -100,7 +101,7 @@ impl StateReplica {
         self.event_feed.reset(&current);
         self.service_changes.note_all();
         let (revision, settings) = (current.revision(), snapshot_settings(&current));
-        // As in `apply`.
+        // Unlock before sending, to avoid a deadlock: see `apply`.
         drop(current);
         self.roles.send_modify(|count| *count += 1);
         self.locks.send_modify(|count| *count += 1);
@@ -162,6 +163,7 @@ impl StateReplica {
         applies_to: Revision,
     ) -> Option<Assignment> {
         let results_in = state.revision();
+        // Revisions of different epochs cannot be compared.
         if applies_to >= results_in || state.cluster()?.lineage().epoch != epoch {
             return None;
         }

@@ -23,6 +23,7 @@ use crate::types::{LogId, Vote, next_index};
 
 /// The two sectors of the file are written in turn. If a write is torn, the other sector still has the previous value.
 const SECTOR: usize = 512;
+/// The cipher ties each record to a location, so that no other record can take its place.
 const SEAL_LOCATION: &[u8] = b"mark";
 
 /// The vote given, and the last entry acknowledged.
@@ -62,13 +63,14 @@ impl AcknowledgedFile {
     pub fn open(path: &Path, cipher: &RecordCipher) -> Result<(Self, Acknowledged), LogError> {
         let bytes = fs::read(path).map_err(io_error("reading the file log.mark"))?;
         let file = File::options().write(true).open(path).map_err(io_error("opening the file log.mark"))?;
-        let sectors: Vec<&[u8]> =
+        // A sector is all zeros until its first write.
+        let written: Vec<&[u8]> =
             bytes.chunks(SECTOR).filter(|sector| sector.iter().any(|byte| *byte != 0)).collect();
         let newest =
-            sectors.iter().filter_map(|sector| decode(sector, cipher)).max_by_key(|sector| sector.sequence);
+            written.iter().filter_map(|sector| decode(sector, cipher)).max_by_key(|sector| sector.sequence);
         match newest {
             Some(Sector { sequence, acknowledged }) => Ok((Self { file, sequence }, acknowledged)),
-            None if sectors.is_empty() => Ok((Self { file, sequence: 0 }, Acknowledged::default())),
+            None if written.is_empty() => Ok((Self { file, sequence: 0 }, Acknowledged::default())),
             None => Err(LogError::AcknowledgedLost("the file log.mark cannot be read".to_owned())),
         }
     }
@@ -120,6 +122,7 @@ pub fn check(
     }
 }
 
+/// A sector holds the length of the sealed record (two bytes, big-endian), the record, and zeros.
 fn encode(sector: &Sector, cipher: &RecordCipher) -> Result<[u8; SECTOR], LogError> {
     let plain = rmp_serde::to_vec_named(sector).map_err(|e| LogError::AcknowledgedLost(e.to_string()))?;
     let sealed = cipher.seal(SEAL_LOCATION, &plain).map_err(|e| LogError::AcknowledgedLost(e.to_string()))?;
@@ -135,7 +138,8 @@ fn encode(sector: &Sector, cipher: &RecordCipher) -> Result<[u8; SECTOR], LogErr
 
 fn decode(sector: &[u8], cipher: &RecordCipher) -> Option<Sector> {
     let (length, rest) = sector.split_first_chunk::<2>()?;
-    let plain = cipher.open(SEAL_LOCATION, rest.get(..usize::from(u16::from_be_bytes(*length)))?).ok()?;
+    let sealed = rest.get(..usize::from(u16::from_be_bytes(*length)))?;
+    let plain = cipher.open(SEAL_LOCATION, sealed).ok()?;
     rmp_serde::from_slice(&plain).ok()
 }
 

@@ -19,6 +19,7 @@ pub const VOTE: &str = "vote";
 pub const COMMITTED: &str = "committed";
 pub const PURGED: &str = "purged";
 
+/// How much of the log is read at a time while it is checked.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Why a log cannot be used. The manager does not start, and nothing was changed.
@@ -61,7 +62,8 @@ pub struct Recovered {
     pub last: Option<LogId>,
 }
 
-/// Seals and opens the records of the log. Each record is tied to its location.
+/// Seals and opens the records of the log. Each record is tied to its location (its index or name), so it cannot be
+/// opened at another one.
 pub struct Records<'a> {
     pub engine: &'a dyn StorageEngine,
     pub cipher: &'a RecordCipher,
@@ -95,7 +97,8 @@ impl Records<'_> {
         let records = self.engine.read(first, last, max_bytes)?;
         let next = records.last().map_or(first, |(index, _)| index + 1);
         let bytes: usize = records.iter().map(|(_, sealed)| sealed.len()).sum();
-        // sled's iterator ends without an error when it cannot read a page. So check here that nothing is missing.
+        // sled's iterator ends without an error when it cannot read a page. A read may end before `last` only because it has
+        // exceeded `max_bytes`.
         let has_ended_early = next <= last && bytes <= max_bytes;
         if has_ended_early {
             return Err(LogError::Unreadable(next));
@@ -135,12 +138,12 @@ impl Records<'_> {
     fn seal_again(
         &self,
         location: &[u8],
-        record: impl Fn() -> String,
+        describe: impl Fn() -> String,
         sealed: &[u8],
     ) -> Result<Vec<u8>, LogError> {
         let plain = self.cipher.open(location, sealed).map(Zeroizing::new);
         let resealed = plain.and_then(|plain| self.cipher.seal(location, &plain));
-        resealed.map_err(|source| LogError::Sealed { record: record(), source })
+        resealed.map_err(|source| LogError::Sealed { record: describe(), source })
     }
 
     fn entry(&self, index: u64, sealed: &[u8]) -> Result<Entry, LogError> {
@@ -154,26 +157,26 @@ impl Records<'_> {
     fn seal<T: Serialize>(
         &self,
         location: &[u8],
-        record: impl Fn() -> String,
+        describe: impl Fn() -> String,
         value: &T,
     ) -> Result<Vec<u8>, LogError> {
         let plain = rmp_serde::to_vec_named(value)
-            .map_err(|e| LogError::Undecodable { record: record(), reason: e.to_string() })?;
-        self.cipher.seal(location, &plain).map_err(|source| LogError::Sealed { record: record(), source })
+            .map_err(|e| LogError::Undecodable { record: describe(), reason: e.to_string() })?;
+        self.cipher.seal(location, &plain).map_err(|source| LogError::Sealed { record: describe(), source })
     }
 
     fn open<T: DeserializeOwned>(
         &self,
         location: &[u8],
-        record: impl Fn() -> String,
+        describe: impl Fn() -> String,
         sealed: &[u8],
     ) -> Result<T, LogError> {
         let plain = self
             .cipher
             .open(location, sealed)
-            .map_err(|source| LogError::Sealed { record: record(), source })?;
+            .map_err(|source| LogError::Sealed { record: describe(), source })?;
         rmp_serde::from_slice(&plain)
-            .map_err(|e| LogError::Undecodable { record: record(), reason: e.to_string() })
+            .map_err(|e| LogError::Undecodable { record: describe(), reason: e.to_string() })
     }
 }
 
@@ -181,10 +184,10 @@ impl Records<'_> {
 /// log is assigned to `id`.
 pub fn recover(
     records: &Records<'_>,
-    acknowledged_file: &Path,
+    acknowledged_path: &Path,
     id: u64,
 ) -> Result<(Recovered, AcknowledgedFile), LogError> {
-    let (acknowledged_file, acknowledged) = open_or_claim(records, acknowledged_file, id)?;
+    let (acknowledged_file, acknowledged) = open_or_claim(records, acknowledged_path, id)?;
     let purged: Option<LogId> = records.named(PURGED)?;
     if let Some(purged) = &purged {
         // A crash during a purge leaves entries that no longer belong to the log.
@@ -192,30 +195,28 @@ pub fn recover(
     }
     let last = check_entries(records, purged)?;
     let committed: Option<LogId> = records.named(COMMITTED)?;
-    let recovered = Recovered {
-        vote: records.named(VOTE)?,
-        committed: committed.filter(|c| c.index < next_index(&last)),
-        purged,
-        last,
-    };
+    let is_in_log = |id: &LogId| id.index < next_index(&last);
+    let recovered =
+        Recovered { vote: records.named(VOTE)?, committed: committed.filter(is_in_log), purged, last };
     check(&acknowledged, &recovered, |index| records.term_at(index))?;
     Ok((recovered, acknowledged_file))
 }
 
+/// Checks that the log belongs to `id`, or records `id` as the owner of an unused log.
 fn open_or_claim(
     records: &Records<'_>,
-    acknowledged_file: &Path,
+    acknowledged_path: &Path,
     id: u64,
 ) -> Result<(AcknowledgedFile, Acknowledged), LogError> {
     match records.named::<u64>(OWNER)? {
-        Some(found) if found == id => AcknowledgedFile::open(acknowledged_file, records.cipher),
+        Some(found) if found == id => AcknowledgedFile::open(acknowledged_path, records.cipher),
         Some(found) => Err(LogError::Owner { found, wanted: id }),
         None => {
             let has_entries = !records.engine.read(0, u64::MAX, 0)?.is_empty();
-            if has_entries || has_acknowledged(acknowledged_file) {
+            if has_entries || has_acknowledged(acknowledged_path) {
                 return Err(LogError::NoOwner);
             }
-            let acknowledged_file = AcknowledgedFile::create(acknowledged_file)
+            let acknowledged_file = AcknowledgedFile::create(acknowledged_path)
                 .map_err(|source| StorageEngineError::Io { action: "creating the file log.mark", source })?;
             records.put_named(OWNER, &id)?;
             records.engine.flush()?;
@@ -224,11 +225,12 @@ fn open_or_claim(
     }
 }
 
-/// If the file contains anything, its log was in use.
-fn has_acknowledged(acknowledged_file: &Path) -> bool {
-    std::fs::read(acknowledged_file).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0))
+/// A new file is all zeros, so any other byte shows that its log was in use.
+fn has_acknowledged(acknowledged_path: &Path) -> bool {
+    std::fs::read(acknowledged_path).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0))
 }
 
+/// Reads every entry after `purged` and checks that there is no gap. Returns the last entry.
 fn check_entries(records: &Records<'_>, purged: Option<LogId>) -> Result<Option<LogId>, LogError> {
     let mut last = purged;
     loop {

@@ -33,6 +33,7 @@ pub struct SledEngine {
     db: sled::Db,
     log: sled::Tree,
     meta: sled::Tree,
+    /// sled's file `db`, opened again for our own fdatasync.
     file: File,
 }
 
@@ -80,6 +81,7 @@ impl SledEngine {
 
 impl StorageEngine for SledEngine {
     fn put(&self, index: u64, value: &[u8]) -> Result<(), StorageEngineError> {
+        // An empty value takes one part too.
         let parts = value.len().div_ceil(PART_BYTES).max(1);
         let count = u16::try_from(parts).map_err(|_| StorageEngineError::Io {
             action: "writing a log entry",
@@ -111,10 +113,11 @@ impl StorageEngine for SledEngine {
             let (key, stored) = item.map_err(sled_error("reading the log"))?;
             let partial = match incomplete.take() {
                 Some(partial) => partial.append_part(&key, &stored)?,
+                // The limit is checked only between records.
                 None if bytes > max_bytes => return Ok(found),
                 None => Partial::begin(&key, &stored)?,
             };
-            if partial.missing > 0 {
+            if partial.missing_parts > 0 {
                 incomplete = Some(partial);
                 continue;
             }
@@ -154,8 +157,8 @@ impl StorageEngine for SledEngine {
 /// A record while its parts are read.
 struct Partial {
     index: u64,
-    next: u16,
-    missing: u16,
+    next_part: u16,
+    missing_parts: u16,
     value: Vec<u8>,
 }
 
@@ -168,31 +171,31 @@ impl Partial {
                 "entry {index} begins at part {part} of {count}"
             )));
         }
-        Ok(Self { index, next: 1, missing: count - 1, value: value.to_vec() })
+        Ok(Self { index, next_part: 1, missing_parts: count - 1, value: value.to_vec() })
     }
 
     fn append_part(mut self, key: &[u8], stored: &[u8]) -> Result<Self, StorageEngineError> {
         let (index, part) = split_key(key)?;
         let (_, value) = split_part(stored)?;
-        if index != self.index || part != self.next {
+        if index != self.index || part != self.next_part {
             return Err(self.cut_off());
         }
         self.value.extend_from_slice(value);
-        self.next += 1;
-        self.missing -= 1;
+        self.next_part += 1;
+        self.missing_parts -= 1;
         Ok(self)
     }
 
     fn cut_off(&self) -> StorageEngineError {
-        StorageEngineError::Damaged(format!("entry {} lacks {} of its parts", self.index, self.missing))
+        StorageEngineError::Damaged(format!("entry {} lacks {} of its parts", self.index, self.missing_parts))
     }
 }
 
 fn key(index: u64, part: u16) -> [u8; 10] {
     let mut key = [0; 10];
-    let (high, low) = key.split_at_mut(8);
-    high.copy_from_slice(&index.to_be_bytes());
-    low.copy_from_slice(&part.to_be_bytes());
+    let (index_bytes, part_bytes) = key.split_at_mut(size_of::<u64>());
+    index_bytes.copy_from_slice(&index.to_be_bytes());
+    part_bytes.copy_from_slice(&part.to_be_bytes());
     key
 }
 

@@ -35,6 +35,7 @@ const READ_ATTEMPTS: usize = 8;
 pub struct LogStore {
     shared: Arc<SharedLog>,
     ops: mpsc::Sender<Op>,
+    /// The last committed entry, whether or not that fact is on disk yet.
     committed: Option<LogId>,
 }
 
@@ -59,9 +60,8 @@ impl LogHandle {
     /// Seals with `key` from now on, and returns when the whole log is sealed with it. Writes continue in the meantime.
     pub async fn change_key(&self, key: StoreKey) -> io::Result<()> {
         self.send(|done| Op::ChangeKey(key, done)).await?;
-        let Some((mut first, end)) = self.shared.upgrade().map(|shared| shared.tail.lock().range()) else {
-            return Err(writer_ended());
-        };
+        let range = self.shared.upgrade().map(|shared| shared.tail.lock().range());
+        let (mut first, end) = range.ok_or_else(writer_ended)?;
         while first < end {
             let last = end.min(first.saturating_add(ENTRIES_PER_RESEAL)) - 1;
             self.send(|done| Op::Reseal(first..=last, done)).await?;
@@ -97,31 +97,31 @@ impl LogHandle {
         Some(Acknowledged { vote, last })
     }
 
-    /// How long the writer has been waiting for the disk. If it has not written anything for `idle`, it now writes a
-    /// little, so that the next call tells whether the disk responds.
-    pub fn disk_delay(&self, idle: Duration) -> Duration {
+    /// How long the writer has been waiting for the disk. If it has been idle for `probe_after`, this asks it for a small
+    /// write, so that the next call tells whether the disk responds.
+    pub fn disk_delay(&self, probe_after: Duration) -> Duration {
         let Some(shared) = self.shared.upgrade() else { return Duration::ZERO };
         let activity = *shared.disk_activity.lock();
-        match activity {
+        let idle_since = match activity {
             DiskActivity::Busy(since) => return since.elapsed(),
-            DiskActivity::Idle(since) if since.elapsed() >= idle => {
-                // If the queue is full, the writer has enough to do.
-                if let Some(ops) = self.ops.upgrade() {
-                    let _ = ops.try_send(Op::Probe);
-                }
-            }
-            DiskActivity::Idle(_) => {}
+            DiskActivity::Idle(since) => since,
+        };
+        if idle_since.elapsed() >= probe_after
+            && let Some(ops) = self.ops.upgrade()
+        {
+            // If the queue is full, the writer has enough to do.
+            let _ = ops.try_send(Op::Probe);
         }
         Duration::ZERO
     }
 }
 
 impl LogStore {
-    /// Opens the log in `engine` for Raft ID `id`. Checks every record, and compares the log with `acknowledged_file`
-    /// to detect missing ones. Blocks.
+    /// Opens the log in `engine` for Raft ID `id`. Checks every record, and compares the log with the file at
+    /// `acknowledged_path` to detect missing ones. Blocks.
     pub fn open(
         engine: Box<dyn StorageEngine>,
-        acknowledged_file: &Path,
+        acknowledged_path: &Path,
         key: &StoreKey,
         id: u64,
     ) -> Result<Self, LogError> {
@@ -136,7 +136,7 @@ impl LogStore {
             run_copy: Mutex::default(),
             disk_activity: Mutex::new(DiskActivity::Idle(Instant::now())),
         };
-        let (recovered, acknowledged_file) = recover(&shared.records(), acknowledged_file, id)?;
+        let (recovered, acknowledged_file) = recover(&shared.records(), acknowledged_path, id)?;
         let acknowledged = Acknowledged { vote: recovered.vote, last: recovered.last };
         *shared.tail.lock() = Tail::new(recovered.purged, recovered.last);
         *shared.vote.lock() = recovered.vote;
@@ -176,22 +176,27 @@ impl LogReader {
         let mut failure = io::Error::other(format!("some of the log entries {first}..{end} are missing"));
         for _ in 0..READ_ATTEMPTS {
             let read_plan = self.shared.tail.lock().plan_read(first, end);
-            if read_plan.first == read_plan.from_memory {
+            let on_disk = read_plan.first..read_plan.from_memory;
+            if on_disk.is_empty() {
                 return Ok(truncate_to_bytes(read_plan.memory, max_bytes));
             }
-            let wanted = read_plan.first..read_plan.from_memory;
-            match self.read_disk(wanted.clone(), max_bytes).await {
-                // A truncation or purge came in between: plan again.
-                Ok(entries) if !is_prefix(&entries, wanted.clone()) => {}
-                // The read ended early. The entries in memory cannot follow, because there would be a gap.
-                Ok(entries) if (entries.len() as u64) < wanted.end - wanted.start => return Ok(entries),
-                Ok(mut entries) => {
-                    entries.extend(read_plan.memory);
-                    return Ok(truncate_to_bytes(entries, max_bytes));
+            // A truncation or purge during the read causes an error or a gap. In both cases, plan again.
+            let mut entries = match self.read_disk(on_disk.clone(), max_bytes).await {
+                Ok(entries) => entries,
+                Err(error) => {
+                    failure = error;
+                    continue;
                 }
-                // The range may contain a record that is just being truncated or purged.
-                Err(error) => failure = error,
+            };
+            if !is_prefix(&entries, on_disk.clone()) {
+                continue;
             }
+            // If the read stopped at `max_bytes`, adding the entries in memory would leave a gap.
+            if (entries.len() as u64) < on_disk.end - on_disk.start {
+                return Ok(entries);
+            }
+            entries.extend(read_plan.memory);
+            return Ok(truncate_to_bytes(entries, max_bytes));
         }
         Err(failure)
     }
@@ -208,6 +213,7 @@ fn writer_ended() -> io::Error {
     io::Error::other("the log writer has stopped")
 }
 
+/// True if there is at least one entry, and the indexes are the first ones of `wanted`, without a gap.
 fn is_prefix(entries: &[Entry], wanted: Range<u64>) -> bool {
     !entries.is_empty() && entries.iter().map(|e| e.log_id.index).eq(wanted.take(entries.len()))
 }
@@ -298,6 +304,7 @@ impl RaftLogStorage<Types> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.committed = committed;
         self.shared.check()?;
+        // The writer stores this with its next flush.
         if committed.is_some() {
             *self.shared.committed.lock() = committed;
         }

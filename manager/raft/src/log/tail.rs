@@ -33,6 +33,7 @@ pub struct Tail {
     last: Option<LogId>,
     /// Index of the first entry. Our logs begin at 0; openraft's conformance suite begins anywhere.
     first: u64,
+    /// The newest entries, and their total size.
     entries: BTreeMap<u64, Entry>,
     bytes: usize,
     /// Entries below this index are on disk.
@@ -102,8 +103,8 @@ impl Tail {
             self.last = Some(through);
         }
         self.written = self.written.max(through.index + 1);
-        while self.entries.first_key_value().is_some_and(|(index, _)| *index <= through.index) {
-            self.drop_first();
+        while self.oldest_in_memory().is_some_and(|index| index <= through.index) {
+            self.drop_oldest_from_memory();
         }
     }
 
@@ -115,9 +116,9 @@ impl Tail {
         }
         self.written = self.written.max(last + 1);
         while self.bytes > MAX_WRITTEN_BYTES
-            && self.entries.first_key_value().is_some_and(|(index, _)| *index < self.written)
+            && self.oldest_in_memory().is_some_and(|index| index < self.written)
         {
-            self.drop_first();
+            self.drop_oldest_from_memory();
         }
     }
 
@@ -125,12 +126,16 @@ impl Tail {
     pub fn plan_read(&self, first: u64, end: u64) -> ReadPlan {
         let first = first.max(self.first);
         let end = end.min(next_index(&self.last)).max(first);
-        let begin = self.entries.first_key_value().map_or(end, |(index, _)| *index).clamp(first, end);
-        let memory = self.entries.range(begin..end).map(|(_, entry)| entry.clone()).collect();
-        ReadPlan { first, from_memory: begin, memory }
+        let from_memory = self.oldest_in_memory().unwrap_or(end).clamp(first, end);
+        let memory = self.entries.range(from_memory..end).map(|(_, entry)| entry.clone()).collect();
+        ReadPlan { first, from_memory, memory }
     }
 
-    fn drop_first(&mut self) {
+    fn oldest_in_memory(&self) -> Option<u64> {
+        self.entries.keys().next().copied()
+    }
+
+    fn drop_oldest_from_memory(&mut self) {
         if let Some((_, entry)) = self.entries.pop_first() {
             self.bytes -= size(&entry);
         }

@@ -78,12 +78,13 @@ impl SharedLog {
         }
     }
 
-    /// Writes the copy in the run directory, if there is one.
+    /// Writes the copy in the run directory, if there is one. After a failure, the copy is no longer updated.
     fn write_run_copy(&self, acknowledged: &Acknowledged) {
-        let mut copy = self.run_copy.lock();
-        if let Some(Err(error)) = copy.as_mut().map(|copy| copy.write(acknowledged, &self.cipher)) {
+        let mut run_copy = self.run_copy.lock();
+        let Some(copy) = run_copy.as_mut() else { return };
+        if let Err(error) = copy.write(acknowledged, &self.cipher) {
             tracing::warn!(%error, "cannot write to the run directory; a state directory restored from a snapshot may go undetected");
-            *copy = None;
+            *run_copy = None;
         }
     }
 }
@@ -116,7 +117,7 @@ struct AcknowledgedTracker {
 }
 
 impl AcknowledgedTracker {
-    /// Takes a request into account before it is written to the log.
+    /// Called before a request is written to the log. Updates `after_flush`. A truncation or a probe also writes the file at once.
     fn track(&mut self, op: &Op, shared: &SharedLog) -> Result<(), LogError> {
         match op {
             Op::Append { entries, .. } => {
@@ -125,6 +126,7 @@ impl AcknowledgedTracker {
                 }
             }
             Op::Vote(vote, _) => self.after_flush.vote = Some(*vote),
+            // After a snapshot was installed, the purge can reach beyond the last entry.
             Op::Purge(through) => self.after_flush.last = self.after_flush.last.max(Some(*through)),
             Op::TruncateAfter(last) => {
                 self.after_flush.last = *last;
@@ -189,10 +191,10 @@ fn write_until_closed(shared: &SharedLog, mut tracker: AcknowledgedTracker, mut 
     }
 }
 
-/// Writes the last committed entry once the entry itself is written.
+/// Records which entry was committed last. If that entry is not written yet, the record stays pending for a later flush.
 fn write_committed(shared: &SharedLog, tracker: &AcknowledgedTracker) -> Result<(), LogError> {
-    let written = next_index(&tracker.after_flush.last);
-    let committed = shared.committed.lock().take_if(|committed| committed.index < written);
+    let end_of_log = next_index(&tracker.after_flush.last);
+    let committed = shared.committed.lock().take_if(|committed| committed.index < end_of_log);
     committed.map_or(Ok(()), |committed| shared.records().put_named(COMMITTED, &committed))
 }
 

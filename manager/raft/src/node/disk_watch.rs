@@ -37,10 +37,11 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
             disk.log_change(before, current);
             if current == DiskState::Writable {
                 last_handover = None;
-            } else if last_handover.is_none_or(|at| at.elapsed() > HAND_OVER_INTERVAL)
-                && try_hand_over(&node).await
-            {
-                last_handover = Some(Instant::now());
+            } else if last_handover.is_none_or(|at| at.elapsed() > HAND_OVER_INTERVAL) {
+                let has_tried = try_hand_over(&node).await;
+                if has_tried {
+                    last_handover = Some(Instant::now());
+                }
             }
             // Set only after the handover: until another manager leads, retrying a change is better than rejecting it.
             state.send_replace(current);
@@ -76,6 +77,7 @@ impl Disk {
     /// Returns false if the file system does not respond.
     async fn update_space(&mut self) -> bool {
         let (was_full, config) = (self.space.is_full, self.config.clone());
+        // If the last query still hangs, wait for that one instead of blocking another thread.
         let query = self
             .space_query
             .get_or_insert_with(|| tokio::task::spawn_blocking(move || check_space(was_full, &config)));
@@ -88,9 +90,11 @@ impl Disk {
     }
 
     fn log_change(&self, before: DiskState, current: DiskState) {
+        if current == before {
+            return;
+        }
         let (dir, free_bytes) = (self.config.dir.display(), self.space.free_bytes);
         match current {
-            current if current == before => {}
             DiskState::Writable => {
                 tracing::info!(free_bytes, "the disk that holds the Raft log is writable again")
             }
@@ -106,6 +110,7 @@ impl Disk {
 fn check_space(was_full: bool, config: &RaftConfig) -> Option<Space> {
     let free = config.free_space.bytes_at(&config.dir).ok()?;
     let needed = match config.reserve_bytes {
+        // A reserve of 0 turns the check off.
         0 => 0,
         reserve => required_bytes(reserve, largest_file(&config.snapshots_dir())),
     };

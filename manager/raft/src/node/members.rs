@@ -26,8 +26,9 @@ pub async fn bootstrap(node: &Inner, me: Member) -> Result<(), MemberError> {
         RaftError::APIError(error) => MemberError::Refused(error.to_string()),
         RaftError::Fatal(fatal) => MemberError::Stopped(fatal_reason(&fatal)),
     })?;
-    // The election needs no pre-vote, because there are no other voters to ask.
-    node.raft.trigger().elect(false).await.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))?;
+    // There are no other voters to ask.
+    let pre_vote = false;
+    node.raft.trigger().elect(pre_vote).await.map_err(|fatal| MemberError::Stopped(fatal_reason(&fatal)))?;
     let until = Instant::now() + node.request_timeout();
     // The new leader is ready once it has applied the first entry of its own term. From then on proposals and reads
     // succeed at once.
@@ -70,6 +71,7 @@ pub async fn update(node: &Inner, id: u64, member: Member) -> Result<(), MemberE
             known.node, member.node
         )));
     }
+    // An address that is not committed yet could still be lost, so it is proposed again.
     if known == member && committed.as_ref() == Some(&member) {
         return Ok(());
     }
@@ -77,13 +79,14 @@ pub async fn update(node: &Inner, id: u64, member: Member) -> Result<(), MemberE
 }
 
 pub async fn promote(node: &Inner, id: u64) -> Result<(), MemberError> {
-    let (voter, known) = metrics(node, |m| {
+    let (is_voter, is_member) = metrics(node, |m| {
         (m.membership_config.voter_ids().any(|v| v == id), m.membership_config.get_node(&id).is_some())
     });
-    if voter && node.is_leader() {
+    // Only the leader's membership is known to be current. On any other manager, the wait below returns `NotLeader`.
+    if is_voter && node.is_leader() {
         return Ok(());
     }
-    if !known && node.is_leader() {
+    if !is_member && node.is_leader() {
         return Err(MemberError::Refused(format!("Raft ID {id} is not a member; add it as a learner first")));
     }
     wait_until_caught_up(node, id).await?;
@@ -91,10 +94,11 @@ pub async fn promote(node: &Inner, id: u64) -> Result<(), MemberError> {
 }
 
 pub async fn remove(node: &Inner, id: u64) -> Result<(), MemberError> {
-    let (voters, known): (BTreeSet<u64>, bool) = metrics(node, |m| {
+    let (voters, is_member): (BTreeSet<u64>, bool) = metrics(node, |m| {
         (m.membership_config.voter_ids().collect(), m.membership_config.get_node(&id).is_some())
     });
-    if !known && node.is_leader() {
+    // Only the leader's membership is known to be current.
+    if !is_member && node.is_leader() {
         return Ok(());
     }
     if voters == BTreeSet::from([id]) {
@@ -137,8 +141,9 @@ async fn request_transfer(node: &Inner, to: u64) -> Result<(), MemberError> {
 /// Makes one membership change, after those in progress have ended.
 fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Result<(), MemberError>> {
     Box::pin(async move {
-        // A removed voter does not stay in the group as a learner.
-        let retain = !matches!(members, ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_));
+        // A removed voter must leave the group, not stay in it as a learner.
+        let retain_as_learners =
+            !matches!(members, ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_));
         let until = Instant::now() + node.request_timeout();
         let _guard = timeout_at(until, node.changing.lock()).await.map_err(|_| {
             MemberError::Refused("another Raft membership change is in progress; try again".to_owned())
@@ -149,7 +154,7 @@ fn change(node: &Inner, members: ChangeMembers<u64, Member>) -> BoxFuture<'_, Re
             if metrics(node, |m| m.membership_config.get_node(&node.id).is_none()) {
                 return Err(MemberError::NotLeader(None));
             }
-            let step = timeout_at(until, node.raft.change_membership(members.clone(), retain));
+            let step = timeout_at(until, node.raft.change_membership(members.clone(), retain_as_learners));
             match step.await.map_err(|_| MemberError::Unknown)?.map_err(member_error) {
                 Ok(_) => return Ok(()),
                 Err(ChangeError::Failed(error)) => return Err(error),
@@ -175,6 +180,7 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
         return Err(MemberError::NotLeader(current_leader(node)));
     }
     let target_index = metrics(node, |m| m.last_log_index);
+    // The last entry that the member is known to have.
     let matched = |m: &RaftMetrics<Types>| m.replication.as_ref().and_then(|r| r.get(&id).copied().flatten());
     let done = |m: &RaftMetrics<Types>| {
         let has_lost_leadership = m.current_leader != Some(m.id);

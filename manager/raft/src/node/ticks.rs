@@ -37,9 +37,12 @@ pub fn run(raft: &Raft, timing: Timing, contact: LeaderContact, files: FileCheck
     tokio::spawn(async move {
         loop {
             let duty = next_duty(&server.borrow_watched(), contact.last(), &timing, Instant::now());
-            raft.runtime_config().tick(duty == Duty::Tick && files.may_lead(log.last()));
-            if duty == Duty::SendHeartbeat && raft.trigger().heartbeat().await.is_err() {
-                return;
+            // Without ticks this manager starts no election, which it must not do while its files may be outdated.
+            let may_start_election = duty == Duty::Tick && files.may_lead(log.last());
+            raft.runtime_config().tick(may_start_election);
+            if duty == Duty::SendHeartbeat {
+                // An error means that Raft has stopped.
+                let Ok(()) = raft.trigger().heartbeat().await else { return };
             }
             let wake_at = match duty {
                 Duty::SendHeartbeat | Duty::Tick => Some(Instant::now() + heartbeat),
@@ -57,7 +60,7 @@ pub fn run(raft: &Raft, timing: Timing, contact: LeaderContact, files: FileCheck
 
 fn next_duty(
     server: &RaftServerMetrics<Types>,
-    contact: Option<Instant>,
+    last_contact: Option<Instant>,
     timing: &Timing,
     now: Instant,
 ) -> Duty {
@@ -65,12 +68,12 @@ fn next_duty(
         let is_alone = server.membership_config.nodes().all(|(id, _)| *id == server.id);
         return if is_alone { Duty::Nothing } else { Duty::SendHeartbeat };
     }
-    // No election begins before `election_min_ms` have passed without a heartbeat. openraft's first tick comes up to a
-    // fifth of a heartbeat interval after it is allowed to tick.
-    let quiet = Duration::from_millis(timing.election_min_ms * 3 / 4);
-    match contact.map(|at| at + quiet).filter(|until| *until > now) {
-        Some(until) => Duty::WaitUntil(until),
-        None => Duty::Tick,
+    // No election begins before `election_min_ms` have passed without a heartbeat. Ticks resume after three quarters of that
+    // time, because openraft's first tick comes up to a fifth of a heartbeat interval late.
+    let pause = Duration::from_millis(timing.election_min_ms * 3 / 4);
+    match last_contact.map(|at| at + pause) {
+        Some(resume_at) if resume_at > now => Duty::WaitUntil(resume_at),
+        _ => Duty::Tick,
     }
 }
 

@@ -29,13 +29,15 @@ const MAX_UNANSWERED: usize = 16;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// If a response is later than this and the peer's control connection was reset in the meantime, this stream counts as
 /// dead too.
-const LATE: Duration = Duration::from_millis(500);
+const TIMEOUT_AFTER_RESET: Duration = Duration::from_millis(500);
 
 type AppendResponse = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// The connections to one peer, and how long a response may take.
 pub struct Route {
+    /// Carries the stream.
     pub bulk: Arc<PeerConnection>,
+    /// Only watched: a reset of this connection suggests that `bulk` is dead too.
     pub control: Arc<PeerConnection>,
     pub answer_timeout: Duration,
     /// Where the peer's responses are noted.
@@ -115,11 +117,14 @@ fn read_responses<'s>(
     // The state becomes `None` after an error, which ends the stream.
     Box::pin(futures::stream::unfold(Some((stream, responses)), |state| async move {
         let (stream, mut responses) = state?;
-        match stream.next_answer(&mut responses).await.transpose()? {
+        // `None`: the peer has closed the stream.
+        let received = stream.next_answer(&mut responses).await.transpose()?;
+        match received {
             Ok(response) => {
                 stream.route.bulk.record_answer();
-                if let Ok(last) = response {
-                    stream.route.reports.note(stream.peer, stream.vote, last);
+                // The inner error means that the peer has rejected the entries.
+                if let Ok(last_stored) = response {
+                    stream.route.reports.note(stream.peer, stream.vote, last_stored);
                 }
                 Some((Ok(response), Some((stream, responses))))
             }
@@ -174,7 +179,7 @@ impl OpenStream {
     fn is_overdue(&self) -> bool {
         let Some(waited) = self.unanswered.sent.lock().front().map(Instant::elapsed) else { return false };
         let control_was_reset = self.route.control.resets() != self.resets_at_start;
-        (waited > LATE && control_was_reset) || waited > self.route.answer_timeout
+        (waited > TIMEOUT_AFTER_RESET && control_was_reset) || waited > self.route.answer_timeout
     }
 }
 

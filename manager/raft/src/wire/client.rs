@@ -79,9 +79,11 @@ pub struct Peer {
     own_id: u64,
     target: u64,
     answer_timeout: Duration,
+    /// Carries entries or snapshots. For a heartbeat client it is the control connection.
     bulk: Arc<PeerConnection>,
+    /// Carries votes, heartbeats and leadership transfers, so that they do not wait behind large messages.
     control: Arc<PeerConnection>,
-    /// `Some` if this peer object sends only heartbeats.
+    /// `Some` if openraft created this client for heartbeats only.
     heartbeats: Option<HeartbeatStream>,
     reports: MemberReports,
 }
@@ -130,11 +132,12 @@ impl Peer {
     }
 }
 
-/// Records a failed call for its connection, and tells openraft how soon it may try again.
+/// Records a failed call for its connection, and tells openraft how soon it may try again: it backs off after `Unreachable`,
+/// and retries at once after a network error.
 pub fn rpc_error(connection: &PeerConnection, status: &Status) -> RPCError<Types> {
-    let broken =
+    let is_connection_broken =
         matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Unauthenticated);
-    connection.record_failure(if broken { CallFailure::Broken } else { CallFailure::NoAnswer });
+    connection.record_failure(if is_connection_broken { CallFailure::Broken } else { CallFailure::NoAnswer });
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
             RPCError::Unreachable(Unreachable::from_string(status.message()))
@@ -219,7 +222,7 @@ impl RaftNetworkV2<Types> for Peer {
         Ok(response)
     }
 
-    // openraft's default would count every peer's pre-vote as granted.
+    // This must be overridden: openraft's default counts every peer's pre-vote as granted.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,

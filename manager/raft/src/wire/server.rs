@@ -86,9 +86,9 @@ impl RaftService {
         let mut last_check: Option<(u64, Instant)> = None;
         move |message: &Envelope<AppendEntriesRequest<Types>>| {
             // The connection stays the same within a stream, but the rights of its peer can change.
-            let is_check_due = last_check
-                .is_none_or(|(from, at)| from != message.from || at.elapsed() >= SENDER_CHECK_INTERVAL);
-            if is_check_due {
+            let was_just_checked = last_check
+                .is_some_and(|(sender, at)| sender == message.from && at.elapsed() < SENDER_CHECK_INTERVAL);
+            if !was_just_checked {
                 let metrics = raft.metrics();
                 let membership = metrics.borrow_watched().membership_config.clone();
                 check(&connection, message.from, membership.get_node(&message.from))
@@ -116,8 +116,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         // openraft's request stream cannot carry an error. So it ends at the first invalid request, and the reason is
         // sent after openraft's responses.
         let refusal = Arc::new(Mutex::new(None));
-        let reason = refusal.clone();
-        let trailing_error = futures::stream::iter(std::iter::from_fn(move || reason.lock().take().map(Err)));
+        let trailing_error = error_if_refused(refusal.clone());
         let mut requests = Box::pin(accepted_requests(messages, self.own_id, check_request, refusal));
         let (raft, heartbeats, files) = (self.raft.clone(), self.heartbeats.clone(), self.files.clone());
         // A stream carries either heartbeats or entries. Its first message tells which.
@@ -166,7 +165,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         let header: Envelope<SnapshotHeader> = receive(&first.header, self.own_id)?;
         self.check_sender(&connection, header.from)?;
         self.files.wait().await?;
-        self.disk.borrow().refuse_commands()?;
+        self.disk.borrow().check_writable()?;
         let SnapshotHeader { vote, meta, bytes } = header.body;
         validate::snapshot(header.from, &vote, &meta)?;
         let snapshot = collect(bytes, &mut chunks).await?;
@@ -178,7 +177,9 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         validate::check_sender_owns_vote(request.from, request.body.from_leader())?;
         validate::check_elected(request.body.from_leader())?;
         self.files.wait().await?;
-        if !self.files.may_lead(self.heartbeats.log.last()) || *self.disk.borrow() == DiskState::Hangs {
+        let can_lead =
+            self.files.may_lead(self.heartbeats.log.last()) && *self.disk.borrow() != DiskState::Hangs;
+        if !can_lead {
             return Err(Status::failed_precondition("this manager cannot lead now"));
         }
         answer(ANSWER_DEADLINE, self.raft.handle_transfer_leader(request.body)).await
@@ -189,11 +190,11 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
 /// they are accepted. This way a group whose disks are all full still has a leader and can be read.
 fn check_disk(request: &AppendEntriesRequest<Types>, disk: DiskState) -> Result<(), Status> {
     let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
-    if request.entries.iter().any(is_command) { disk.refuse_commands() } else { Ok(()) }
+    if request.entries.iter().any(is_command) { disk.check_writable() } else { Ok(()) }
 }
 
 impl DiskState {
-    fn refuse_commands(self) -> Result<(), Status> {
+    fn check_writable(self) -> Result<(), Status> {
         let reason = match self {
             Self::Writable => return Ok(()),
             Self::Full => {
@@ -219,6 +220,13 @@ fn answer_heartbeats(
     })
 }
 
+/// A stream that yields the error in `refusal`, if there is one. It reads `refusal` only when it is polled.
+fn error_if_refused(
+    refusal: Arc<Mutex<Option<Status>>>,
+) -> impl Stream<Item = Result<RaftPayload, Status>> + Send + 'static {
+    futures::stream::iter(std::iter::from_fn(move || refusal.lock().take().map(Err)))
+}
+
 /// Returns the valid appends of one stream, up to the first invalid one. Puts the reason into `refusal`.
 fn accepted_requests(
     messages: Streaming<RaftPayload>,
@@ -232,6 +240,7 @@ fn accepted_requests(
             check_request(&envelope)?;
             Ok(envelope)
         })
+        // `scan` ends the stream at the first `None`.
         .scan((), move |(), request: Result<_, Status>| {
             let accepted = match request {
                 Ok(envelope) => Some(envelope),

@@ -35,16 +35,17 @@ pub fn append(from: u64, request: &AppendEntriesRequest<Types>) -> Result<(), St
         }
         previous = Some(entry.log_id);
     }
-    check_within_term(&request.vote, previous.as_ref())?;
-    check_within_term(&request.vote, request.leader_commit.as_ref())
+    // Terms and indexes do not decrease, so checking the last entry covers all of them.
+    check_log_id(&request.vote, previous.as_ref())?;
+    check_log_id(&request.vote, request.leader_commit.as_ref())
 }
 
 /// A heartbeat must not contain entries.
 pub fn heartbeat(message: &Envelope<AppendEntriesRequest<Types>>) -> Result<(), Status> {
-    match message.heartbeat && !message.body.entries.is_empty() {
-        true => Err(invalid("it is a heartbeat and carries entries".to_owned())),
-        false => Ok(()),
+    if message.heartbeat && !message.body.entries.is_empty() {
+        return Err(invalid("it is a heartbeat and carries entries".to_owned()));
     }
+    Ok(())
 }
 
 pub fn vote(from: u64, request: &VoteRequest<Types>) -> Result<(), Status> {
@@ -52,7 +53,7 @@ pub fn vote(from: u64, request: &VoteRequest<Types>) -> Result<(), Status> {
     if request.vote.committed {
         return Err(invalid("it asks for a vote that is already granted".to_owned()));
     }
-    check_within_term(&request.vote, request.last_log_id.as_ref())
+    check_log_id(&request.vote, request.last_log_id.as_ref())
 }
 
 pub fn snapshot(from: u64, vote: &Vote, meta: &SnapshotMeta) -> Result<(), Status> {
@@ -61,7 +62,7 @@ pub fn snapshot(from: u64, vote: &Vote, meta: &SnapshotMeta) -> Result<(), Statu
     if meta.last_log_id.is_none() {
         return Err(invalid("its snapshot covers nothing".to_owned()));
     }
-    check_within_term(vote, meta.last_log_id.as_ref())
+    check_log_id(vote, meta.last_log_id.as_ref())
 }
 
 /// Only an elected leader may send entries or snapshots.
@@ -69,7 +70,8 @@ pub fn check_elected(vote: &Vote) -> Result<(), Status> {
     if vote.committed { Ok(()) } else { Err(invalid("its sender has not been elected".to_owned())) }
 }
 
-fn check_within_term(vote: &Vote, id: Option<&LogId>) -> Result<(), Status> {
+/// A message may not name an entry from a later term than its sender's vote, or with an index above `MAX_INDEX`.
+fn check_log_id(vote: &Vote, id: Option<&LogId>) -> Result<(), Status> {
     match id {
         Some(id) if id.index > MAX_INDEX => Err(invalid(format!("it names an entry of index {}", id.index))),
         Some(id) if term(id) > vote.leader_id.term => Err(invalid(format!(

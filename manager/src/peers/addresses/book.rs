@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use swarm_model::NodeId;
 
-/// If other addresses respond first on this many connections in a row, the announced address is dropped.
-const MAX_OTHERS_FIRST: u32 = 8;
+/// All addresses of a manager are dialed at once. The announced one is dropped if it loses that race this many times in a row.
+const MAX_LOSSES_IN_A_ROW: u32 = 8;
 /// A manager that does not respond for this time is not just restarting.
 const WRONG_ADDRESS_AFTER: Duration = Duration::from_secs(5);
 /// Managers call each other every two seconds. A manager that has not called for this time may be down.
@@ -42,7 +42,7 @@ struct Unanswered {
 struct Announced {
     address: AdvertisedAddress,
     /// The number of consecutive connections on which another address responded first.
-    others_first: u32,
+    losses_in_a_row: u32,
 }
 
 impl AddressBook {
@@ -53,29 +53,30 @@ impl AddressBook {
         if known.is_some_and(|known| address.moves < known.moves) {
             return false;
         }
-        self.announced.insert(node, Announced { address, others_first: 0 });
+        self.announced.insert(node, Announced { address, losses_in_a_row: 0 });
         self.hints.remove(&node);
         known.is_none_or(|known| known.addr != address.addr)
     }
 
-    /// Stores an address that another manager reported. True: it is new.
+    /// Stores an address that another manager reported, unless the manager itself has announced the same or a newer one. True: the
+    /// hint is new.
     pub fn add_hint(&mut self, node: NodeId, address: AdvertisedAddress) -> bool {
-        let is_same_or_newer =
-            |known: AdvertisedAddress| known.addr == address.addr || address.moves < known.moves;
-        if self.advertised(node).is_some_and(is_same_or_newer) {
+        if let Some(known) = self.advertised(node)
+            && (address.addr == known.addr || address.moves < known.moves)
+        {
             return false;
         }
         let previous_hint = self.hints.insert(node, address.addr);
         previous_hint != Some(address.addr)
     }
 
-    /// Whether `set` with this address would change anything.
+    /// Whether `set` would store another address or another number of moves.
     pub fn would_change(&self, node: NodeId, address: AdvertisedAddress) -> bool {
-        self.announced
-            .get(&node)
-            .is_none_or(|known| address.moves >= known.address.moves && known.address != address)
+        let Some(known) = self.advertised(node) else { return true };
+        address.moves >= known.moves && address != known
     }
 
+    /// The address that the manager itself announced last.
     pub fn advertised(&self, node: NodeId) -> Option<AdvertisedAddress> {
         self.announced.get(&node).map(|entry| entry.address)
     }
@@ -114,12 +115,12 @@ impl AddressBook {
     }
 
     /// Notes that the manager responded at this address first. An announced address is dropped if other addresses
-    /// respond first `MAX_OTHERS_FIRST` times in a row.
+    /// respond first `MAX_LOSSES_IN_A_ROW` times in a row.
     pub fn note_answer(&mut self, node: NodeId, at: SocketAddr) {
         self.unanswered.remove(&node);
         let Some(entry) = self.announced.get_mut(&node) else { return };
-        entry.others_first = if entry.address.addr == at { 0 } else { entry.others_first + 1 };
-        if entry.others_first >= MAX_OTHERS_FIRST {
+        entry.losses_in_a_row = if entry.address.addr == at { 0 } else { entry.losses_in_a_row + 1 };
+        if entry.losses_in_a_row >= MAX_LOSSES_IN_A_ROW {
             self.announced.remove(&node);
         }
     }
@@ -192,9 +193,9 @@ mod tests {
     fn announced_address_that_never_answers_first_is_dropped() {
         let mut book = AddressBook::default();
         book.set(node(1), address(7, 1));
-        (1..MAX_OTHERS_FIRST).for_each(|_| book.note_answer(node(1), at(1)));
+        (1..MAX_LOSSES_IN_A_ROW).for_each(|_| book.note_answer(node(1), at(1)));
         book.note_answer(node(1), at(7));
-        (1..MAX_OTHERS_FIRST).for_each(|_| book.note_answer(node(1), at(1)));
+        (1..MAX_LOSSES_IN_A_ROW).for_each(|_| book.note_answer(node(1), at(1)));
         assert_eq!(book.advertised(node(1)), Some(address(7, 1)));
         book.note_answer(node(1), at(1));
         assert_eq!(book.advertised(node(1)), None);

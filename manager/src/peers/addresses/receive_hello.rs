@@ -31,18 +31,22 @@ const COPY_DEADLINE: Duration = Duration::from_millis(1_500);
 pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -> Result<Greeting, Status> {
     let announced = received.own.unwrap_or_default();
     let addr: SocketAddr = parse("own.addr", &announced.addr, "an address such as 192.0.2.1:2377")?;
-    let lineage = swarm_proto::lineage(received.epoch, &received.past);
+    let sender_lineage = swarm_proto::lineage(received.epoch, &received.past);
     if !is_other_manager(peers, node) {
         // The sender is unknown here, so its own address is not stored.
         note_hints(peers, received.others);
         return Ok(greeting(peers));
     }
     let own_lineage = epochs::lineage(peers);
-    if own_lineage.relation_to(&lineage) != LineageRelation::Same {
-        epochs::note_epoch(peers, &lineage, epochs::Reporter { node: Some(node), addr: &addr.to_string() });
+    if own_lineage.relation_to(&sender_lineage) != LineageRelation::Same {
+        epochs::note_epoch(
+            peers,
+            &sender_lineage,
+            epochs::Reporter { node: Some(node), addr: &addr.to_string() },
+        );
         epochs::confirm_epoch(peers, node, addr).await;
     }
-    if let Some(reason) = own_lineage.refusal(&lineage) {
+    if let Some(reason) = own_lineage.refusal(&sender_lineage) {
         return Err(Status::failed_precondition(format!("the address announcement was ignored: {reason}")));
     }
     let address = AdvertisedAddress { addr, moves: announced.moves };
@@ -52,17 +56,21 @@ pub async fn receive_greeting(peers: &Peers, node: NodeId, received: Greeting) -
             refuse_copy(peers, node, address, received.life),
             check_reachable(peers, node, addr)
         )?;
-        if peers.links.book().set(node, address) {
+        let has_moved = peers.links.book().set(node, address);
+        if has_moved {
             tracing::info!(%node, %addr, "a manager announced its address");
             peers.links.forget(node);
             peers.addresses.changed.notify_one();
         }
-    } else if peers.links.book().advertised(node).is_some_and(|known| known != address) {
-        // This address is older than the known one. The manager may have been suspended, or another process
-        // has its identity now.
-        refuse_copy(peers, node, address, received.life).await?;
+    } else {
+        let is_outdated = peers.links.book().advertised(node).is_some_and(|known| known != address);
+        if is_outdated {
+            // The manager may have been suspended, or another process has its identity now.
+            refuse_copy(peers, node, address, received.life).await?;
+        }
     }
-    if note_hints(peers, received.others) {
+    let has_new_hints = note_hints(peers, received.others);
+    if has_new_hints {
         peers.addresses.changed.notify_one();
     }
     Ok(greeting(peers))
@@ -87,19 +95,20 @@ async fn refuse_copy(
     peers: &Peers,
     node: NodeId,
     address: AdvertisedAddress,
-    run_id: u64,
+    sender_life: u64,
 ) -> Result<(), Status> {
     let recorded = peers.replica.read(|state| state.node(&node)?.manager.as_ref().map(|m| m.addr));
     let previous_addr = peers.links.book().advertised(node).map(|known| known.addr).or(recorded);
-    let Some(previous_addr) = previous_addr.filter(|previous_addr| *previous_addr != address.addr) else {
+    let Some(previous_addr) = previous_addr else { return Ok(()) };
+    if previous_addr == address.addr {
         return Ok(());
-    };
+    }
     let call = async {
         let channel = peers.links.dial(previous_addr, node).await.ok()?;
         MembershipClient::new(channel).greet(greeting(peers)).await.ok()
     };
     match timeout(COPY_DEADLINE, call).await.ok().flatten() {
-        Some(response) if response.get_ref().life != run_id => Err(Status::already_exists(format!(
+        Some(response) if response.get_ref().life != sender_life => Err(Status::already_exists(format!(
             "another swarmd with the identity of node {node} responds at {previous_addr}, so this one runs on a copy of its files; stop \
              one of them, and run `swarmctl leave --force` on the copy before it joins as a new node"
         ))),

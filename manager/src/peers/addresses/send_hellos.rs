@@ -44,8 +44,10 @@ pub async fn greet_others(peers: Arc<Peers>, stop: CancellationToken) {
         loop {
             let known_leader = status.borrow_and_update().leader.clone();
             let results = greet_all(&peers).await;
-            let are_recorded = raft_addresses::update_raft_addresses(&peers, results.accepted_by_any()).await;
-            let pause = if results.accepted_by_all() && are_recorded { PAUSE } else { RETRY_PAUSE };
+            let raft_has_current_addresses =
+                raft_addresses::update_raft_addresses(&peers, results.accepted_by_any()).await;
+            let pause =
+                if results.accepted_by_all() && raft_has_current_addresses { PAUSE } else { RETRY_PAUSE };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = peers.addresses.changed.notified() => {}
@@ -81,17 +83,19 @@ async fn greet_all(peers: &Peers) -> GreetingResults {
     if !managers.is_empty() {
         peers.links.book().keep_only(|node| managers.iter().any(|peer| peer.node == *node));
     }
+    // Seeds are addresses that the operator gave. One that is on record too is greeted only once.
     let mut seeds = peers.addresses.seeds();
     seeds.retain(|seed| !managers.iter().any(|peer| peer.addr.to_string() == *seed));
     let others = managers.into_iter().filter(|peer| peer.node != peers.own_id());
-    let recorded = others.map(|peer| async move {
+    let calls_to_recorded = others.map(|peer| async move {
         let channel = peers.links.connect(peer.node, peer.addr).await.map_err(Status::unavailable)?;
         greet(peers, &peer.addr.to_string(), Some(peer.node), channel).await
     });
-    let seeded = seeds.into_iter().map(|addr| async move { greet_at(peers, &addr).await });
+    let calls_to_seeds = seeds.into_iter().map(|addr| async move { greet_at(peers, &addr).await });
+    // Only the managers on record count toward the results.
     let (results, _) = tokio::join!(
-        futures::future::join_all(recorded.map(|call| timeout(DEADLINE, call))),
-        futures::future::join_all(seeded.map(|call| timeout(DEADLINE, call))),
+        futures::future::join_all(calls_to_recorded.map(|call| timeout(DEADLINE, call))),
+        futures::future::join_all(calls_to_seeds.map(|call| timeout(DEADLINE, call))),
     );
     GreetingResults {
         others: results.len(),
@@ -145,6 +149,7 @@ async fn greet(peers: &Peers, addr: &str, node: Option<NodeId>, channel: Channel
     Ok(())
 }
 
+/// `AlreadyExists` means that another process runs with this manager's identity: see `receive_hello`.
 fn note_rejection(peers: &Peers, status: &Status) {
     if status.code() == Code::AlreadyExists {
         peers.addresses.duplicate.send_replace(Some(status.message().to_owned()));
@@ -173,8 +178,10 @@ pub async fn check_future_address(
     let greeting = v1::Greeting { own: Some(to_proto(peers.own_id(), address)), ..greeting(peers) };
     let call = async { MembershipClient::new(dial(peers, addr).await?).greet(greeting).await };
     match timeout(DEADLINE, call).await {
-        Ok(Err(status)) if status.code() != Code::Unimplemented => Err(status),
-        Ok(_) => Ok(()),
+        Ok(Ok(_)) => Ok(()),
+        // The other manager's release cannot do this check.
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(()),
+        Ok(Err(status)) => Err(status),
         Err(_) => Err(timed_out(addr)),
     }
 }

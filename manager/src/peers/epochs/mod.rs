@@ -99,9 +99,8 @@ fn is_manager(peers: &Peers, node: NodeId) -> bool {
 pub async fn wait_for_later_epoch(peers: Arc<Peers>) -> Lineage {
     loop {
         // Without the cluster's state, this manager knows neither its own epoch nor which managers to ask.
-        if peers.replica.read(|state| state.cluster().is_some())
-            && let Some(later) = find_later_epoch(&peers).await
-        {
+        let has_state = peers.replica.read(|state| state.cluster().is_some());
+        if has_state && let Some(later) = find_later_epoch(&peers).await {
             return later;
         }
         let pause = if peers.other_epochs.has_quorum() { ROUND_PAUSE } else { ROUND_PAUSE_WITHOUT_QUORUM };
@@ -112,23 +111,24 @@ pub async fn wait_for_later_epoch(peers: Arc<Peers>) -> Lineage {
 /// Asks the managers on record once. Returns the later epoch that this manager has to follow, if any.
 pub async fn find_later_epoch(peers: &Peers) -> Option<Lineage> {
     let own = lineage(peers);
-    let mut answers = BTreeMap::new();
+    let mut reported_by_node = BTreeMap::new();
     let surveys = survey_others(peers).await;
     peers.last_answers.note(surveys.clone());
     for (peer, survey) in surveys {
         let reported = lineage_of(&survey);
         if reported.epoch == own.epoch {
+            // Managers of one epoch share their decisions not to follow, and what they know of each other's logs.
             peers.other_epochs.add_declined_epochs(survey.stayed.iter().copied().map(Epoch::from_u64));
             peers.raft.compare_with_report(&survey.caller_log).await;
         }
         note_confirmed_epoch(peers, &reported, peer.node, peer.addr);
-        answers.insert(peer.node, reported);
+        reported_by_node.insert(peer.node, reported);
     }
     let answer_of = |node: NodeId| {
         if !is_manager(peers, node) {
             return EpochAnswer::NotAManager;
         }
-        answers.get(&node).cloned().map_or(EpochAnswer::NoAnswer, EpochAnswer::Epoch)
+        reported_by_node.get(&node).cloned().map_or(EpochAnswer::NoAnswer, EpochAnswer::Epoch)
     };
     peers.other_epochs.choose_epoch_to_follow(&own, &answer_of)
 }

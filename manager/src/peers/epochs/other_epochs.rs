@@ -4,13 +4,15 @@
 //! Raft and becomes a worker; its Raft directory is kept as `raft.old`. Workers reject sessions with managers of an
 //! earlier epoch.
 //!
-//! Managers that have a quorum do not follow by themselves. If they have had a quorum for a second when they learn of
-//! a later epoch, a minority forced that recovery. So they stay in their epoch and warn the operator. Managers of
-//! their epoch that were away learn of this decision when they return. Without a quorum, and at the first check after
-//! a start, managers follow the later epoch. A gap that may be an election does not end a quorum:
-//! nothing is decided until it is over. The decision to stay is kept on disk until an operator runs `rejoin`. A
-//! majority of former managers also stays if it returns while no manager of the recovered cluster can be reached,
-//! because it then has a quorum before it learns of the later epoch.
+//! Whether a manager follows depends on its quorum:
+//!
+//! - Without a quorum, and at the first check after a start, it follows the later epoch.
+//! - If it has had a quorum for a second, a minority forced that recovery. It stays in its epoch and warns the operator.
+//!   This decision is kept on disk until an operator runs `rejoin`. Managers that were away learn of it when they return.
+//! - During a gap in the quorum that may be an election, it decides nothing.
+//!
+//! So a majority of former managers also stays if it returns while no manager of the recovered cluster can be reached: it
+//! has a quorum before it learns of the later epoch.
 //!
 //! Two histories of a cluster that continued separately are called branches. They never merge by themselves. Managers
 //! reject greetings from another branch, and a node does not renew its certificate with a manager of another branch. A
@@ -56,6 +58,7 @@ struct Inner {
 #[derive(Clone)]
 struct LaterEpoch {
     lineage: Lineage,
+    /// The manager that confirmed it, and its name in messages.
     node: NodeId,
     manager: String,
 }
@@ -72,7 +75,7 @@ pub enum EpochAnswer {
 struct EpochReport {
     lineage: Lineage,
     manager: String,
-    last: Instant,
+    reported_at: Instant,
 }
 
 /// Whether this manager follows a later epoch.
@@ -123,6 +126,7 @@ impl OtherEpochs {
             inner.store(&self.dir);
         }
         if own.relation_to(&reported) == LineageRelation::Later {
+            // Keep only the latest of the later epochs. If it is the same one, its reporter is updated.
             let latest = inner.later.as_ref().map_or(own, |later| &later.lineage);
             if matches!(latest.relation_to(&reported), LineageRelation::Later | LineageRelation::Same) {
                 inner.later =
@@ -130,6 +134,7 @@ impl OtherEpochs {
             }
         }
         drop(inner);
+        // A confirmed report causes the same warning as an unconfirmed one.
         self.note_unconfirmed(own, reported, manager);
     }
 
@@ -171,11 +176,12 @@ impl OtherEpochs {
         current_answer: &dyn Fn(NodeId) -> EpochAnswer,
     ) -> Option<Lineage> {
         let mut inner = self.inner.lock();
-        let has_surveyed = std::mem::replace(&mut inner.has_surveyed, true);
+        let has_surveyed_before = inner.has_surveyed;
+        inner.has_surveyed = true;
         let quorum_for = inner.quorum.held_for(Instant::now());
-        if quorum_for.is_some_and(|held| held >= QUORUM_STABLE_AFTER)
-            && inner.saved.is_withdrawn(current_answer)
-        {
+        let has_stable_quorum = quorum_for.is_some_and(|held| held >= QUORUM_STABLE_AFTER);
+        // An earlier decision to follow is undone if its source no longer backs it and the managers here work.
+        if has_stable_quorum && inner.saved.is_withdrawn(current_answer) {
             inner.stop_following(&self.dir);
         }
         if let Some(follows) = &inner.saved.follows {
@@ -183,10 +189,10 @@ impl OtherEpochs {
         }
         let LaterEpoch { lineage: later, node, manager } = inner.undecided_epoch(own, current_answer)?;
         // The managers may only be electing a leader, so the decision waits.
-        if has_surveyed && inner.quorum.is_in_doubt() {
+        if has_surveyed_before && inner.quorum.is_in_doubt() {
             return None;
         }
-        match choose_epoch(has_surveyed, quorum_for) {
+        match choose_epoch(has_surveyed_before, quorum_for) {
             EpochChoice::Follow => {
                 inner.saved.follow(later.clone(), FollowSource::Manager(node));
                 inner.store(&self.dir);
@@ -239,7 +245,7 @@ impl OtherEpochs {
         let inner = self.inner.lock();
         let mut warnings = Vec::new();
         let mut past = Vec::new();
-        for report in inner.reports.iter().filter(|report| report.last.elapsed() < WARN_FOR) {
+        for report in inner.reports.iter().filter(|report| report.reported_at.elapsed() < WARN_FOR) {
             let EpochReport { lineage, manager, .. } = report;
             match own.relation_to(lineage) {
                 LineageRelation::Later if inner.saved.declined_epochs.contains(&lineage.epoch) => {
@@ -257,20 +263,20 @@ impl OtherEpochs {
 
 impl Inner {
     fn add_report(&mut self, own: &Lineage, lineage: Lineage, manager: &str) {
-        let last = Instant::now();
+        let reported_at = Instant::now();
         if let Some(report) =
             self.reports.iter_mut().find(|report| report.manager == manager && report.lineage == lineage)
         {
-            report.last = last;
+            report.reported_at = reported_at;
             return;
         }
         if own.relation_to(&lineage) == LineageRelation::OtherBranch {
             tracing::warn!("{}", other_branch_warning(own, &lineage, manager));
         }
         // Only the latest report of each manager counts.
-        self.reports.retain(|report| report.manager != manager && report.last.elapsed() < WARN_FOR);
+        self.reports.retain(|report| report.manager != manager && report.reported_at.elapsed() < WARN_FOR);
         if self.reports.len() < MAX_REPORTS {
-            self.reports.push(EpochReport { lineage, manager: manager.to_owned(), last });
+            self.reports.push(EpochReport { lineage, manager: manager.to_owned(), reported_at });
         }
     }
 

@@ -31,6 +31,7 @@ pub async fn collect_findings(peers: Arc<Peers>, reports: Arc<FindingReports>, s
             for manager in managers.keys().copied() {
                 tasks.spawn(poll_manager(peers.clone(), reports.clone(), manager));
             }
+            // The tasks run until the list of managers changes.
             let before = managers.clone();
             while managers == before {
                 tokio::select! {
@@ -63,13 +64,14 @@ fn other_managers(peers: &Peers) -> BTreeMap<NodeId, ManagerPeer> {
 async fn poll_manager(peers: Arc<Peers>, reports: Arc<FindingReports>, manager: NodeId) {
     let mut seen = 0;
     loop {
-        match timeout(ANSWER_DEADLINE, ask(&peers, manager, seen)).await.ok().and_then(Result::ok) {
-            Some(response) if response.version == seen => {}
-            Some(response) => {
+        match timeout(ANSWER_DEADLINE, ask(&peers, manager, seen)).await {
+            // The wait ended without a change.
+            Ok(Ok(response)) if response.version == seen => {}
+            Ok(Ok(response)) => {
                 seen = response.version;
                 reports.set_forwarded(manager, by_node(&peers, response.nodes));
             }
-            None => {
+            Ok(Err(_)) | Err(_) => {
                 seen = 0;
                 reports.manager_lost(manager, Instant::now());
                 peers.links.forget(manager);
@@ -94,6 +96,7 @@ async fn ask(peers: &Peers, manager: NodeId, seen: u64) -> Result<v1::CollectFin
 fn by_node(peers: &Peers, reports: Vec<v1::Findings>) -> ByNode {
     let accept = |findings: v1::Findings| {
         let findings = findings.readable();
+        // All findings of one report are about the node that sent it.
         let id = findings.first()?.node.as_ref()?.id;
         let hostname = peers.replica.read(|state| state.node(&id).map(|node| node.hostname.clone()))?;
         Some((id, accept_report(&NodeRef { id, hostname }, findings)))

@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(100);
 /// Large enough for a plan that replaces every service, secret, config and network of a cluster.
 const MAX_CHANGES: usize = 50_000;
 
-/// The caller must have waited for current records.
+/// The caller must have passed the read barrier, so that the copy includes everything committed before the request.
 pub async fn check_changes(
     ctx: &ManagerContext,
     mut changes: Streaming<v1::PlannedChange>,
@@ -69,42 +69,47 @@ impl StateCopy {
 
     fn try_change(&mut self, change: v1::PlannedChange) -> Result<v1::ChangeResult, Status> {
         let state = &self.state;
-        let (command, warnings, has_new_data) = match required("request", change.request)? {
+        let mut result = v1::ChangeResult::default();
+        let command = match required("request", change.request)? {
             Request::CreateNetwork(params) => {
                 let create = network::create_command(state, &self.routes, params)?;
-                let warnings = self.routes.warnings(create.spec.given_subnets()).collect();
-                (Command::CreateNetwork(create), warnings, false)
+                result.warnings = self.routes.warnings(create.spec.given_subnets()).collect();
+                Command::CreateNetwork(create)
             }
             Request::CreateFile(params) => {
                 let id =
                     change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
-                (Command::CreateFile(secrets_and_configs::create_command(id, params)?), Vec::new(), true)
+                result.has_new_data = true;
+                Command::CreateFile(secrets_and_configs::create_command(id, params)?)
             }
             Request::UpdateFile(params) => {
                 let before = secrets_and_configs::find(state, params.kind, &params.reference)?;
                 let update = secrets_and_configs::update_command(&before, params)?;
-                let has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
-                (Command::UpdateFile(update), Vec::new(), has_new_data)
+                result.has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
+                Command::UpdateFile(update)
             }
             Request::CreateService(params) => {
                 let (create, warnings) = service::create_command(state, &params)?;
-                let has_login = create.spec.login.is_some();
-                (Command::CreateService(Box::new(create)), warnings, has_login)
+                result.warnings = warnings;
+                // The data of a service is its registry login.
+                result.has_new_data = create.spec.login.is_some();
+                Command::CreateService(Box::new(create))
             }
             Request::UpdateService(params) => {
                 let before = service::find(state, &params.reference)?;
                 let (update, warnings) = service::update_command(state, &before, &params)?;
-                let has_new_login = matches!(&update.change,
+                result.warnings = warnings;
+                result.has_new_data = matches!(&update.change,
                     ServiceChange::To(spec) if spec.login.is_some() && spec.login != before.spec.login);
-                (Command::UpdateService(Box::new(update)), warnings, has_new_login)
+                Command::UpdateService(Box::new(update))
             }
             Request::RemoveService(params) => {
                 let service = service::find(state, &params.reference)?.id;
-                (Command::RemoveService { service }, Vec::new(), false)
+                Command::RemoveService { service }
             }
         };
         self.apply(command)?;
-        Ok(v1::ChangeResult { warnings, has_new_data, ..Default::default() })
+        Ok(result)
     }
 
     fn apply(&mut self, command: Command) -> Result<(), Status> {

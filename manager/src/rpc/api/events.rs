@@ -38,23 +38,24 @@ pub fn watch(
         let _ = out.try_send(Ok(WatchEventsResponse { event: None, history }));
     }
     let findings = ctx.health.watch();
-    let watch =
-        Watch { ctx: ctx.clone(), permit, status: ctx.raft.watch_status(), leader: None, findings, out };
-    ctx.tasks.spawn(watch.run(watcher));
+    let task =
+        WatchTask { ctx: ctx.clone(), permit, status: ctx.raft.watch_status(), leader: None, findings, out };
+    ctx.tasks.spawn(task.run(watcher));
     Ok(ReceiverStream::new(stream))
 }
 
-struct Watch {
+/// Sends the events of `Watcher`, and changes of the leader and the findings, to one client.
+struct WatchTask {
     ctx: Arc<ManagerContext>,
     permit: Authorized<()>,
     status: watch::Receiver<RaftStatus>,
-    /// The leader's node ID.
+    /// The node ID of the leader that the client knows of.
     leader: Option<String>,
     findings: watch::Receiver<FindingList>,
     out: mpsc::Sender<Result<WatchEventsResponse, Status>>,
 }
 
-impl Watch {
+impl WatchTask {
     async fn run(mut self, watcher: Watcher) {
         let (stopped, out) = (watcher.stopped.clone(), self.out.clone());
         let ended = tokio::select! {
@@ -150,8 +151,10 @@ fn finding_events(before: &[ClusterFinding], now: &[ClusterFinding], at_ms: u64)
                 .collect(),
         }
     };
+    // With the lists swapped, `new_findings` returns the findings that are gone.
     let ended = new_findings(now, before).map(|merged| event("end", merged));
-    ended.chain(new_findings(before, now).map(|merged| event("begin", merged))).collect()
+    let begun = new_findings(before, now).map(|merged| event("begin", merged));
+    ended.chain(begun).collect()
 }
 
 fn leader_id(status: &RaftStatus) -> Option<String> {

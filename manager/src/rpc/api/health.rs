@@ -46,6 +46,7 @@ pub async fn examine(
         .iter()
         .map(|reference| node::resolve(ctx, reference, Purpose::Show))
         .collect::<Result<_, _>>()?;
+    // A request that names no node is about all nodes.
     let is_wanted = |node: &NodeId| wanted.is_empty() || wanted.contains(node);
     let partners = partners(&wanted, &ctx.health.findings());
     let is_asked = |node: &NodeId| is_wanted(node) || partners.contains(node);
@@ -55,16 +56,18 @@ pub async fn examine(
     });
     let Examination { results, mut findings, dead } = examine_nodes(ctx, nodes, is_asked).await;
     let Results { reports, not_possible, .. } = results;
-    let count = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
+    let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes = Vec::new();
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
+        // The nodes get a finding of their own, or only a note if another finding already explains why they were not examined.
         if let Some(finding) = why.finding(nodes.clone(), &findings) {
             findings.push(finding);
         } else if !nodes.is_empty() {
             notes.push(why.sentence(&nodes));
         }
     }
+    // A finding without a node is about the whole cluster.
     let is_shown = |merged: &&ClusterFinding| {
         merged.finding.node.is_none() || merged.nodes().any(|node| is_wanted(&node.id))
     };
@@ -72,13 +75,14 @@ pub async fn examine(
     if permits_details(permit.caller_role()) {
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
-    Ok(v1::ExamineResponse { findings, examined: count, notes })
+    Ok(v1::ExamineResponse { findings, examined, notes })
 }
 
 /// The responses of the nodes, and what follows from them.
 struct Examination {
     results: Results,
     findings: Vec<ClusterFinding>,
+    /// The nodes that are dead according to `findings`.
     dead: BTreeSet<NodeId>,
 }
 
@@ -93,12 +97,15 @@ async fn examine_nodes(
     let mut results = Results::default();
     results.add(ctx, nodes, |node| ctx.health.names_dead(node)).await;
     let (findings, dead) = evaluate(&results);
-    // Some nodes counted as dead when they were asked, but no longer do by the new reports. Ask them again.
-    let revived: Vec<NodeRef> = results.dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
+    // Some nodes were given up on as dead, but the new reports no longer say that they are. Ask them again, and wait for them
+    // this time.
+    let revived: Vec<NodeRef> =
+        results.presumed_dead.extract_if(.., |node| !dead.contains(&node.id)).collect();
     if revived.is_empty() {
         return Examination { results, findings, dead };
     }
-    results.add(ctx, revived, |_| false).await;
+    let none_is_known_dead = |_: NodeId| false;
+    results.add(ctx, revived, none_is_known_dead).await;
     let (findings, dead) = evaluate(&results);
     Examination { results, findings, dead }
 }
@@ -125,7 +132,7 @@ struct Results {
     reports: BTreeMap<NodeId, Vec<Finding>>,
     silent: BTreeSet<NodeId>,
     /// Nodes that counted as dead when they were asked.
-    dead: Vec<NodeRef>,
+    presumed_dead: Vec<NodeRef>,
     /// Nodes that could not be examined, by the reason.
     not_possible: BTreeMap<NotExamined, Vec<NodeRef>>,
 }
@@ -152,7 +159,7 @@ impl Results {
                 Examined::Done(findings) => {
                     self.reports.insert(node.id, accept_report(&node, findings.readable()));
                 }
-                Examined::Dead => self.dead.push(node),
+                Examined::Dead => self.presumed_dead.push(node),
                 Examined::Absent => {}
                 Examined::Silent => {
                     self.silent.insert(node.id);
@@ -208,8 +215,8 @@ async fn examine_node(
 /// Runs the node's checks once it has proved reachable.
 async fn ask_to_examine(ctx: &ManagerContext, node: NodeId) -> Result<answer::Kind, AskFailed> {
     let ask_for = |kind, deadline_ms| ask(ctx, node, v1::Question { number: 0, deadline_ms, kind });
+    // The empty request is a ping: every node rejects it at once, so a rejection proves that the node is reachable.
     match ask_for(None, PRESENCE_MS).await {
-        // The empty request is a ping: every node rejects it at once.
         Ok(_) | Err(AskFailed::Refused(_)) => {}
         Err(failed) => return Err(failed),
     }
@@ -235,8 +242,8 @@ pub async fn ask_node(
     Ok(v1::AskNodeResponse { answer: Some(v1::Answer::new(0, Ok(answer))) })
 }
 
-/// The findings about each node, for lists of nodes. `also` is left out, because it can name all nodes, and would be
-/// repeated for each of them.
+/// The findings about each node, for lists of nodes. A finding's list of further nodes (`also`) is left out, because it
+/// can name all nodes, and would be repeated for each of them.
 pub fn findings_by_node(findings: &[ClusterFinding]) -> BTreeMap<NodeId, Vec<v1::Finding>> {
     let mut by_node: BTreeMap<NodeId, Vec<v1::Finding>> = BTreeMap::new();
     for merged in findings {

@@ -35,11 +35,12 @@ pub async fn resolve(
     for node in [me].into_iter().chain(others) {
         match ask(ctx, node, question.clone()).await {
             Ok(answer::Kind::ImageResolution(resolution)) => return Ok(resolution),
-            // Another node would take longer than the client waits.
+            // The deadline has passed once, and the client would not wait for a second node.
             Err(silent @ AskFailed::Silent { .. }) => {
                 return Ok(v1::ImageResolution { error: silent.to_string(), ..Default::default() });
             }
             Err(failed) if node != me => error = format!("no node could look up the image: {failed}"),
+            // This host usually fails because it has no engine, which the first error text already says.
             Ok(_) | Err(_) => {}
         }
     }

@@ -90,7 +90,7 @@ impl<'a> LivenessView<'a> {
         let held_by = if session == SessionStanding::Held { manager } else { None };
         v1::Liveness {
             gossip: gossip.into(),
-            // 0 means that there was no response, so a shorter time counts as one microsecond.
+            // 0 stands for no response, so a measured time is reported as at least one microsecond.
             round_trip_us: round_trip.map_or(0, |t| u64::try_from(t.as_micros()).unwrap_or(u64::MAX).max(1)),
             session: session.into(),
             session_manager: held_by.map(|manager| manager.to_string()).unwrap_or_default(),
@@ -123,6 +123,7 @@ fn session_status(state: NodeState, holder: SessionHolder) -> SessionStanding {
         (SessionHolder::Nobody | SessionHolder::Here { open: false }, _) => SessionStanding::None,
         (SessionHolder::There { answers: true }, NodeState::Ready) => SessionStanding::Held,
         (SessionHolder::There { .. }, NodeState::Down | NodeState::Disconnected) => SessionStanding::None,
+        // The record may be out of date, and this manager cannot tell.
         (SessionHolder::There { .. }, _) => SessionStanding::Unspecified,
     }
 }

@@ -84,6 +84,7 @@ impl ControlService {
         Ok(permit)
     }
 
+    /// Waits until this manager has applied everything that was committed before the call.
     async fn barrier(&self) -> Result<(), Status> {
         match self.ctx.linearizer.barrier().await {
             Ok(()) => Ok(()),
@@ -98,6 +99,7 @@ impl ControlService {
         if !is_being_demoted(&self.ctx) {
             return None;
         }
+        // `no_leader` asks the other managers whether they continue without this one.
         match self.ctx.proposer.no_leader().await {
             demoted @ ProposeFailed::Demoted(_) => Some(demoted.into()),
             _ => None,
@@ -107,9 +109,10 @@ impl ControlService {
     /// How long a caller that accepts a stale response waits for a leader: as long as an election takes, or only briefly
     /// if there is no quorum.
     fn leader_wait(&self) -> Duration {
-        match self.ctx.peers.other_epochs.lacks_quorum() {
-            true => NO_QUORUM_WAIT,
-            false => self.ctx.raft.timing().longest_election(),
+        if self.ctx.peers.other_epochs.lacks_quorum() {
+            NO_QUORUM_WAIT
+        } else {
+            self.ctx.raft.timing().longest_election()
         }
     }
 
@@ -157,6 +160,12 @@ impl Freshness {
         })
     }
 
+    /// The response to a read that can fail.
+    fn respond<T>(self, result: Result<T, Status>) -> Answer<T> {
+        self.explain_error(result).map(|body| self.mark(body))
+    }
+
+    /// Tells the client in the metadata if the response is stale.
     fn mark<T>(self, answer: T) -> Response<T> {
         let mut response = Response::new(answer);
         if self == Self::Stale {
@@ -217,7 +226,7 @@ impl Control for ControlService {
 
     async fn get_node(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
         let (permit, freshness) = self.admit_read(Method::GetNode, request).await?;
-        Ok(freshness.mark(freshness.explain_error(node::get(&self.ctx, permit.request()).await)?))
+        freshness.respond(node::get(&self.ctx, permit.request()).await)
     }
 
     async fn update_node(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {
@@ -259,7 +268,7 @@ impl Control for ControlService {
 
     async fn get_network(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
         let (permit, freshness) = self.admit_read(Method::GetNetwork, request).await?;
-        Ok(freshness.mark(freshness.explain_error(network::get(&self.ctx, permit.request()))?))
+        freshness.respond(network::get(&self.ctx, permit.request()))
     }
 
     async fn remove_network(&self, request: Request<RemoveNetworkRequest>) -> Answer<RemoveNetworkResponse> {
@@ -335,12 +344,12 @@ impl Control for ControlService {
 
     async fn list_services(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListServices, request).await?;
-        Ok(freshness.mark(freshness.explain_error(service_list::list(&self.ctx, &permit))?))
+        freshness.respond(service_list::list(&self.ctx, &permit))
     }
 
     async fn list_tasks(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let (permit, freshness) = self.admit_read(Method::ListTasks, request).await?;
-        Ok(freshness.mark(freshness.explain_error(task_list::list(&self.ctx, &permit))?))
+        freshness.respond(task_list::list(&self.ctx, &permit))
     }
 
     async fn resolve_image(&self, request: Request<ResolveImageRequest>) -> Answer<ImageResolution> {
@@ -387,7 +396,7 @@ impl Control for ControlService {
 
     async fn list_files(&self, request: Request<ListFilesRequest>) -> Answer<ListFilesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListFiles, request).await?;
-        Ok(freshness.mark(freshness.explain_error(secrets_and_configs::list(&self.ctx, permit.request()))?))
+        freshness.respond(secrets_and_configs::list(&self.ctx, permit.request()))
     }
 
     async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {

@@ -44,24 +44,30 @@ pub struct BackingRange {
 /// The valid frames of one file.
 struct SegmentFrames<'a> {
     segment: usize,
+    /// The state of the checksum chain before the first frame, and after the last one.
     start: Chain,
     end: Chain,
     /// Offset after the last frame.
     written: u64,
-    /// The changes of each frame, and their offset in the file.
+    /// For each frame: the offset of its changes in the file, and the changes.
     frames: Vec<(u64, &'a [u8])>,
 }
 
 impl<'a> SegmentFrames<'a> {
     fn of(segment: usize, bytes: &'a [u8]) -> Option<Self> {
         let start = Chain::of_segment(bytes)?;
-        let (mut end, mut written, mut frames) = (start, SEGMENT_HEADER as u64, Vec::new());
-        while let Some(changes) = bytes.get(written as usize..).and_then(|rest| end.next(rest)) {
-            let begins = written + FRAME_HEADER as u64;
-            frames.push((begins, changes));
-            written = begins + changes.len() as u64;
+        let mut chain = start;
+        let mut offset = SEGMENT_HEADER as u64;
+        let mut frames = Vec::new();
+        // `Chain::next` advances the chain past a valid frame. The first invalid frame ends the segment.
+        while let Some(rest) = bytes.get(offset as usize..)
+            && let Some(changes) = chain.next(rest)
+        {
+            let changes_at = offset + FRAME_HEADER as u64;
+            frames.push((changes_at, changes));
+            offset = changes_at + changes.len() as u64;
         }
-        Some(Self { segment, start, end, written, frames })
+        Some(Self { segment, start, end: chain, written: offset, frames })
     }
 }
 
@@ -112,12 +118,15 @@ impl JournalState {
     fn apply(&mut self, change: Change<'_>, segment: usize, end: u64) {
         match change {
             Change::Put(index, value) => {
+                // The value is the last part of the encoded change.
                 let location = RecordLocation { segment, at: end - value.len() as u64, length: value.len() };
                 self.entries.insert(index, location);
             }
-            Change::Named(name, value) => drop(self.named.insert(name.to_owned(), value.to_vec())),
+            Change::Named(name, value) => {
+                self.named.insert(name.to_owned(), value.to_vec());
+            }
             Change::RemoveFrom(first) => {
-                self.entries.split_off(&first);
+                let _removed = self.entries.split_off(&first);
                 self.backing.end = self.backing.end.min(first);
             }
             Change::RemoveThrough(last) => {
@@ -137,7 +146,9 @@ impl JournalState {
     }
 
     pub fn has_room(&self, bytes: usize, segment_size: u64) -> bool {
-        self.written + (self.frame.len().max(FRAME_HEADER) + bytes) as u64 <= segment_size
+        // An empty frame gets its header with the first change.
+        let frame_bytes = self.frame.len().max(FRAME_HEADER) + bytes;
+        self.written + frame_bytes as u64 <= segment_size
     }
 
     pub fn add(&mut self, change: Change<'_>) -> Result<(), StorageEngineError> {
