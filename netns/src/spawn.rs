@@ -88,6 +88,7 @@ impl PreparedSpawn {
         let (specs, spec_receiver) = mpsc::channel::<SpawnSpec>();
         let (result_sender, results) = mpsc::channel();
         let work = move || {
+            // If this thread cannot make the mount namespace, the child makes it.
             let isolation = if isolate_mounts().is_ok() { Isolation::AllButMounts } else { Isolation::All };
             if let Ok(spec) = spec_receiver.recv() {
                 // The child inherits the mount namespace of the thread that starts it.
@@ -98,7 +99,7 @@ impl PreparedSpawn {
                 }
             }
         };
-        // Without a thread, nothing is prepared.
+        // If the thread cannot start, `Self::spawn` finds the channel closed and starts the command itself.
         let _ = std::thread::Builder::new().name("spawn".into()).spawn(work);
         Self { specs, results }
     }
@@ -119,8 +120,7 @@ pub fn spawn_in(spec: &SpawnSpec) -> Result<Spawned, SpawnError> {
     spawn(spec, Isolation::All)
 }
 
-/// `isolation` names the namespaces that are still to be made. It counts only if `spec.viewpoint` shares the caller's mount
-/// namespace. Otherwise all are made.
+/// `isolation` names the namespaces that the child still has to make.
 fn spawn(spec: &SpawnSpec, isolation: Isolation) -> Result<Spawned, SpawnError> {
     let root = PathBuf::from(format!("/proc/{}/root", spec.viewpoint));
     let relative = spec.netns.strip_prefix("/").unwrap_or(&spec.netns);
@@ -128,6 +128,7 @@ fn spawn(spec: &SpawnSpec, isolation: Isolation) -> Result<Spawned, SpawnError> 
     let binds = spec.binds.iter().map(|b| Ok((c_string(&b.source)?, c_string(&b.target)?)));
     let mount_ns = mounts_unless_own(spec.viewpoint)?;
     let steps = Steps {
+        // Entering another mount namespace leaves the prepared one, so the child must make a new one.
         isolation: if mount_ns.is_some() { Isolation::All } else { isolation },
         mount_ns,
         uts_ns: None,

@@ -104,7 +104,7 @@ impl Steps {
                 mount(Some(source.as_c_str()), target.as_c_str(), None::<&CStr>, flags, None::<&CStr>);
             match bound {
                 Err(Errno::ENOENT) if is_missing(target) => {}
-                bound => bound.map_err(failed(Step::Bind(nth as u8)))?,
+                other => other.map_err(failed(Step::Bind(nth as u8)))?,
             }
         }
         if let Some(hostname) = &self.hostname {
@@ -151,7 +151,10 @@ fn detach(reports: &PipeWriter) -> Result<(), Errno> {
     }
 }
 
-/// The child's message to the parent, written as six bytes at once.
+/// A report has two bytes for its kind (zeros for a pid, otherwise [`Step::code`]), and four for the pid or the errno.
+const REPORT_BYTES: usize = 6;
+
+/// The child's message to the parent, written with one system call.
 pub(crate) enum Report {
     Failed(Step, Errno),
     Pid(i32),
@@ -172,7 +175,7 @@ pub(crate) fn report(pipe: &PipeWriter, report: Report) {
 pub(crate) fn read_report(mut pipe: PipeReader) -> Option<Report> {
     let mut bytes = Vec::new();
     pipe.read_to_end(&mut bytes).ok()?;
-    let last = bytes.chunks_exact(6).next_back()?;
+    let last = bytes.chunks_exact(REPORT_BYTES).next_back()?;
     let (kind, number) = last.split_first_chunk::<2>()?;
     let number = i32::from_ne_bytes(number.try_into().ok()?);
     match kind {

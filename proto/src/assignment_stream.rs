@@ -97,7 +97,7 @@ impl AssignmentEncoder {
     fn task(&mut self, task: &AssignedTask) -> v1::AssignedTask {
         let mut bare = task.clone();
         let spec = SharedSpec::take_from(&mut bare);
-        // The holder may be this task itself, so it is looked up before the task's earlier spec is forgotten.
+        // A task that was sent before may refer to its own earlier spec. So the holder is looked up before that spec is forgotten.
         let holder = self.holder_of(task.service, &spec);
         self.forget(task.id);
         self.remember(task, spec);
@@ -107,7 +107,7 @@ impl AssignmentEncoder {
         }
     }
 
-    /// A task with this spec that the receiver has.
+    /// The holder of a spec: a task that has it, and that the receiver knows.
     fn holder_of(&self, service: ServiceId, spec: &SharedSpec) -> Option<TaskId> {
         let (_, tasks) = self.specs.get(&service)?.iter().find(|(sent, _)| sent.is_same(spec))?;
         tasks.first().copied()
@@ -179,17 +179,14 @@ impl AssignmentDecoder {
     fn task(&mut self, mut task: v1::AssignedTask) -> Result<AssignedTask, ConvertError> {
         let holder = take(&mut task.spec_of_task);
         let mut task = AssignedTask::try_from(task)?;
-        let spec = match holder.as_str() {
-            "" => SharedSpec::take_from(&mut task),
-            holder => {
-                let known = self.specs.get(&parse("spec_of_task", holder, ID)?).cloned();
-                known.ok_or_else(|| {
-                    ConvertError::new("spec_of_task", &holder, "a task that was sent before")
-                })?
-            }
-        };
+        let spec = if holder.is_empty() { SharedSpec::take_from(&mut task) } else { self.spec_of(&holder)? };
         self.specs.insert(task.id, spec.clone());
         spec.put_into(&mut task);
         Ok(task)
+    }
+
+    fn spec_of(&self, holder: &str) -> Result<SharedSpec, ConvertError> {
+        let known = self.specs.get(&parse("spec_of_task", holder, ID)?).cloned();
+        known.ok_or_else(|| ConvertError::new("spec_of_task", &holder, "a task that was sent before"))
     }
 }

@@ -38,6 +38,7 @@ impl Attachments for AttachmentsService {
             let id = request_id(&permit.request().request_id)?;
             let node = calling_node(&permit)?;
             let has_former_address = |endpoint: &v1::NewEndpoint| endpoint.existed && !endpoint.ip.is_empty();
+            // A new address may have to wait until the other nodes have registered the addresses that they use.
             if !permit.request().endpoints.iter().all(has_former_address) {
                 self.ctx.address_hold.wait(&self.ctx).await;
             }
@@ -98,8 +99,9 @@ impl Attachments for AttachmentsService {
         let permit = self.ctx.access.admit(ApiListener::Tls, Method::OfferNetworks, request).await?.permit;
         let seen = permit.request().seen;
         let mut newest = self.ctx.replica.watch_networks();
-        let changed = newest.wait_for(|newest| *newest > seen);
-        if !matches!(tokio::time::timeout(MAX_NETWORKS_WAIT, changed).await, Ok(Ok(_))) {
+        let change = newest.wait_for(|revision| *revision > seen);
+        let has_changed = matches!(tokio::time::timeout(MAX_NETWORKS_WAIT, change).await, Ok(Ok(_)));
+        if !has_changed {
             return Ok(Response::new(v1::OfferNetworksResponse { revision: seen, networks: Vec::new() }));
         }
         Ok(Response::new(self.ctx.replica.read(offered_networks)))
@@ -260,9 +262,8 @@ fn resolve(state: &State, requested: &v1::NewEndpoint) -> Result<NewEndpoint, No
             mac: optional("endpoints.mac", &requested.mac, "a MAC address as in 02:42:0a:00:00:05")?,
             ports: ports(&requested.ports)?,
             is_router: requested.is_router,
-            // Managers of an older release could not read this field. Without it, the endpoint counts as new.
+            // Managers of an older release cannot read the next two fields, so each keeps its default below its feature level.
             existed: requested.existed && level >= RESTARTS_LEVEL,
-            // Without this field, the endpoint gets connections at once.
             readiness: if level >= READINESS_LEVEL { requested.readiness().into() } else { Readiness::Ready },
             virtuals: Vec::new(),
         })

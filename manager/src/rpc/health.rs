@@ -49,22 +49,49 @@ impl ClusterHealth {
         self.findings.subscribe()
     }
 
-    /// Like [`Self::findings`], but includes newer reports of nodes. `silent`: nodes that have just been asked and do not
-    /// respond. `uses_reports_of`: the nodes whose reports are used. Also returns the nodes that are dead.
+    /// Checks the cluster again after nodes were queried. Returns the findings, and the nodes that are dead.
+    ///
+    /// `newer` has the reports of the nodes that responded, and `silent` the nodes that did not. A node's own findings are listed only if
+    /// `is_selected` accepts the node.
     pub fn examined(
         &self,
         ctx: &ManagerContext,
         newer: BTreeMap<NodeId, Vec<Finding>>,
         silent: BTreeSet<NodeId>,
-        uses_reports_of: impl Fn(&NodeId) -> bool,
+        is_selected: impl Fn(&NodeId) -> bool,
     ) -> (Vec<ClusterFinding>, BTreeSet<NodeId>) {
         let answers = Answers { answered: newer.keys().copied().collect(), silent };
         let mut reports = ctx.findings.all(Instant::now());
         reports.extend(newer);
-        let facts = facts(ctx, &reports, &answers);
-        let ClusterReport { findings, dead } = self.check.lock().check(&facts, &answers);
-        reports.retain(|node, _| uses_reports_of(node));
+        let ClusterReport { findings, dead } = self.run_check(ctx, &reports, &answers);
+        reports.retain(|node, _| is_selected(node));
         (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
+    }
+
+    /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.
+    fn refresh(&self, ctx: &ManagerContext) {
+        let reports = ctx.findings.all(Instant::now());
+        let ClusterReport { findings: cluster_findings, dead } =
+            self.run_check(ctx, &reports, &Answers::default());
+        let findings = merge(cluster_findings, reports.into_values().flatten().collect(), &dead);
+        *self.dead.lock() = dead;
+        self.findings.send_if_modified(|shown| {
+            let changed = **shown != findings;
+            if changed {
+                *shown = Arc::new(findings);
+            }
+            changed
+        });
+    }
+
+    fn run_check(
+        &self,
+        ctx: &ManagerContext,
+        reports: &BTreeMap<NodeId, Vec<Finding>>,
+        answers: &Answers,
+    ) -> ClusterReport {
+        let facts = facts(ctx, reports, answers);
+        self.check.lock().check(&facts, answers)
     }
 }
 
@@ -73,15 +100,7 @@ pub async fn watch_cluster(ctx: Arc<ManagerContext>, stop: CancellationToken) {
     let mut reports = ctx.findings.watch();
     let work = async {
         loop {
-            let (findings, dead) = ctx.health.examined(&ctx, BTreeMap::new(), BTreeSet::new(), |_| true);
-            *ctx.health.dead.lock() = dead;
-            ctx.health.findings.send_if_modified(|shown| {
-                let changed = **shown != findings;
-                if changed {
-                    *shown = Arc::new(findings);
-                }
-                changed
-            });
+            ctx.health.refresh(&ctx);
             tokio::time::sleep(SETTLE).await;
             tokio::select! {
                 () = tokio::time::sleep(INTERVAL) => {}
@@ -126,6 +145,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
             managers,
         }
     });
+    // Gossip matters only for nodes that seem to be lost: it shows whether their hosts still run.
     if !silent.is_empty() || facts.nodes.iter().any(|node| node.state != NodeState::Ready) {
         let alive = ctx.local_gossip.alive();
         facts.nodes.iter_mut().for_each(|node| node.is_alive = alive.contains(&node.node.id));
@@ -154,29 +174,37 @@ fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> Nod
     }
 }
 
-/// Which managers are missing, by the last responses of the leader and of the managers themselves.
+/// Finds the managers that are unreachable or cannot store changes. `answers` is empty unless nodes have just been queried.
 fn manager_facts(
     ctx: &ManagerContext,
     reports: &BTreeMap<NodeId, Vec<Finding>>,
     answers: &Answers,
 ) -> ManagerFacts {
-    let (status, heard) = (ctx.raft.status(), ctx.peers.last_answers.heard());
+    let status = ctx.raft.status();
+    let in_contact_with_leader = ctx.peers.last_answers.heard();
     let is_leaderless = ctx.peers.other_epochs.lacks_quorum();
-    let last_answers = ctx.peers.last_answers.recent().unwrap_or_default();
-    let mut answering: BTreeSet<NodeId> = last_answers.iter().map(|(peer, _)| peer.node).collect();
+    let surveys = ctx.peers.last_answers.recent().unwrap_or_default();
+    let mut reached_from_here: BTreeSet<NodeId> = surveys.iter().map(|(peer, _)| peer.node).collect();
     if is_leaderless {
         // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, these
         // responses do not count: one may have come over the node's session while its manager port is unreachable.
-        answering.extend(&answers.answered);
+        reached_from_here.extend(&answers.answered);
     }
+    let is_reachable = |raft_id: u64, node: NodeId| {
+        if answers.silent.contains(&node) {
+            return false;
+        }
+        // Until this manager has asked the leader once, it assumes that all managers are reachable.
+        if raft_id == status.id || in_contact_with_leader.is_empty() {
+            return true;
+        }
+        in_contact_with_leader.contains(&raft_id) || reached_from_here.contains(&node)
+    };
     let mut away = BTreeSet::new();
     let mut full = BTreeSet::new();
-    for (id, member) in &status.voters {
+    for (raft_id, member) in &status.voters {
         let Ok(node) = member.node.parse::<NodeId>() else { continue };
-        // `heard` is empty until this manager has asked the leader once.
-        let is_heard =
-            heard.is_empty() || heard.contains(id) || answering.contains(&node) || *id == status.id;
-        if !is_heard || answers.silent.contains(&node) {
+        if !is_reachable(*raft_id, node) {
             away.insert(node);
         }
         if reports.get(&node).is_some_and(|findings| findings.iter().any(stops_manager)) {
@@ -186,7 +214,7 @@ fn manager_facts(
     let own_survey = survey::own_survey(&ctx.peers);
     let mut hanging = BTreeSet::new();
     let mut outdated = BTreeSet::new();
-    let others = last_answers.iter().map(|(peer, answer)| (peer.node, answer));
+    let others = surveys.iter().map(|(peer, answer)| (peer.node, answer));
     for (node, answer) in others.chain([(ctx.me().node, &own_survey)]) {
         let problem = survey::storage_problem(answer);
         if problem == Some(Presence::DiskHangs) {

@@ -124,10 +124,10 @@ pub async fn ask_for_manager(
 }
 
 fn direct_route(ctx: &ManagerContext, node: NodeId) -> Option<DirectRoute> {
-    match node == ctx.me().node {
-        true => Some(DirectRoute::OwnHost),
-        false => ctx.replica.sessions().session_of(node).map(DirectRoute::Session),
+    if node == ctx.me().node {
+        return Some(DirectRoute::OwnHost);
     }
+    ctx.replica.sessions().session_of(node).map(DirectRoute::Session)
 }
 
 fn route_to(ctx: &ManagerContext, state: &State, node: &Node) -> Option<Route> {
@@ -176,7 +176,7 @@ async fn ask_through(
     let within = deadline(&question) + TRANSFER_TIME * 2;
     let request = v1::PassQuestionRequest { node: node.to_string(), question: Some(question) };
     let call = async {
-        // The Recovery service has the calls that work without a quorum, also this one.
+        // This call belongs to the Recovery service, because it works without a quorum.
         let mut client = ctx.peers.links.recovery(peer).await.ok()?;
         Some(client.pass_question(request).await)
     };
@@ -185,6 +185,7 @@ async fn ask_through(
             ctx.peers.links.forget(peer.node);
             Err(AskFailed::Silent { host, within })
         }
+        // There is no connection to the other manager.
         Ok(None) => Err(AskFailed::NotConnected { host }),
         Ok(Some(Ok(response))) => {
             let answer = response.into_inner().answer.unwrap_or_default();

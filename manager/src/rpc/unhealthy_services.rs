@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
-use swarm_model::{FailureReason, Service, ServiceMode, SlotResult, Task, TaskState, TaskStatus};
+use swarm_model::{
+    FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus,
+};
 use swarm_planner::{
     Prospect, WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting,
 };
@@ -33,11 +35,15 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     facts
 }
 
+/// The service's rollout, if it is paused. A version that has since become stable needs no attention.
+fn paused_rollout(service: &Service) -> Option<&ServiceUpdate> {
+    service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)
+}
+
 fn paused(service: &Service) -> Option<ServiceTrouble> {
-    // A version that has since become stable needs no attention.
-    let update = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)?;
+    let (summary, _details) = paused_rollout(service)?.split_details();
     Some(ServiceTrouble::RolloutPaused {
-        message: update.split_details().0.to_owned(),
+        message: summary.to_owned(),
         has_earlier_version: service.previous.is_some(),
     })
 }
@@ -45,9 +51,10 @@ fn paused(service: &Service) -> Option<ServiceTrouble> {
 /// The details of the finding about a service; may be empty. Findings themselves never contain them, because they reach viewers, events and
 /// bug reports.
 pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> String {
-    let paused = service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good);
     let Some(Task { status, .. }) = failing_task(state, service, now_ms) else {
-        return paused.map_or("", |update| update.split_details().1).to_owned();
+        let Some(rollout) = paused_rollout(service) else { return String::new() };
+        let (_summary, details) = rollout.split_details();
+        return details.to_owned();
     };
     // The finding has the failure message without details. The full message is added only if it differs.
     let mut details: Vec<&str> = Vec::new();
@@ -103,6 +110,7 @@ fn failures(status: &TaskStatus, earlier: u32) -> u32 {
 }
 
 fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> bool {
+    // A task that has not come up again since its failure is reported at once.
     let threshold = if status.state == TaskState::Starting { 1 } else { MANY_FAILURES };
     let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
     let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;

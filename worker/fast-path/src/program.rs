@@ -66,10 +66,10 @@ impl LoadedPrograms {
         };
         let ids = info.map_ids().map_err(|e| refused(&e))?.unwrap_or_default();
         let mut maps = BTreeMap::new();
-        for id in ids {
-            let map = MapData::from_id(id).map_err(|e| cannot("open", e))?;
-            let info = map.info().map_err(|e| cannot("open", e))?;
-            let name = info.name_as_str().unwrap_or_default().to_owned();
+        for map_id in ids {
+            let map = MapData::from_id(map_id).map_err(|e| cannot("open", e))?;
+            let map_info = map.info().map_err(|e| cannot("open", e))?;
+            let name = map_info.name_as_str().unwrap_or_default().to_owned();
             maps.insert(name, Map::from_map_data(map).map_err(|e| cannot("open", e))?);
         }
         let fd = info.fd().map_err(|e| refused(&e))?;
@@ -79,7 +79,7 @@ impl LoadedPrograms {
 }
 
 impl Program {
-    /// Loads the program with empty maps. Then it leaves every frame to the bridge. `room`: the maximum number of
+    /// Loads the program with empty maps, so at first it leaves every frame to the bridge. `room`: the maximum number of
     /// destinations. `is_filtered`: it forwards only what [`Self::admit`] allows.
     pub fn load(room: u32, is_filtered: bool) -> Result<Self, FastPathError> {
         let mut object = Object::parse(OBJECT).map_err(|e| refused(&e))?;
@@ -125,7 +125,7 @@ impl Program {
             sources: map("sources")?.try_into().map_err(|e| cannot("open", e))?,
             room: destinations.map().info().map_err(|e| cannot("open", e))?.max_entries(),
             destinations,
-            // The map's size records this, so it can also be read from a program that an earlier daemon loaded.
+            // `load` gives this map its full size only in a filtering program. So the size also identifies one that an earlier daemon loaded.
             is_filtered: admitted.map().info().map_err(|e| cannot("open", e))?.max_entries() == MAX_ADMITTED,
             admitted,
             counters: map("counters")?.try_into().map_err(|e| cannot("open", e))?,

@@ -45,6 +45,7 @@ impl FastPathPrograms {
         let loaded = self.found.get_or_init(LoadedPrograms::read);
         match loaded.open(attached?) {
             Ok(Some(program)) => self.put(scope, program),
+            // The attached program differs from the one that this release loads.
             Ok(None) => return None,
             Err(error) => {
                 tracing::debug!(%scope, %error, "replacing the fast path program of a previous daemon")
@@ -79,7 +80,8 @@ impl FastPathPrograms {
 /// Tests in an empty namespace whether the kernel accepts the program. The error is a message for the user.
 pub fn detect() -> Result<(), String> {
     let test = || -> Result<(), KernelError> {
-        let program = Program::load(1, false)?;
+        let (room, is_filtered) = (1, false);
+        let program = Program::load(room, is_filtered)?;
         let mut route = NetlinkSocket::route()?;
         let loopback = index_of(&mut route, "lo")?.unwrap_or(1);
         attach(&mut route, loopback, &program)

@@ -123,6 +123,7 @@ pub fn close_to_ip(ifname: &str) -> Result<(), KernelError> {
 
 /// True if the settings of [`close_to_ip`] are still in place. For `rp_filter`, strict (1) and loose (2) both count.
 pub fn is_closed_to_ip(ifname: &str) -> bool {
+    // A switch that cannot be read counts as on: a host without IPv6 has no `disable_ipv6`.
     let is_on = |name: &String| {
         fs::read_to_string(Path::new("/proc/sys/net").join(name)).map_or(true, |text| text.trim() != "0")
     };
@@ -150,8 +151,8 @@ pub fn raise_neighbour_limits() {
     for family in ["ipv4", "ipv6"] {
         for (name, least) in NEIGHBOUR_LIMITS {
             let path = format!("/proc/sys/net/{family}/neigh/default/{name}");
-            let is_lower = |held: &String| held.trim().parse::<u64>().ok() < least.parse::<u64>().ok();
-            if fs::read_to_string(&path).is_ok_and(|held| is_lower(&held)) {
+            let Ok(current) = fs::read_to_string(&path) else { continue };
+            if current.trim().parse::<u64>().ok() < least.parse::<u64>().ok() {
                 match fs::write(&path, least) {
                     Ok(()) => tracing::info!(path, least, "raised a neighbor table limit"),
                     Err(error) => {

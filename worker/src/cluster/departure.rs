@@ -69,11 +69,14 @@ impl DepartureRecord {
     /// Clears a removal, because a manager has sent an assignment. A backup from before the removal makes the node a member again.
     pub(crate) fn note_member(&self) {
         self.current.send_if_modified(|current| {
-            let was_removed = current.take_if(|departure| *departure == Departure::Removed).is_some();
-            if was_removed && let Err(e) = fs::remove_file(&self.file) {
+            if *current != Some(Departure::Removed) {
+                return false;
+            }
+            *current = None;
+            if let Err(e) = fs::remove_file(&self.file) {
                 tracing::warn!("cannot remove {}: {e}", self.file.display());
             }
-            was_removed
+            true
         });
     }
 

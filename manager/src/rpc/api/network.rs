@@ -103,7 +103,8 @@ fn find_removable(
     object: &AuditObject,
 ) -> Result<NetworkId, Status> {
     let network = state.resolve_network(&params.reference, Purpose::Change).map_err(|e| refusal(&e))?;
-    if network.predefined && !params.even_ingress {
+    let is_ingress = network.predefined;
+    if is_ingress && !params.even_ingress {
         return Err(refusal(&Refusal::NetworkPredefined(network.name().clone())));
     }
     object.set(network.name().as_str(), network.id.as_str());

@@ -69,8 +69,7 @@ pub async fn update(
                 node: Some(to_proto(state, &node, &reachable)),
                 endpoints: state
                     .endpoints_of(&node.id)
-                    // Tasks of services move to other nodes.
-                    .filter(|endpoint| !is_router(state, endpoint) && state.task_with(endpoint).is_none())
+                    .filter(|endpoint| must_be_moved_by_operator(state, endpoint))
                     .map(Into::into)
                     .collect(),
                 tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
@@ -80,10 +79,11 @@ pub async fn update(
     }
 }
 
-/// Whether this is the endpoint of a node's router. An operator who drains the node does not have to move this
-/// endpoint.
-fn is_router(state: &State, endpoint: &Endpoint) -> bool {
-    endpoint.is_router() && state.network(&endpoint.network).is_some_and(|network| network.predefined)
+/// Whether an operator who drains the node has to move this endpoint. Tasks move by themselves, and the ingress router stays.
+fn must_be_moved_by_operator(state: &State, endpoint: &Endpoint) -> bool {
+    let is_ingress_router =
+        endpoint.is_router() && state.network(&endpoint.network).is_some_and(|network| network.predefined);
+    !is_ingress_router && state.task_with(endpoint).is_none()
 }
 
 /// Whether a change must wait for current records: it changes the role, or the node is not found. Otherwise the records
@@ -121,6 +121,7 @@ pub async fn remove(
     match ctx.proposer.propose(permit.map(|_| Command::RemoveNode { node, force }), request).await {
         Ok(done) if done.reply == Reply::Done => Ok(v1::RemoveNodeResponse { id: node.to_string(), name }),
         Ok(done) => Err(unexpected(&done.reply)),
+        // These two errors suggest a command, so they must name the node unambiguously.
         Err(ProposeFailed::Refused(Refusal::NodeNotDown(_))) => {
             Err(refusal(&Refusal::NodeNotDown(unambiguous_reference(ctx, node))))
         }

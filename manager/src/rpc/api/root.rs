@@ -74,14 +74,14 @@ fn rotate_command(cluster: &Cluster, params: &v1::RotateRootRequest) -> Result<R
     let now_ms = now_ms();
     let invalid = |e: &dyn std::fmt::Display| Status::invalid_argument(e.to_string());
     let old = RootCa::from_pem(&cluster.root_ca_cert, &cluster.root_ca_key).map_err(|e| invalid(&e))?;
-    let new = match (params.ca_cert.as_str(), params.ca_key.as_str()) {
+    let created = match (params.ca_cert.as_str(), params.ca_key.as_str()) {
         ("", "") => RootCa::successor(cluster.id, now_ms),
         (cert, key) => {
             let lifetime_ms = params.cert_expiry_ms.unwrap_or(cluster.settings.cert_expiry_ms);
             RootCa::external(cert, key, now_ms, lifetime_ms)
         }
     };
-    let new = new.map_err(|e| invalid(&e))?;
+    let new = created.map_err(|e| invalid(&e))?;
     // The digests are compared here, because `apply` compares only the texts, and one certificate can be written in
     // many ways.
     if new.digest() == old.digest() {
@@ -107,6 +107,7 @@ fn has_exposed_key(new: &RootCa, cluster: &Cluster) -> bool {
     let next = cluster.rotation.as_ref().map(|next| (&next.root_ca_cert, &next.root_ca_key));
     let mut roots = std::iter::once((&cluster.root_ca_cert, &cluster.root_ca_key)).chain(next);
     roots.any(|(cert, key)| {
+        // Nodes get the text of the certificate, so a private key in that text is exposed.
         has_private_key(cert) && RootCa::from_pem(cert, key).is_ok_and(|known| new.has_key_of(&known))
     })
 }

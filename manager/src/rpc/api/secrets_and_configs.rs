@@ -67,7 +67,8 @@ pub fn update_command(before: &SecretOrConfig, params: v1::UpdateFileRequest) ->
     if name != before.name {
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
     }
-    let data = Some(SecretOrConfigData(params.data)).filter(|data| !data.0.is_empty()).map(Arc::new);
+    // A request without data changes only the labels.
+    let data = if params.data.is_empty() { None } else { Some(Arc::new(SecretOrConfigData(params.data))) };
     let deferred = params.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
     let deferred =
         deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;

@@ -39,9 +39,9 @@ pub fn create_command(
     params: &v1::CreateServiceRequest,
 ) -> Result<(CreateService, Vec<String>), Status> {
     let id: ServiceId = random::new_id();
-    let name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
+    let default_name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
     let AcceptedService { spec, warnings } =
-        read_spec(records, &params.document, &params.registry_login, &name, None)?;
+        read_spec(records, &params.document, &params.registry_login, &default_name, None)?;
     Ok((CreateService { id, spec }, warnings))
 }
 
@@ -49,22 +49,23 @@ fn read_spec(
     records: &impl Records,
     document: &str,
     login: &str,
-    name: &DnsName,
+    default_name: &DnsName,
     previous: Option<&ServiceSpec>,
 ) -> Result<AcceptedService, Status> {
-    let login = Some(login).filter(|login| !login.is_empty()).map(|login| RegistryLogin(login.to_owned()));
-    let network = |reference: &str| {
+    let login = if login.is_empty() { None } else { Some(RegistryLogin(login.to_owned())) };
+    let find_network = |reference: &str| {
         let found = records.read(|state| Some(state.resolve_network(reference, Purpose::Show).ok()?.id));
         match found {
             Some(id) => Some(FoundNetwork::Cluster(id)),
             None => is_built_in_network(reference).then_some(FoundNetwork::BuiltIn),
         }
     };
-    let mut accepted = read_service(document, login, name, previous, &network).map_err(|e| match e {
-        DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
-        DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
-        _ => Status::invalid_argument(e.to_string()),
-    })?;
+    let mut accepted =
+        read_service(document, login, default_name, previous, &find_network).map_err(|e| match e {
+            DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
+            DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
+            _ => Status::invalid_argument(e.to_string()),
+        })?;
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     Ok(accepted)

@@ -19,7 +19,7 @@ pub fn list(
 ) -> Result<v1::ListServicesResponse, Status> {
     let has_details = permits_details(permit.caller_role());
     let (page, next) = ctx.replica.read(|state| select(state, permit.request(), has_details))?;
-    // Documents are parsed here, where that does not hold up writes.
+    // Documents are parsed after the lock on the state is released, so that parsing does not delay writes.
     let document = if has_details { whole_document } else { redacted_document };
     let with_documents = |Listed { message, spec, previous }| v1::Service {
         document: document(&spec),
@@ -41,18 +41,23 @@ struct Listed {
 
 impl Listed {
     fn new(state: &State, service: &Service, has_details: bool) -> Self {
-        let fallback = if state.has_slots() { None } else { service.previous.as_ref() };
-        let previous = if has_details { service.last_changed.as_ref().or(fallback) } else { None };
-        Self {
-            message: to_message(state, service, has_details),
-            spec: Arc::clone(&service.spec),
-            previous: previous.map(|previous| Arc::clone(&previous.spec)),
-        }
+        let previous = if has_details { spec_before_last_change(state, service) } else { None };
+        Self { message: to_message(state, service, has_details), spec: Arc::clone(&service.spec), previous }
     }
 
     fn document_bytes(&self) -> usize {
         self.previous.iter().chain([&self.spec]).map(|spec| spec.document.len() + spec.template.len()).sum()
     }
+}
+
+fn spec_before_last_change(state: &State, service: &Service) -> Option<Arc<ServiceSpec>> {
+    let version = match &service.last_changed {
+        Some(version) => version,
+        None if state.has_slots() => return None,
+        // Below `SLOTS_LEVEL`, `last_changed` is not recorded. The last stable version is shown instead.
+        None => service.previous.as_ref()?,
+    };
+    Some(Arc::clone(&version.spec))
 }
 
 /// Returns one page, and the first service of the next one.

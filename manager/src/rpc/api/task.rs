@@ -6,8 +6,8 @@ use swarm_planner::{Waiting, finished_slots};
 use swarm_proto::v1;
 use swarm_state::State;
 
-/// `held`: why held tasks cannot start.
-pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -> v1::Task {
+/// A held task without a status message gets its message from `hold_reasons`.
+pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, String>) -> v1::Task {
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
         let default_message = if status.is_prepared {
@@ -15,7 +15,7 @@ pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -
         } else {
             "preparing"
         };
-        status.message = held.get(&task.id).map_or(default_message, String::as_str).to_owned();
+        status.message = hold_reasons.get(&task.id).map_or(default_message, String::as_str).to_owned();
     }
     let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let addresses = endpoints.flat_map(|endpoint| {
@@ -45,13 +45,13 @@ pub fn to_message(state: &State, task: &Task, held: &BTreeMap<TaskId, String>) -
 /// The attempts that were followed by a restart, as failed tasks. Docker makes a new task for each restart, so its clients look for these.
 pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
     let last = task.status.last_attempt.as_ref().map_or(0, |attempt| attempt.number);
-    // A task that ended without another attempt shows the last one itself.
-    let was_restarted =
-        move |attempt: &&FailedAttempt| task.status.state != TaskState::Failed || attempt.end.number != last;
-    let attempts = task.failed_attempts.iter().filter(was_restarted);
+    // The last attempt of a failed task is left out, because the task's own status shows it.
+    let is_final =
+        move |attempt: &FailedAttempt| task.status.state == TaskState::Failed && attempt.end.number == last;
+    let attempts = task.failed_attempts.iter().filter(move |attempt| !is_final(attempt));
     attempts.map(move |FailedAttempt { end, exit_code, ended_ms }| {
         v1::Task {
-            id: prefixed_id(&format!("{:05x}", end.number % 0x10_0000), task.id),
+            id: attempt_id(end.number, task.id),
             service: task.service.to_string(),
             service_name: task.service_name.to_string(),
             version: task.version,
@@ -74,9 +74,10 @@ pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
     })
 }
 
-/// A 25-character ID for an attempt: the 5 characters of `prefix` come first, because lists show only the beginning of
-/// an ID.
-fn prefixed_id(prefix: &str, task: TaskId) -> String {
+/// A 25-character ID for an attempt: the last 5 hex digits of its number, then 20 characters of the task's ID. The number comes first,
+/// because lists show only the beginning of an ID.
+fn attempt_id(number: u32, task: TaskId) -> String {
+    let prefix = format!("{:05x}", number % 0x10_0000);
     prefix.chars().chain(task.as_str().chars().take(20)).collect()
 }
 

@@ -146,10 +146,10 @@ impl<'a> Page<'a> {
         let service = state.service(&at.service);
         let WaitingTasks { held, pending } =
             service.map(|service| WaitingTasks::of(state, service)).unwrap_or_default();
-        let is_on_node = |on: Option<NodeId>| node.is_none() || on == node;
+        let matches_node_filter = |task_node: Option<NodeId>| node.is_none() || task_node == node;
         let after = at.after;
         let unlisted = state.tasks_of(&at.service).filter(|task| after.is_none_or(|after| task.id > after));
-        for task in unlisted.filter(|task| is_on_node(Some(task.node))) {
+        for task in unlisted.filter(|task| matches_node_filter(Some(task.node))) {
             if self.budget.is_spent() {
                 return Some(at);
             }
@@ -163,11 +163,13 @@ impl<'a> Page<'a> {
             }
             at.after = Some(task.id);
         }
+        // A removed service has only tasks with a record.
         let service = service?;
+        // These tasks belong to no node, so they match no node filter.
         let completed = if node.is_none() { completed_without_task(state, service) } else { Vec::new() };
         let pending = pending
             .into_iter()
-            .filter(|waiting| is_on_node(waiting.slot.and_then(SlotId::node)))
+            .filter(|waiting| matches_node_filter(waiting.slot.and_then(SlotId::node)))
             .map(|waiting| waiting_task(service, waiting));
         for task in completed.into_iter().chain(pending).skip(at.unrecorded) {
             if self.budget.is_spent() {
@@ -179,7 +181,7 @@ impl<'a> Page<'a> {
         None
     }
 
-    /// Adds a task, and its template unless the page has it.
+    /// Adds a task if its ID has the requested prefix. Adds its template too, unless the page has it.
     fn add(&mut self, service: ServiceId, task: v1::Task) {
         if !task.id.starts_with(&self.id_prefix) {
             return;

@@ -48,9 +48,9 @@ pub async fn check_with_limit<T>(
     from: IpAddr,
     check: impl Fn() -> Result<T, Status>,
 ) -> Result<T, Status> {
-    let is_suspect = check().is_err();
+    let failed_first_check = check().is_err();
     // Counted before waiting, so that a thousand parallel requests get no more attempts than sequential ones.
-    if is_suspect {
+    if failed_first_check {
         let has_attempt = throttle.lock().take_attempt(from, Instant::now());
         if !has_attempt {
             return Err(Status::resource_exhausted(format!(
@@ -58,14 +58,18 @@ pub async fn check_with_limit<T>(
             )));
         }
     }
-    let fresh = ctx.linearizer.barrier().await;
-    let result = fresh.map_err(Status::from).and_then(|()| check());
+    let result = match ctx.linearizer.barrier().await {
+        Ok(()) => check(),
+        Err(error) => Err(Status::from(error)),
+    };
     let is_rejected = result.as_ref().is_err_and(is_refusal);
-    if is_rejected && !is_suspect {
+    if failed_first_check {
+        if !is_rejected {
+            throttle.lock().return_attempt(from);
+        }
+    } else if is_rejected {
+        // Only the current records reject this request, so it has not been counted yet.
         throttle.lock().count_failure(from, Instant::now());
-    }
-    if is_suspect && !is_rejected {
-        throttle.lock().return_attempt(from);
     }
     result
 }

@@ -65,8 +65,8 @@ impl Dispatcher for DispatcherService {
         let connection = addr.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let registration = Registration::read(calling_node(&permit)?, connection, given)?;
         let node = registration.node;
-        let changed = self.ctx.replica.read(|state| state.node(&node).map_or(0, |node| node.revision));
-        let admitted = self.session_limiter.lock().admit(node, changed, Instant::now());
+        let node_revision = self.ctx.replica.read(|state| state.node(&node).map_or(0, |node| node.revision));
+        let admitted = self.session_limiter.lock().admit(node, node_revision, Instant::now());
         admitted.map_err(|e| Status::unavailable(e.to_string()))?;
         let session = register(&self.ctx, &permit, &registration).await?;
         takeover::take_over_endpoints(&self.ctx, &permit, &registration).await?;

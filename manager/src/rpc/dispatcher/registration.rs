@@ -23,7 +23,7 @@ pub struct Registration {
     pub from: IpAddr,
     pub version: String,
     pub features: u32,
-    /// The endpoints that the node has.
+    /// The IDs of the endpoints that the node has.
     pub held: BTreeSet<EndpointId>,
     /// The revision that the node had when it listed its endpoints.
     pub listed_at: Revision,
@@ -52,9 +52,11 @@ impl LastSession {
     /// See [`Registration::is_copy`].
     pub fn is_copy_of(self, node: &Node, session: Option<&Session>, here: ThisManager) -> bool {
         let Some(session) = session else { return false };
+        // This manager knows whether its own session is open. It has to assume that a session with another manager is.
         let may_be_open = session.manager != here.id || here.has_open_session;
         let has_live_session = node.status.state == NodeState::Ready && may_be_open;
-        has_live_session && self.0 != Some(session.id)
+        let belongs_to_this_process = self.0 == Some(session.id);
+        has_live_session && !belongs_to_this_process
     }
 }
 
@@ -127,13 +129,14 @@ impl Registration {
     /// must be the cluster's newest one.
     pub fn must_report_endpoints(&self, state: &State) -> bool {
         let own = state.cluster().map(Cluster::lineage).unwrap_or_default();
-        let is_node_ahead = match self.lineage.relation_to(&own) {
+        let may_have_lost_changes = match self.lineage.relation_to(&own) {
             LineageRelation::Same => self.listed_at > state.revision(),
-            // The cluster was restored, or recovered by force.
+            // The cluster's epoch is later than the node's: the cluster was restored, or recovered by force.
             LineageRelation::Later => true,
             LineageRelation::Past | LineageRelation::OtherBranch => false,
         };
-        is_node_ahead && self.features >= REPORTS_LEVEL && self.endpoints.is_none() && !self.held.is_empty()
+        let has_unlisted_endpoints = self.endpoints.is_none() && !self.held.is_empty();
+        may_have_lost_changes && has_unlisted_endpoints && self.features >= REPORTS_LEVEL
     }
 
     /// The worker's statements about itself, to be checked before others rely on them.

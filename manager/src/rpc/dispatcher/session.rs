@@ -141,10 +141,8 @@ impl LiveSession {
         }
         let ring = self.ctx.replica.read(|state| state.cluster().map(|cluster| cluster.ring.clone()));
         pairs::add_secrets(&mut assignment, self.registration.node, &ring.unwrap_or_default());
-        match self.registration.features >= SHARED_SPECS_LEVEL {
-            true => self.encoder.encode(&assignment),
-            false => (&assignment).into(),
-        }
+        let reads_shared_specs = self.registration.features >= SHARED_SPECS_LEVEL;
+        if reads_shared_specs { self.encoder.encode(&assignment) } else { (&assignment).into() }
     }
 
     fn send_now(&self, message: v1::ManagerMessage) -> Result<(), Status> {
@@ -157,6 +155,7 @@ impl LiveSession {
     pub async fn run(mut self, inbound: Streaming<v1::WorkerMessage>) {
         let end = self.serve(inbound).await;
         self.outbox.questions.close();
+        // False if a newer session of the node has replaced this one.
         let is_current = self.ctx.replica.sessions().close(self.registration.node, &self.outbox);
         if is_current {
             self.ctx.no_answer_reports.remove_reports_of(self.registration.node);
@@ -391,6 +390,6 @@ fn level_to_read(change: &Change) -> u32 {
 /// certificate of the given root.
 fn rotation_to_note(state: &State, node: NodeId, is_new_root: impl FnOnce(&str) -> bool) -> Option<u64> {
     let rotation = state.cluster()?.rotation.as_ref()?;
-    let is_new = !rotation.renewed.contains(&node) && is_new_root(&rotation.root_ca_cert);
-    is_new.then_some(rotation.number)
+    let has_just_renewed = !rotation.renewed.contains(&node) && is_new_root(&rotation.root_ca_cert);
+    has_just_renewed.then_some(rotation.number)
 }

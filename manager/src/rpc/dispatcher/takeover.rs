@@ -96,7 +96,9 @@ fn lost_endpoints(state: &State, listed: &[Endpoint]) -> Vec<NewEndpoint> {
             second_ip: ips.next(),
             mac: Some(endpoint.mac),
             ports: endpoint.ports.clone(),
+            // On `ingress`, the only predefined network, an endpoint without published ports is the node's router.
             is_router: network.predefined && endpoint.ports.is_empty(),
+            // Managers of an older release cannot read the next three fields, so each keeps its default below its feature level.
             existed: level >= RESTARTS_LEVEL,
             readiness: if level >= READINESS_LEVEL { endpoint.readiness } else { Readiness::Ready },
             virtuals: if level >= READINESS_LEVEL { endpoint.virtuals.clone() } else { Vec::new() },

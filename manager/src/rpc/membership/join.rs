@@ -75,7 +75,8 @@ async fn dial(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
         let left = ctx.propose_own(Command::LeaveNode { node: joiner.node }).await;
         tracing::info!(node = %joiner.node, recorded = left.is_ok(), "rejected the join of an unreachable manager");
     }
-    let from = ctx.raft.status().leader.map_or_else(String::new, |(_, me)| format!(" from {}", me.addr));
+    let from =
+        ctx.raft.status().leader.map_or_else(String::new, |(_, leader)| format!(" from {}", leader.addr));
     Err(Status::failed_precondition(format!(
         "cannot reach {}{from}: {reason}; check `--advertise-addr` and that this TCP port is open on the joining host",
         joiner.addr

@@ -50,11 +50,9 @@ pub async fn record_as_worker(ctx: &ManagerContext, node: NodeId) -> Result<(), 
     }
     let update = NodeUpdate { role: Some(Role::Worker), ..NodeUpdate::default() };
     match ctx.propose_own(Command::UpdateNode(UpdateNode { node, update, if_revision: None })).await {
-        // The node has left already, or only the record suggests that the others would lose their quorum.
-        Ok(_)
-        | Err(ProposeFailed::Refused(
-            Refusal::NodeLeft(_) | Refusal::NodeNotFound(_) | Refusal::QuorumAtRisk { .. },
-        )) => Ok(()),
+        Ok(_) | Err(ProposeFailed::Refused(Refusal::NodeLeft(_) | Refusal::NodeNotFound(_))) => Ok(()),
+        // `check_removal` decides about the quorum later, by the voters that respond.
+        Err(ProposeFailed::Refused(Refusal::QuorumAtRisk { .. })) => Ok(()),
         Err(ProposeFailed::Refused(reason)) => Err(refusal(&reason)),
         Err(failed) => match Status::from(failed) {
             // The worker on this manager's node has left already, so the leader no longer accepts this manager's

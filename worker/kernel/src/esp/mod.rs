@@ -106,10 +106,12 @@ pub async fn remove_from_kernel(port: u16) {
 }
 
 fn clear(port: u16) -> Result<(), KernelError> {
+    // A kernel without IPsec has nothing to remove.
     let Ok(mut kernel) = NetlinkSocket::xfrm() else { return Ok(()) };
     let observed = xfrm::observe(&mut kernel, port)?;
     let policies = observed.policies.into_keys().map(Step::DeletePolicy);
     let steps: Vec<Step> = policies.chain(observed.sas.into_keys().map(Step::DeleteSa)).collect();
+    // Deletions need no keys, and do not depend on `extended`.
     let failed = xfrm::execute(&mut kernel, &steps, EspContext { port, extended: true }, &|_| None)?;
     failed.into_iter().next().map_or(Ok(()), |failed| Err(failed.error))
 }
@@ -184,7 +186,10 @@ impl Task {
             });
         // An incarnation that was reported is only replaced, never withdrawn.
         if let Some(incarnation) = state.incarnation_to_report() {
-            self.incarnations.send_if_modified(|reported| reported.replace(incarnation) != Some(incarnation));
+            self.incarnations.send_if_modified(|reported| {
+                let previous = reported.replace(incarnation);
+                previous != Some(incarnation)
+            });
         }
         self.state = Some(state);
         if self.waiting.len() + sent.len() > MAX_WAITING {
@@ -211,13 +216,14 @@ impl Task {
     }
 
     fn socket_for(&mut self, vtep: IpAddr) -> Option<Arc<ProbeSocket>> {
-        if self.socket.as_ref().is_none_or(|held| !held.get_ref().0.is_from(vtep)) {
+        let is_bound_to_vtep = self.socket.as_ref().is_some_and(|socket| socket.get_ref().0.is_from(vtep));
+        if !is_bound_to_vtep {
             let opened = ProbeSocket::open(vtep)
                 .inspect_err(|error| tracing::debug!(%error, "cannot send probes"))
                 .ok();
             self.socket = opened.and_then(probe_reader);
         }
-        self.socket.as_ref().map(|held| held.get_ref().0.clone())
+        self.socket.as_ref().map(|socket| socket.get_ref().0.clone())
     }
 }
 
@@ -258,7 +264,8 @@ async fn wait_for_reply(
             Ok(Ok(Some(nonce))) => {
                 let Some(id) = waiting.remove(&nonce) else { continue };
                 let now_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-                if memory.record_answer(id, now_ms) {
+                let changes_plan = memory.record_answer(id, now_ms);
+                if changes_plan {
                     return;
                 }
             }

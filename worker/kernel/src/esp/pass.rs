@@ -21,18 +21,18 @@ pub struct PassState {
     /// True if the kernel may hold associations or policies of ours. Otherwise there is nothing to read.
     may_have_kernel_state: bool,
     /// True if this node has something to encrypt, so its peers must know its incarnation.
-    wanted: bool,
+    has_encrypted_network: bool,
 }
 
 impl PassState {
     pub fn new(memory: Memory) -> Self {
         // `may_have_kernel_state` is true so that the first pass reads what an earlier daemon has left.
-        Self { memory, features: None, may_have_kernel_state: true, wanted: false }
+        Self { memory, features: None, may_have_kernel_state: true, has_encrypted_network: false }
     }
 
     /// The incarnation that the managers must know, if any.
     pub fn incarnation_to_report(&self) -> Option<Incarnation> {
-        (self.wanted && self.features.is_some()).then(|| self.memory.own())
+        (self.has_encrypted_network && self.features.is_some()).then(|| self.memory.own())
     }
 }
 
@@ -49,9 +49,16 @@ pub struct PassResult {
 }
 
 impl PassResult {
+    /// The result of a pass that did nothing and is retried soon.
     pub fn nothing(state: PassState) -> Self {
-        let (peers, silent, first_error, sent) = Default::default();
-        Self { state, peers, silent, first_error, sent, pause: RETRY }
+        Self {
+            state,
+            peers: BTreeMap::new(),
+            silent: BTreeSet::new(),
+            first_error: String::new(),
+            sent: Vec::new(),
+            pause: RETRY,
+        }
     }
 }
 
@@ -67,7 +74,10 @@ pub fn pass(
     if !target.wanted.has_encrypted_network && !state.may_have_kernel_state {
         return PassResult { pause: IDLE, ..PassResult::nothing(state) };
     }
-    let features = state.features.map_or_else(|| xfrm::detect(target.wanted.vtep.is_ipv4()), Ok);
+    let features = match state.features {
+        Some(known) => Ok(known),
+        None => xfrm::detect(target.wanted.vtep.is_ipv4()),
+    };
     let context = match features {
         Ok(context) => EspContext { port: target.port, ..context },
         // Without IPsec, an earlier daemon cannot have left anything either.
@@ -82,7 +92,7 @@ pub fn pass(
         }
     };
     state.features = Some(context);
-    state.wanted = target.wanted.has_encrypted_network;
+    state.has_encrypted_network = target.wanted.has_encrypted_network;
     match run_steps(&mut state, target, context, socket, now_ms) {
         Ok(StepsResult { planned, first_error, sent }) => {
             let pause = if first_error.is_empty() { Duration::from_millis(planned.again_ms) } else { RETRY };
@@ -119,6 +129,7 @@ fn run_steps(
     let mut sent = Vec::new();
     if planned.renew {
         memory.renew(new_incarnation(), now_ms);
+        // The keys depend on the incarnation, so the next pass must run at once.
         planned.again_ms = 0;
     } else if let Some(socket) = socket {
         for id in &planned.probes {

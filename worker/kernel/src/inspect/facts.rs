@@ -140,15 +140,21 @@ impl FastPathMode {
 /// whenever a link changes.
 #[derive(Default)]
 struct EncryptionSupport {
-    /// The address family for which the kernel can encrypt: true for IPv4.
-    supported_family: Option<bool>,
+    /// The address family for which the kernel can encrypt.
+    supported_family: Option<IpFamily>,
     /// The last negative answer.
     lacks: Option<Missing>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IpFamily {
+    V4,
+    V6,
+}
+
 /// What the kernel lacks for encryption, when it was asked, and for which address family.
 struct Missing {
-    ipv4: bool,
+    family: IpFamily,
     tested_at: Instant,
     message: Arc<str>,
 }
@@ -161,22 +167,24 @@ impl EncryptionSupport {
         ipv4: bool,
         detect: impl FnOnce(bool) -> Result<EspContext, String>,
     ) -> Option<Arc<str>> {
-        if self.supported_family == Some(ipv4) {
+        let family = if ipv4 { IpFamily::V4 } else { IpFamily::V6 };
+        if self.supported_family == Some(family) {
             return None;
         }
-        let held =
-            self.lacks.as_ref().filter(|held| held.ipv4 == ipv4 && held.tested_at.elapsed() < RETEST_AFTER);
-        if let Some(held) = held {
-            return Some(held.message.clone());
+        if let Some(last) = &self.lacks
+            && last.family == family
+            && last.tested_at.elapsed() < RETEST_AFTER
+        {
+            return Some(last.message.clone());
         }
         match detect(ipv4) {
             Ok(_) => {
-                self.supported_family = Some(ipv4);
+                self.supported_family = Some(family);
                 None
             }
             Err(message) => {
                 let message: Arc<str> = Arc::from(message);
-                self.lacks = Some(Missing { ipv4, tested_at: Instant::now(), message: message.clone() });
+                self.lacks = Some(Missing { family, tested_at: Instant::now(), message: message.clone() });
                 Some(message)
             }
         }
@@ -212,11 +220,13 @@ async fn follow(
             encryption.lacks = None;
         }
         match read_facts(&mut inputs, &mut encryption) {
-            Ok(facts) => drop(sender.send_if_modified(|held| {
-                let changed = *held != facts;
-                *held = facts;
-                changed
-            })),
+            Ok(facts) => {
+                sender.send_if_modified(|published| {
+                    let changed = *published != facts;
+                    *published = facts;
+                    changed
+                });
+            }
             Err(error) => tracing::warn!(%error, "cannot read the host's links"),
         }
     }
@@ -251,9 +261,10 @@ fn read_facts(inputs: &mut FactInputs, encryption: &mut EncryptionSupport) -> Re
         underlay_mtu: mtu(underlay),
         smaller_mtus,
         outside_mtu: mtu(outside.or(underlay)),
-        lacks_esp: match is_translated {
-            true => Some(Arc::from(TRANSLATED)),
-            false => encryption.lacks(data_path_addr.is_ipv4(), xfrm::detect),
+        lacks_esp: if is_translated {
+            Some(Arc::from(TRANSLATED))
+        } else {
+            encryption.lacks(data_path_addr.is_ipv4(), xfrm::detect)
         },
         lacks_fast_path: inputs.lacks_fast_path.clone(),
         gateway_cidr: gateway_subnet(&links, &addresses, &routes, inputs.gateway, &networks),
@@ -283,7 +294,7 @@ pub fn outbound_interfaces() -> Result<BTreeSet<String>, KernelError> {
     let routes = read_all(&mut route)?;
     let leads_out_of_host = |link: &Link| {
         let mut hops = ipv4_hops(&routes).filter(|hop| hop.interface == link.index);
-        hops.any(|hop| hop.via.is_some() || link.kind != "bridge")
+        if link.kind == "bridge" { hops.any(|hop| hop.via.is_some()) } else { hops.next().is_some() }
     };
     let out =
         |link: &Link| link.up && !link.loopback && link.name != GATEWAY_BRIDGE && leads_out_of_host(link);

@@ -85,6 +85,7 @@ fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {
         Err(error) => {
             return match error.errno() {
                 Some(Errno::ENETUNREACH) => Ok(RouteTo::Missing),
+                // The errors of the route types unreachable, prohibit and blackhole.
                 Some(Errno::EHOSTUNREACH | Errno::EACCES | Errno::EINVAL) => Ok(RouteTo::Refuses),
                 _ => Err(error),
             };
@@ -95,14 +96,13 @@ fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {
     if ![ROUTE_UNICAST, ROUTE_LOCAL].contains(&kind) {
         return Ok(RouteTo::Refuses);
     }
-    let ip = |kind| attr(&answer, read::ROUTE_HEADER, kind).and_then(read::ip);
     let index = attr(&answer, read::ROUTE_HEADER, RTA_OIF).and_then(|value| u32_at(value, 0));
     let link = query::links(&mut route)?.into_iter().find(|link| Some(link.index) == index);
     let link = link.unwrap_or_default();
     Ok(RouteTo::Leads(Outgoing {
         interface: link.name,
         mtu: link.mtu,
-        source: ip(RTA_PREFSRC),
+        source: attr(&answer, read::ROUTE_HEADER, RTA_PREFSRC).and_then(read::ip),
         via: read::router(&answer, read::ROUTE_HEADER),
         is_local: kind == ROUTE_LOCAL,
     }))

@@ -17,6 +17,8 @@ const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
 /// `nfgenmsg` for IPv4.
 const IPV4: [u8; 4] = [2, 0, 0, 0];
+/// The size of `nfgenmsg`, which precedes the attributes.
+const NFGENMSG_BYTES: usize = 4;
 /// `CTA_STATUS`, `CTA_STATUS_MASK`, and in them `IPS_SEEN_REPLY`.
 const STATUS: u16 = 3;
 const STATUS_MASK: u16 = 26;
@@ -49,16 +51,16 @@ pub fn conntrack_setting(name: &str) -> Option<u32> {
 }
 
 /// Deletes the entries of flows that the rules of published ports or virtual IPs now send to another target. Call it after the rules
-/// have changed from `held` to `wanted`.
+/// have changed from `previous` to `current`.
 ///
-/// Returns the TCP connections that must be forgotten too, unless their target still answers. Pass them to [`delete_unanswered`] a moment
-/// later. The target may be alive, and its answer on the way: then the connection would be lost if its entry were deleted now.
+/// Keeps and returns the outdated TCP connections that have no reply yet: the reply may be on the way, and deleting the entry would break
+/// the connection. Pass them to [`delete_unanswered`] a moment later.
 pub fn delete_outdated_flows(
-    wanted: Option<&Table>,
-    held: Option<&Table>,
+    current: Option<&Table>,
+    previous: Option<&Table>,
 ) -> Result<BTreeSet<Flow>, KernelError> {
     let mut unanswered = BTreeSet::new();
-    let redirects = || [wanted, held].into_iter().flatten().flat_map(|table| &table.redirects);
+    let redirects = || [current, previous].into_iter().flatten().flat_map(|table| &table.redirects);
     if redirects().next().is_none() {
         return Ok(unanswered);
     }
@@ -67,11 +69,10 @@ pub fn delete_outdated_flows(
     let own = own_addresses()?;
     let is_local = |ip: Ipv4Addr| own.iter().any(|net| net.contains(&IpAddr::V4(ip)));
     delete_flows(selection, |flow| {
-        if !flow.is_outdated(wanted, held, &is_local) {
+        if !flow.is_outdated(current, previous, &is_local) {
             return false;
         }
         if flow.protocol == Protocol::Tcp && !flow.is_answered {
-            // The entry stays for now, because the answer may be on the way.
             unanswered.insert(*flow);
             return false;
         }
@@ -118,12 +119,12 @@ fn delete_flows(
             messages.attr(STATUS, &[0; 4]).attr(STATUS_MASK, &SEEN_REPLY.to_be_bytes());
         }
     };
-    let held = socket.dump(request, "read the connection tracking table")?;
+    let entries = socket.dump(request, "read the connection tracking table")?;
     let mut batch = Messages::default();
-    for entry in &held {
+    for entry in &entries {
         let Some(flow) = parse_flow(&entry.body) else { continue };
         if should_delete(&flow)
-            && let Some(original) = wire::attr(&entry.body, 4, ORIGINAL)
+            && let Some(original) = wire::attr(&entry.body, NFGENMSG_BYTES, ORIGINAL)
         {
             batch.begin(DELETE, 0, &IPV4).attr(ORIGINAL | NESTED, original);
         }
@@ -140,9 +141,9 @@ fn own_addresses() -> Result<Vec<IpNet>, KernelError> {
 
 /// `None` unless the entry is about TCP or UDP.
 fn parse_flow(body: &[u8]) -> Option<Flow> {
-    let (protocol, from, to) = parse_tuple(wire::attr(body, 4, ORIGINAL)?)?;
-    let (_, answered_by, answered_to) = parse_tuple(wire::attr(body, 4, REPLY)?)?;
-    let status = u32::from_be_bytes(wire::attr(body, 4, STATUS)?.try_into().ok()?);
+    let (protocol, from, to) = parse_tuple(wire::attr(body, NFGENMSG_BYTES, ORIGINAL)?)?;
+    let (_, answered_by, answered_to) = parse_tuple(wire::attr(body, NFGENMSG_BYTES, REPLY)?)?;
+    let status = u32::from_be_bytes(wire::attr(body, NFGENMSG_BYTES, STATUS)?.try_into().ok()?);
     Some(Flow { protocol, from, to, answered_by, answered_to, is_answered: status & SEEN_REPLY != 0 })
 }
 

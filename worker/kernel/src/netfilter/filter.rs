@@ -15,6 +15,9 @@ pub(crate) fn header(family: u8, resource: u16) -> [u8; 4] {
     [family, 0, high, low]
 }
 
+/// The size of [`header`], which precedes the attributes.
+const NFGENMSG_BYTES: usize = 4;
+
 /// `IFNAMSIZ`: nftables pads the name of an interface to this many bytes.
 pub(super) const IFNAME: usize = 16;
 /// The MAC, padded to eight bytes.
@@ -99,7 +102,7 @@ pub fn get_elements(messages: &mut Messages, family: u8, table: &str, set: &str)
 
 /// The keys of the elements in an answer to [`get_elements`], or in a notification.
 pub fn element_keys(body: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let list = wire::attr(body, 4, NFTA_ELEMS_LIST).unwrap_or_default();
+    let list = wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_LIST).unwrap_or_default();
     wire::attrs(list, 0).filter_map(|(_, element)| {
         let key = wire::attr(element, 0, NFTA_ELEM_KEY)?;
         wire::attr(key, 0, NFTA_DATA_VALUE)
@@ -141,11 +144,13 @@ pub enum LoadedRules {
 }
 
 pub fn compare_rules(answers: &[Answer], table: &str, expected: rules::Expected) -> LoadedRules {
-    let ours = |a: &&Answer| wire::attr(&a.body, 4, NFTA_RULE_TABLE).map(wire::text) == Some(table);
+    let ours =
+        |a: &&Answer| wire::attr(&a.body, NFGENMSG_BYTES, NFTA_RULE_TABLE).map(wire::text) == Some(table);
     let rules: Vec<&Answer> = answers.iter().filter(ours).collect();
+    // The comment of each rule contains its position and the digest of all rules, so comparing the comments is enough.
     let is_right = |(number, rule): (usize, &&Answer)| {
-        let comment = wire::attr(&rule.body, 4, NFTA_RULE_USERDATA).and_then(comment);
-        comment == Some(rules::comment(expected.digest, number).as_str())
+        let loaded_comment = wire::attr(&rule.body, NFGENMSG_BYTES, NFTA_RULE_USERDATA).and_then(comment);
+        loaded_comment == Some(rules::comment(expected.digest, number).as_str())
     };
     match rules.len() {
         0 => LoadedRules::None,

@@ -88,11 +88,12 @@ impl GuardLoader {
         table.socket().and_then(guard_sets::read).unwrap_or_default()
     }
 
-    /// Reads the guard from the kernel. Returns `wanted` if it is loaded as it should be on this host.
+    /// Reads the guard from the kernel. The loaded guard omits foreign VNIs on purpose. If it differs from `wanted` only in that, returns
+    /// `wanted`, so that the caller sees no difference.
     pub fn observe(&self, wanted: Option<&Arc<Guard>>) -> Result<Option<Arc<Guard>>, KernelError> {
         let expected = wanted.map(|guard| self.without_foreign(guard.clone()));
-        let held = self.table.lock().observe(expected.as_ref())?;
-        Ok(if held.is_some() && held == expected { wanted.cloned() } else { held })
+        let loaded = self.table.lock().observe(expected.as_ref())?;
+        Ok(if loaded.is_some() && loaded == expected { wanted.cloned() } else { loaded })
     }
 
     fn without_foreign(&self, guard: Arc<Guard>) -> Arc<Guard> {
@@ -139,6 +140,7 @@ impl GuardTable {
     /// Returns [`Guard::wrong`] if the rules are not those of `wanted`, and `None` if there are none.
     fn observe(&mut self, wanted: Option<&Arc<Guard>>) -> Result<Option<Arc<Guard>>, KernelError> {
         self.known = None;
+        // If no guard is wanted, any rules are wrong. Comparing them with `Guard::wrong` gives that result.
         let wrong = Guard::wrong();
         let wanted = wanted.map_or(&wrong, Arc::as_ref);
         match self.compare_rules(wanted)? {
@@ -161,7 +163,7 @@ impl GuardTable {
     fn socket(&mut self) -> Result<&mut NetlinkSocket, KernelError> {
         match &mut self.socket {
             Some(socket) => Ok(socket),
-            none => Ok(none.insert(NetlinkSocket::filter()?)),
+            unopened => Ok(unopened.insert(NetlinkSocket::filter()?)),
         }
     }
 }

@@ -85,6 +85,7 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
         let mut watched = [PollFd::new(stream.as_fd(), PollFlags::POLLIN)];
         match poll(&mut watched, timeout) {
             Err(Errno::EINTR) => continue,
+            // There is output to read, and time is left.
             Ok(1..) if !left.is_zero() => {}
             Ok(_) | Err(_) => {
                 let _ = child.kill();
@@ -96,6 +97,7 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
             Ok(length) if output.len() < max_bytes => {
                 output.extend_from_slice(buffer.get(..length).unwrap_or_default())
             }
+            // Further output is read and dropped, so that nft does not block on a full pipe.
             Ok(_) => {}
         }
     }

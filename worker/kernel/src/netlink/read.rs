@@ -76,7 +76,8 @@ pub fn link(body: &[u8]) -> Option<Link> {
     let (up, loopback) = (flags & IFF_UP != 0, flags & IFF_LOOPBACK != 0);
     // A dump marks no flag as changed; the notification of a new link marks them all.
     let changed = u32_at(body, 12)?;
-    let fell = !up && changed & IFF_UP != 0 && changed != u32::MAX;
+    let is_new_link = changed == u32::MAX;
+    let fell = !up && changed & IFF_UP != 0 && !is_new_link;
     let no_arp = flags & IFF_NOARP != 0;
     let mut link = Link { index, up, fell, loopback, no_arp, ..Link::default() };
     for (kind, value) in attrs(body, 16) {
@@ -207,7 +208,7 @@ pub fn refusing_route(body: &[u8]) -> Option<RefusingRoute> {
     Some(RefusingRoute { kind, to: IpNet::new(to, length).ok()?, table })
 }
 
-/// A routing rule that refuses packets. `None` if it has a selector that does not match VXLAN packets, such as a packet mark.
+/// A routing rule that refuses packets. `None` if it has a selector that is not evaluated here, such as a packet mark.
 pub fn refusing_rule(body: &[u8]) -> Option<RefusingRule> {
     const UNDERSTOOD: [u16; 9] = [
         FRA_DST,
@@ -223,7 +224,7 @@ pub fn refusing_rule(body: &[u8]) -> Option<RefusingRule> {
     // `fib_rule_hdr` has 12 bytes: two prefix lengths and the type of service from byte 1, the action at 7, and the flags at 8.
     let (to_length, from_length, type_of_service) = (*body.get(1)?, *body.get(2)?, *body.get(3)?);
     let (kind, flags) = (refusal_kind(*body.get(7)?)?, u32_at(body, 8)?);
-    // Kernels since 6.15 give a mask for each port, which says here that the whole port counts.
+    // Kernels since 6.15 add a mask to the port. A mask of all ones does not change what the rule matches.
     let is_whole_port = |kind, mask: &[u8]| kind == FRA_DPORT_MASK && u16_at(mask, 0) == Some(u16::MAX);
     let is_understood =
         attrs(body, 12).all(|(kind, value)| UNDERSTOOD.contains(&kind) || is_whole_port(kind, value));
@@ -327,11 +328,12 @@ pub fn route_with_hops(body: &[u8]) -> Option<RouteWithHops> {
 
 /// The router in a route or next hop whose attributes begin after `skip` bytes.
 pub fn router(bytes: &[u8], skip: usize) -> Option<IpAddr> {
+    // `RTA_VIA` has a router of the other IP version: two bytes for its family, then its address.
     let other_family = || attr(bytes, skip, RTA_VIA).and_then(|via| ip(via.get(2..)?));
     attr(bytes, skip, RTA_GATEWAY).and_then(ip).or_else(other_family)
 }
 
-/// `struct rtnexthop`: its length with all attributes, flags, weight and interface.
+/// Parses a list of `struct rtnexthop`. Each has its total length at byte 0 and its interface at byte 4, followed by attributes.
 pub fn next_hops(mut list: &[u8]) -> Vec<NextHop> {
     const HEADER: usize = 8;
     let mut hops = Vec::new();

@@ -18,20 +18,20 @@ pub fn read_all(route: &mut NetlinkSocket) -> Result<Vec<RouteWithHops>, KernelE
     let mut unresolved = Vec::new();
     let mut routes = Vec::new();
     for answer in dump_routes(route)? {
-        let Some(mut read) = route_with_hops(&answer.body) else { continue };
-        // The kernel adds the next hops themselves unless `net.ipv4.nexthop_compat_mode` is off.
+        let Some(mut parsed) = route_with_hops(&answer.body) else { continue };
+        // If `net.ipv4.nexthop_compat_mode` is off, a route that uses a next-hop object has only its ID. The hops are looked up below.
         match attr(&answer.body, ROUTE_HEADER, RTA_NH_ID).and_then(|id| u32_at(id, 0)) {
-            Some(id) if read.hops.is_empty() => unresolved.push((read, id)),
+            Some(id) if parsed.hops.is_empty() => unresolved.push((parsed, id)),
             _ => {
-                read.hops.retain(|hop| hop.interface != 0);
-                routes.push(read);
+                parsed.hops.retain(|hop| hop.interface != 0);
+                routes.push(parsed);
             }
         }
     }
     if !unresolved.is_empty() {
         let objects = read_objects(route)?;
         routes.extend(
-            unresolved.into_iter().map(|(read, id)| RouteWithHops { hops: objects.hops(id), ..read }),
+            unresolved.into_iter().map(|(parsed, id)| RouteWithHops { hops: objects.hops(id), ..parsed }),
         );
     }
     Ok(routes)
@@ -51,6 +51,7 @@ pub fn host_routes() -> Result<HostRoutes, KernelError> {
     let (own, others): (Vec<_>, Vec<_>) = destinations(&routes)
         .filter(|(_, to)| leads_to_hosts(to))
         .partition(|(interface, _)| Some(*interface) == gateway);
+    // The bridge also has host routes to its own addresses, so its subnet is the route with the shortest prefix.
     let subnet = own.iter().map(|(_, to)| *to).filter(|to| to.addr().is_ipv4()).min_by_key(IpNet::prefix_len);
     Ok(HostRoutes { destinations: destinations_in_use(others.into_iter()), gateway: subnet })
 }

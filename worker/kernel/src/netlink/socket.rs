@@ -219,6 +219,7 @@ impl NetlinkSocket {
             for received in wire::split(bytes).filter(|r| r.sequence == first) {
                 interrupted |= received.flags & DUMP_INTERRUPTED != 0;
                 match received.kind {
+                    // The table changed during the dump. `dump` starts again on `EINTR`.
                     MESSAGE_DONE if interrupted => {
                         let failure = Failure { index: 0, errno: Errno::EINTR, text: String::new() };
                         return Ok(End::Refused(failure));
@@ -326,7 +327,8 @@ pub(crate) fn failure(received: &Received<'_>, first: u32) -> Option<Failure> {
     // The refused message follows the error code, or only its header if the answer is capped.
     // The first field of that header is the message's length.
     let refused_length = wire::u32_at(received.body, 4).unwrap_or_default() as usize;
-    let skip = 4 + if received.flags & CAPPED != 0 { HEADER } else { refused_length };
+    let echoed_bytes = if received.flags & CAPPED != 0 { HEADER } else { refused_length };
+    let skip = size_of::<i32>() + echoed_bytes;
     let text = wire::attr(received.body, skip, ERROR_TEXT).map(wire::text).unwrap_or_default();
     let index = received.sequence.wrapping_sub(first) as usize;
     (code != 0).then(|| Failure { index, errno, text: text.to_owned() })

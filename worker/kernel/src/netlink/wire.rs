@@ -6,6 +6,8 @@ use std::fmt;
 /// `nlmsghdr`: length u32, type u16, flags u16, sequence u32, port u32.
 pub const HEADER: usize = 16;
 const ALIGN: usize = 4;
+/// `NLA_TYPE_MASK`: an attribute's type without its two flags.
+const TYPE_MASK: u16 = 0x3fff;
 
 /// Messages in the order they are to be sent, back to back in one buffer.
 #[derive(Default)]
@@ -107,6 +109,7 @@ impl Messages {
         self
     }
 
+    /// Pads the buffer to the alignment, and updates the length in the current message's header.
     fn pad(&mut self) {
         let padded = self.bytes.len().next_multiple_of(ALIGN);
         self.bytes.resize(padded, 0);
@@ -128,7 +131,7 @@ impl Messages {
             let bytes = self.bytes.get(start..end).unwrap_or_default();
             match pieces.last_mut() {
                 Some(piece) if piece.bytes.len() + bytes.len() <= max_bytes => piece.add(index, bytes),
-                _ => pieces.push(Piece { bytes: bytes.to_vec(), last: index, start: 0 }),
+                _ => pieces.push(Piece { bytes: bytes.to_vec(), last: index, last_start: 0 }),
             }
         }
         pieces.iter_mut().for_each(|piece| piece.flag_last(last_flags));
@@ -154,18 +157,18 @@ pub struct Piece {
     /// Index of its last message in the whole batch.
     pub last: usize,
     /// Where that message begins in `bytes`.
-    start: usize,
+    last_start: usize,
 }
 
 impl Piece {
     fn add(&mut self, index: usize, bytes: &[u8]) {
-        self.start = self.bytes.len();
+        self.last_start = self.bytes.len();
         self.last = index;
         self.bytes.extend_from_slice(bytes);
     }
 
     fn flag_last(&mut self, flags: u16) {
-        if let Some(header) = self.bytes.get_mut(self.start..) {
+        if let Some(header) = self.bytes.get_mut(self.last_start..) {
             add_flags(header, flags);
         }
     }
@@ -210,7 +213,7 @@ pub fn attrs(bytes: &[u8], skip: usize) -> impl Iterator<Item = (u16, &[u8])> {
     let mut rest = bytes.get(skip.next_multiple_of(ALIGN)..).unwrap_or_default();
     std::iter::from_fn(move || {
         let length = u16_at(rest, 0)? as usize;
-        let kind = u16_at(rest, 2)? & 0x3fff;
+        let kind = u16_at(rest, 2)? & TYPE_MASK;
         let value = rest.get(4..length)?;
         rest = rest.get(length.next_multiple_of(ALIGN)..).unwrap_or_default();
         Some((kind, value))

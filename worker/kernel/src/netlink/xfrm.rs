@@ -135,9 +135,10 @@ pub fn add_sa(messages: &mut Messages, id: &SaId, key: &[u8; KEY_BYTES], context
     info.address(id.dst).address(id.src).zeros(8).u16(u16::from(family(id.dst)));
     info.u8(host_prefix(id.dst)).u8(host_prefix(id.src)).zeros(12);
     info.id(id.dst, Some(id.spi)).address(id.src);
-    let packets = match context.extended {
-        true => [Limits::SOFT_PACKETS, Limits::HARD_PACKETS],
-        false => [Limits::SOFT_SHORT, Limits::HARD_SHORT],
+    let packets = if context.extended {
+        [Limits::SOFT_PACKETS, Limits::HARD_PACKETS]
+    } else {
+        [Limits::SOFT_SHORT, Limits::HARD_SHORT]
     };
     // The limits are followed by the current counters (32 bytes) and the statistics (12 bytes).
     info.limits([Limits::SOFT_BYTES, Limits::HARD_BYTES], packets).zeros(32 + 12);
@@ -171,6 +172,7 @@ fn selector(fields: &mut Fields, policy: &Policy, port: u16) -> u32 {
     match policy {
         Policy::Block { purpose, ipv4 } => {
             let any: IpAddr = if *ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            // Only the family is set. The zeros match all addresses, ports and protocols.
             fields.zeros(40).u16(u16::from(family(any))).zeros(14);
             purpose.mark().0
         }
@@ -190,7 +192,8 @@ fn selector(fields: &mut Fields, policy: &Policy, port: u16) -> u32 {
     }
 }
 
-fn mark(messages: &mut Messages, value: u32) {
+/// Adds `xfrm_mark`: the value, and a mask that compares all its bits.
+fn add_mark(messages: &mut Messages, value: u32) {
     let mut mark = Fields::default();
     mark.u32(value).u32(u32::MAX);
     messages.attr(ATTR_MARK, &mark.0);
@@ -198,7 +201,7 @@ fn mark(messages: &mut Messages, value: u32) {
 
 pub fn put_policy(messages: &mut Messages, policy: &Policy, spi: Option<Spi>, port: u16) {
     let mut info = Fields::default();
-    let value = selector(&mut info, policy, port);
+    let mark = selector(&mut info, policy, port);
     let (priority, action) = match policy {
         Policy::Block { .. } => (BLOCK_PRIORITY, BLOCK),
         Policy::Encrypt { .. } => (ENCRYPT_PRIORITY, ALLOW),
@@ -214,16 +217,16 @@ pub fn put_policy(messages: &mut Messages, policy: &Policy, spi: Option<Spi>, po
         template.u8(TRANSPORT).zeros(3).u32(u32::MAX).u32(u32::MAX).u32(u32::MAX);
         messages.attr(ATTR_TEMPLATE, &template.0);
     }
-    mark(messages, value);
+    add_mark(messages, mark);
 }
 
 pub fn delete_policy(messages: &mut Messages, policy: &Policy, port: u16) {
     let mut id = Fields::default();
-    let value = selector(&mut id, policy, port);
+    let mark = selector(&mut id, policy, port);
     // The rest of `xfrm_userpolicy_id`: index and direction.
     id.u32(0).u8(OUT).zeros(3);
     messages.begin(DEL_POLICY, ACK, &id.0);
-    mark(messages, value);
+    add_mark(messages, mark);
 }
 
 fn address(body: &[u8], at: usize, family: u8) -> Option<IpAddr> {
@@ -239,26 +242,35 @@ fn spi_at(body: &[u8], at: usize) -> Option<Spi> {
 
 /// Parses an association; `None` if it is not ours.
 pub fn read_sa(body: &[u8]) -> Option<(SaId, SaState)> {
-    // The offsets are those of `xfrm_usersa_info`, as `add_sa` writes it.
-    let family = u8::try_from(u16_at(body, 212)?).ok()?;
-    let ours = u32_at(body, 208)? == REQID && *body.get(SELECTOR + 20)? == ESP;
+    // Offsets in `xfrm_usersa_info`.
+    const DST_AT: usize = SELECTOR;
+    const SPI_AT: usize = SELECTOR + 16;
+    const PROTOCOL_AT: usize = SELECTOR + 20;
+    const SRC_AT: usize = SELECTOR + 24;
+    const BYTES_AT: usize = 160;
+    const PACKETS_AT: usize = 168;
+    const REQID_AT: usize = 208;
+    const FAMILY_AT: usize = 212;
+    const FLAGS_AT: usize = 216;
+    let family = u8::try_from(u16_at(body, FAMILY_AT)?).ok()?;
+    let ours = u32_at(body, REQID_AT)? == REQID && *body.get(PROTOCOL_AT)? == ESP;
     let id = SaId {
-        src: address(body, SELECTOR + 24, family)?,
-        dst: address(body, SELECTOR, family)?,
-        spi: spi_at(body, SELECTOR + 16)?,
+        src: address(body, SRC_AT, family)?,
+        dst: address(body, DST_AT, family)?,
+        spi: spi_at(body, SPI_AT)?,
     };
     let seen = SaState {
-        bytes: u64_at(body, 160)?,
-        packets: u64_at(body, 168)?,
-        extended: body.get(216)? & FLAG_ESN != 0,
+        bytes: u64_at(body, BYTES_AT)?,
+        packets: u64_at(body, PACKETS_AT)?,
+        extended: body.get(FLAGS_AT)? & FLAG_ESN != 0,
     };
     ours.then_some((id, seen))
 }
 
 /// Parses a policy and the SPI in its template. `None` if the policy is not ours. The SPI is `None` if the template is not one of ours.
 pub fn read_policy(body: &[u8], port: u16) -> Option<(Policy, Option<Spi>)> {
-    let value = attr(body, POLICY_INFO, ATTR_MARK).and_then(|m| u32_at(m, 0))?;
-    let purpose = Purpose::ALL.into_iter().find(|p| p.mark().0 == value)?;
+    let mark = attr(body, POLICY_INFO, ATTR_MARK).and_then(|m| u32_at(m, 0))?;
+    let purpose = Purpose::ALL.into_iter().find(|p| p.mark().0 == mark)?;
     // The offsets are those of `xfrm_userpolicy_info` and `xfrm_user_tmpl`, as `put_policy` writes them.
     let (family, dir, action) = (u8::try_from(u16_at(body, 40)?).ok()?, *body.get(160)?, *body.get(161)?);
     let template = attr(body, POLICY_INFO, ATTR_TEMPLATE);

@@ -60,7 +60,7 @@ impl Subject {
             Notification::Admission { element, .. } => Self::Admission(*element),
             Notification::GuardElement { element, .. } => Self::GuardElement(*element),
             Notification::Forwarding { index, .. } => Self::Forwarding(*index),
-            // Each table has one forwarding entry per MAC, whichever port it points to.
+            // The bridge's table has one entry per MAC, whichever port it points to. So the port's index is left out.
             Notification::Neighbour { entry: e, .. } if e.family == AF_BRIDGE && e.in_bridge => {
                 Self::Neighbour { family: e.family, index: 0, in_bridge: true, ip: None, mac: e.mac }
             }
@@ -76,18 +76,19 @@ impl Subject {
 
 impl Inbox {
     pub fn put(&self, source: &Source, notifications: Vec<Notification>) {
-        let mut held = self.notifications.lock();
+        let mut pending = self.notifications.lock();
         for notification in notifications {
-            if held.len() >= MAX_KEPT {
-                held.clear();
-                held.insert((source.clone(), Subject::Lost), Notification::Lost);
+            if pending.len() >= MAX_KEPT {
+                pending.clear();
+                pending.insert((source.clone(), Subject::Lost), Notification::Lost);
             }
+            // Once a link is deleted, it no longer matters that it went down.
             if let Notification::Link { link, gone: true } = &notification {
-                held.remove(&(source.clone(), Subject::WentDown(link.index)));
+                pending.remove(&(source.clone(), Subject::WentDown(link.index)));
             }
-            held.insert((source.clone(), Subject::of(&notification)), notification);
+            pending.insert((source.clone(), Subject::of(&notification)), notification);
         }
-        drop(held);
+        drop(pending);
         self.woken.notify_one();
     }
 

@@ -157,7 +157,7 @@ impl EventSocket {
     /// with every sandbox. Messages about addresses and routes always return true.
     pub fn receive_foreign_change(&self, buffer: &mut [u8]) -> Result<bool, Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_TRUNC) {
-            // Too long for the buffer: it may be about anything.
+            // A message that is too long for the buffer, or was lost, may be about anything.
             Ok(length) => Ok(buffer.get(..length).is_none_or(is_foreign_change)),
             Err(Errno::ENOBUFS) => Ok(true),
             Err(Errno::EINTR) => Ok(false),
@@ -264,6 +264,7 @@ pub fn parse_notification(kind: u16, body: &[u8]) -> Option<Notification> {
         NEW_SETTINGS => {
             read::changed_forwarding(body).map(|(index, value)| Notification::Forwarding { index, value })
         }
+        // The high byte of a netfilter message's type is the subsystem, and the low byte is the type within it.
         _ if (kind & 0xff00) == NFT => nftables(kind & 0xff, body),
         _ => None,
     }

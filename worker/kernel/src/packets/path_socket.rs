@@ -95,7 +95,8 @@ fn dropped_packets() -> io::Result<u64> {
 /// A socket filter that accepts no frame: its only instruction returns 0.
 const NOTHING: [Instruction; 1] = [(0x06, 0, 0, 0)];
 
-/// Accepts frames with this EtherType, except those that this host sends.
+/// A classic BPF filter that accepts frames with this EtherType, except those that this host sends. `IF_EQUAL` is followed by the number of
+/// instructions to skip on a match, and on a mismatch.
 fn incoming(ethertype: u16) -> [Instruction; 6] {
     const LOAD_WORD: u16 = 0x20;
     const LOAD_HALF: u16 = 0x28;
@@ -104,13 +105,15 @@ fn incoming(ethertype: u16) -> [Instruction; 6] {
     /// `SKF_AD_OFF + SKF_AD_PKTTYPE`, and its value for outgoing frames (`PACKET_OUTGOING`).
     const DIRECTION: u32 = 0xffff_f004;
     const LEAVES: u32 = 4;
+    const ETHERTYPE_AT: u32 = 12;
+    let (accept, reject) = ((RETURN, 0, 0, u32::MAX), (RETURN, 0, 0, 0));
     [
         (LOAD_WORD, 0, 0, DIRECTION),
         (IF_EQUAL, 3, 0, LEAVES),
-        (LOAD_HALF, 0, 0, 12),
+        (LOAD_HALF, 0, 0, ETHERTYPE_AT),
         (IF_EQUAL, 0, 1, ethertype.into()),
-        (RETURN, 0, 0, u32::MAX),
-        (RETURN, 0, 0, 0),
+        accept,
+        reject,
     ]
 }
 

@@ -20,7 +20,7 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// notifications and changed rules count as effects of the pass, and large tables are not read again because of them. If another program
 /// made a change in that time, the next periodic audit finds it.
 const MANY_OPERATIONS: usize = 2048;
-/// After such a pass, its notifications are expected for at least this long.
+/// After such a pass, its notifications are expected for half the duration of the pass, but at least this long.
 const OWN_EFFECTS: Duration = Duration::from_secs(1);
 /// Operations named in one log line.
 const MAX_NAMED: usize = 8;
@@ -128,7 +128,7 @@ impl Actor {
                     let is_retry_due = self.retry.is_some_and(|retry| retry.at <= Instant::now());
                     return Some(if is_retry_due { Cause::Retry } else { Cause::Audit });
                 }
-                // Removes event tasks that have ended.
+                // An event task whose socket failed has left `Notification::Lost` in the inbox.
                 Some(_) = self.event_tasks.join_next() => self.debounce.notified(Instant::now()),
             }
         }
@@ -188,7 +188,8 @@ impl Actor {
             self.own_effects_until = now + OWN_EFFECTS.max((now - started) / 2);
         }
         // If the kernel matched this target after the last pass, every operation of this pass repairs a change by someone else.
-        let is_repair = same_target && cause != Cause::Retry && self.known.is_some();
+        let matched_after_last_pass = same_target && self.known.is_some();
+        let is_repair = matched_after_last_pass && cause != Cause::Retry;
         self.record(&report, &target, is_repair);
         if report.failures.is_empty() {
             self.config.registry.note_reached(self.config.scope, &target.segment);

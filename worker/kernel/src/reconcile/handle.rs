@@ -59,7 +59,7 @@ pub struct Registry {
 struct RegistryState {
     actors: BTreeMap<Scope, ActorHandle>,
     leaving: LeavingNetworks,
-    /// The gateway's desired segment. Its guard does not cover the leaving networks.
+    /// The gateway's desired segment as submitted, before its guard is extended to the leaving networks.
     gateway: Arc<Segment>,
     /// True once the leftovers of an earlier daemon have been searched for.
     has_searched: bool,
@@ -85,6 +85,7 @@ impl RegistryState {
         self.leaving.update(&desired, built.chain(leftovers), elements);
         self.gateway = desired.segment(Scope::Gateway).cloned().unwrap_or_default();
         let gateway = self.leaving.cover(&self.gateway);
+        // `cover` returns the same segment if it had nothing to add.
         if Arc::ptr_eq(&gateway, &self.gateway) {
             return desired;
         }
@@ -245,8 +246,9 @@ impl ReconcilerHandle {
 
     /// Removes everything of ours from this host, for `leave`. Continues after errors.
     pub async fn teardown_all(&self) -> Result<(), ReconcileError> {
+        // The next submission then searches for leftovers again.
         self.registry.state.lock().has_searched = false;
-        // The guard is removed after the devices that it covers. The second call waits for that.
+        // The first call removes the devices. Only then can the guard that covers them be removed; the second call waits for that.
         let first = self.apply(Arc::new(Desired::nothing())).await;
         first.and(self.apply(Arc::new(Desired::nothing())).await)
     }
@@ -319,7 +321,9 @@ impl ActorHandle {
 impl Submitted {
     /// Waits until every scope has had a pass with its new target. Returns an error if differences remain.
     pub async fn wait_all(self) -> Result<(), ReconcileError> {
-        self.until(|_| true, |_, _| true).await
+        let every_scope = |_: Scope| true;
+        let every_port = |_: Scope, _: PortName| true;
+        self.until(every_scope, every_port).await
     }
 
     /// Waits until the kernel matches in all scopes where this sandbox has ports. Failures of other sandboxes' ports do not count.

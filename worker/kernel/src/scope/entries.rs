@@ -19,9 +19,9 @@ pub type Failures = Vec<(usize, KernelError)>;
 
 /// Changes forwarding and neighbor entries, with one message for each.
 pub fn change_entries(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
-    if ops.iter().any(|op| !op.act.is_removal())
-        && let Err(error) = netlink.guard_loader.admit_new_nodes()
-    {
+    // A new entry may point to a new node, whose replies the guard must admit.
+    let adds_entries = ops.iter().any(|op| !op.act.is_removal());
+    if adds_entries && let Err(error) = netlink.guard_loader.admit_new_nodes() {
         // The gateway's scope loads the guard too, and reports the failure.
         tracing::debug!(%error, "the guard may drop replies from new nodes");
     }

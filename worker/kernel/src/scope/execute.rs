@@ -105,7 +105,9 @@ impl NetlinkScope {
         let here = self.here()?;
         let mut batch = Messages::default();
         messages::add_bridge(&mut batch, name, bridge);
+        // The batch has an IPv6 setting, which fails on a host without IPv6.
         here.route.run_ignoring(batch, &[Errno::EAFNOSUPPORT], &format!("create the bridge {name}"))?;
+        // The new bridge has another index than the cached one.
         here.bridge = None;
         here.bridge_index(scope)?;
         self.set_gateway_address(bridge)
@@ -164,6 +166,7 @@ impl NetlinkScope {
         // This thread is in the host's namespace, where the device's UDP socket must be.
         let failures = NetlinkSocket::route()?.run(batch)?;
         if let Some(failure) = failures.into_iter().next() {
+            // Another program has a device with this VNI and port. The guard must not drop its packets.
             if failure.errno == Errno::EEXIST {
                 self.guard_loader.exempt_foreign(vxlan.vni)?;
             }

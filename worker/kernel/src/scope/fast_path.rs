@@ -26,27 +26,27 @@ pub fn change(netlink: &mut NetlinkScope, ops: &[Op]) {
             // There may be a hundred thousand of these, so they are written together.
             Act::FastPath(FastPathStep::PutRemote(mac)) => remote.push(*mac),
             Act::FastPath(step) => {
-                errors.extend(put_remote(netlink, &mut remote).err());
+                // The collected MACs are written first, to keep the order of the steps.
+                errors.extend(put_remote(netlink, &std::mem::take(&mut remote)).err());
                 errors.extend(execute(netlink, step).err());
             }
             _ => {}
         }
     }
-    errors.extend(put_remote(netlink, &mut remote).err());
+    errors.extend(put_remote(netlink, &remote).err());
     if let Some(error) = errors.first() {
         tracing::warn!(scope = %netlink.scope, %error, "some packets take the slow path through the bridge");
     }
 }
 
-/// Tells the network's program that these MACs are behind the VXLAN device, and empties the list.
-fn put_remote(netlink: &mut NetlinkScope, macs: &mut Vec<MacAddr>) -> Result<(), KernelError> {
-    let macs = std::mem::take(macs);
+/// Tells the network's program that these MACs are behind the VXLAN device.
+fn put_remote(netlink: &mut NetlinkScope, macs: &[MacAddr]) -> Result<(), KernelError> {
     if macs.is_empty() {
         return Ok(());
     }
     let Some(program) = netlink.fast_path_programs.get(netlink.scope) else { return Ok(()) };
     let vxlan = Destination::Vxlan(netlink.here()?.vxlan_index()?);
-    Ok(program.lock().put_destinations(macs.into_iter().map(|mac| (mac, vxlan)))?)
+    Ok(program.lock().put_destinations(macs.iter().map(|mac| (*mac, vxlan)))?)
 }
 
 fn execute(netlink: &mut NetlinkScope, step: &FastPathStep) -> Result<(), KernelError> {
@@ -141,8 +141,8 @@ pub fn observe(
     let destinations = program.destinations()?;
     let links_with_program = links.iter().filter(|link| devices.contains(&link.index));
     let ports = observe_ports(route, &program, links_with_program, &destinations, want)?;
-    // Every destination that is not one of these ports must lead to other hosts. Any other entry is left over from a port
-    // that another program has deleted.
+    // The remaining destinations should all point to the VXLAN device. One that does not is left over from a port that another program
+    // has deleted, and makes the program outdated.
     let port_macs: BTreeSet<MacAddr> = ports.values().map(|port| port.mac).collect();
     let others = || destinations.iter().filter(|(mac, _)| !port_macs.contains(*mac));
     Ok(Some(FastPath {

@@ -35,12 +35,12 @@ fn settings(route: &mut NetlinkSocket, links: &[Link]) -> Result<ForwardingSetti
     })
 }
 
-fn table(settings: &ForwardingSettings, wanted: Option<&BTreeSet<u32>>) -> Option<Table> {
-    wanted.and_then(|wanted| settings.table(wanted))
+fn table(settings: &ForwardingSettings, interfaces: Option<&BTreeSet<u32>>) -> Option<Table> {
+    interfaces.and_then(|interfaces| settings.table(interfaces))
 }
 
-/// Reads the state of forwarding. The result equals the desired state if nothing has to change. It is `None`
-/// if no forwarding is desired and none is left over.
+/// Checks whether the host forwards as `want` says. If it does, returns the desired state, which is `None` if no forwarding is desired.
+/// Otherwise reports forwarding that does not work, so that the pass sets it up again or stops it.
 pub fn observe(
     route: &mut NetlinkSocket,
     links: &[Link],
@@ -48,36 +48,51 @@ pub fn observe(
     former: &FormerValues,
 ) -> Result<Option<Forwarding>, KernelError> {
     let settings = settings(route, links)?;
-    let wanted = want.forwarding.as_ref().map(|wanted| wanted.interfaces.clone());
-    let has_bridge_if_needed = wanted.is_none() || settings.gateway.is_some();
-    let is_right = has_bridge_if_needed
-        && settings.changes(wanted.as_deref(), former).is_empty()
-        && tables::is_loaded(FORWARDING_TABLE, table(&settings, wanted.as_deref()).as_ref())?;
-    let wrong = || Forwarding { interfaces: Arc::default(), works: false };
-    Ok(if is_right { want.forwarding.clone() } else { Some(wrong()) })
+    let interfaces = want.forwarding.as_ref().map(|forwarding| &*forwarding.interfaces);
+    if is_set_up(&settings, interfaces, former)? {
+        return Ok(want.forwarding.clone());
+    }
+    Ok(Some(Forwarding { interfaces: Arc::default(), works: false }))
 }
 
-/// Lets packets pass between the gateway bridge and the interfaces `wanted`. `None` stops this forwarding.
-pub fn change(netlink: &mut NetlinkScope, wanted: Option<&BTreeSet<u32>>) -> Result<(), KernelError> {
+/// Whether the sysctls and the table forward for exactly these interfaces. With `None`, whether nothing of ours is left.
+fn is_set_up(
+    settings: &ForwardingSettings,
+    interfaces: Option<&BTreeSet<u32>>,
+    former: &FormerValues,
+) -> Result<bool, KernelError> {
+    let lacks_bridge = interfaces.is_some() && settings.gateway.is_none();
+    if lacks_bridge || !settings.changes(interfaces, former).is_empty() {
+        return Ok(false);
+    }
+    tables::is_loaded(FORWARDING_TABLE, table(settings, interfaces).as_ref())
+}
+
+/// Lets packets pass between the gateway bridge and these interfaces. `None` stops this forwarding.
+pub fn change(netlink: &mut NetlinkScope, interfaces: Option<&BTreeSet<u32>>) -> Result<(), KernelError> {
     let here = netlink.here()?;
     let links = links(&mut here.route)?;
     let before = settings(&mut here.route, &links)?;
-    let changes = before.changes(wanted, &here.former_forwarding);
+    let changes = before.changes(interfaces, &here.former_forwarding);
     let after = before.clone().with(&changes);
-    let write_values = |is_due: fn(u32) -> bool| -> Result<(), KernelError> {
-        // The gateway bridge comes last, because its setting shows that packets can pass.
-        let (gateway, others): (Vec<&Link>, _) = links.iter().partition(|link| link.name == GATEWAY_BRIDGE);
-        for link in others.into_iter().chain(gateway) {
-            if let Some(value) = changes.get(&link.index).copied().filter(|value| is_due(*value)) {
-                sysctl::set_forwarding(&link.name, value)?;
-            }
-        }
-        Ok(())
-    };
+    let (turned_off, turned_on): (BTreeMap<u32, u32>, BTreeMap<u32, u32>) =
+        changes.into_iter().partition(|(_, value)| *value == 0);
     // The table must cover an interface as long as it forwards. So forwarding is turned off before the table changes, and on after.
-    write_values(|value| value == 0)?;
-    tables::ensure(FORWARDING_TABLE, table(&after, wanted).as_ref())?;
-    write_values(|value| value != 0)?;
-    here.former_forwarding = wanted.map(|wanted| after.values_of(wanted)).unwrap_or_default();
+    write_values(&links, &turned_off)?;
+    tables::ensure(FORWARDING_TABLE, table(&after, interfaces).as_ref())?;
+    write_values(&links, &turned_on)?;
+    here.former_forwarding = interfaces.map(|interfaces| after.values_of(interfaces)).unwrap_or_default();
+    Ok(())
+}
+
+/// Writes the `forwarding` sysctls. `values` is keyed by interface index.
+fn write_values(links: &[Link], values: &BTreeMap<u32, u32>) -> Result<(), KernelError> {
+    // The gateway bridge comes last, because its setting shows that packets can pass.
+    let (gateway, others): (Vec<&Link>, _) = links.iter().partition(|link| link.name == GATEWAY_BRIDGE);
+    for link in others.into_iter().chain(gateway) {
+        if let Some(value) = values.get(&link.index) {
+            sysctl::set_forwarding(&link.name, *value)?;
+        }
+    }
     Ok(())
 }

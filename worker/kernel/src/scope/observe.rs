@@ -74,9 +74,13 @@ impl NetlinkScope {
         let is_ours = host_end.alias == name.ifalias();
         let on_bridge =
             host_end.up && is_ours && context.bridge.is_some() && host_end.master == context.bridge;
-        let exposed = context.exposed.get(&name);
-        let plugged = on_bridge
-            && (!name.is_exposed() || exposed.is_some_and(|end| exposed::is_right(name, end, host_end)));
+        // For an exposed port, `host_end` is the macvlan interface on the bridge, and the veth pair ends in the host's namespace.
+        let exposed_end = context.exposed.get(&name);
+        let plugged = if name.is_exposed() {
+            on_bridge && exposed_end.is_some_and(|end| exposed::is_right(name, end, host_end))
+        } else {
+            on_bridge
+        };
         // The port as its host end shows it. The fields about the inner end stay empty unless that end is found below.
         let host_end_only = PortLink {
             inside: Inside { sandbox: Arc::from(""), ifname: Arc::from("") },
@@ -99,7 +103,7 @@ impl NetlinkScope {
                 ..lent.link.clone()
             });
         }
-        let Some((path, observed, link)) = context.inner_end(name, exposed.unwrap_or(host_end)) else {
+        let Some((path, observed, link)) = context.inner_end(name, exposed_end.unwrap_or(host_end)) else {
             return port_without_addresses(host_end_only);
         };
         self.inner.insert(name, (path.clone(), link.index));
@@ -291,8 +295,12 @@ fn is_port(scope: Scope, link: &Link) -> bool {
 fn merge_allowed(segment: &mut Segment, allowed: BTreeSet<Allowed>) {
     for element in allowed {
         match segment.port_mut(&element.port) {
-            Some(port) if port.link.mac == element.mac => drop(port.allowed.insert(element.ip)),
-            _ => drop(segment.strays.insert(element)),
+            Some(port) if port.link.mac == element.mac => {
+                port.allowed.insert(element.ip);
+            }
+            _ => {
+                segment.strays.insert(element);
+            }
         }
     }
 }

@@ -101,7 +101,9 @@ impl NetlinkScope {
                 if **path == *HOST_NETNS && port_of_host_end(link).is_some() =>
             {
                 let port = port_of_host_end(link)?;
-                let (ifname, mtu, up) = (link.name.clone(), link.mtu, link.up && link.no_arp);
+                let (ifname, mtu) = (link.name.clone(), link.mtu);
+                // A host end that answers ARP requests must be set up again, like one that is down.
+                let up = link.up && link.no_arp;
                 Some(Event::ExposedEnd { port, ifname, mtu, up, gone: *gone })
             }
             Notification::Link { link, gone: false } if link.loopback => {

@@ -69,6 +69,15 @@ impl Unsubmitted {
     }
 }
 
+/// Sets the value, and wakes the receivers only if it differs.
+fn send_if_changed<T: Clone + PartialEq>(sender: &watch::Sender<T>, value: &T) {
+    sender.send_if_modified(|current| {
+        let changed = *current != *value;
+        current.clone_from(value);
+        changed
+    });
+}
+
 impl Assignments {
     /// `node`: this host.
     pub(crate) fn new(node: NodeId, loaded: Option<NodeAssignment>) -> Self {
@@ -110,12 +119,8 @@ impl Assignments {
         self.note_unwritten(incremental);
         self.confirmed.send_replace(true);
         self.revision.send_replace(Some(held.revision));
-        self.role.send_if_modified(|role| std::mem::replace(role, held.role) != held.role);
-        self.roots.send_if_modified(|roots| {
-            let changed = *roots != held.settings.roots;
-            roots.clone_from(&held.settings.roots);
-            changed
-        });
+        send_if_changed(&self.role, &held.role);
+        send_if_changed(&self.roots, &held.settings.roots);
         Ok(())
     }
 
@@ -123,7 +128,7 @@ impl Assignments {
     fn finish_return(&self, current: &Lineage) {
         self.expected.send_if_modified(|pending| {
             pending.take_if(|expected| expected.is_return && expected.lineage.epoch == current.epoch);
-            // A notification would end the session.
+            // Receivers are not woken, because the session ends when it sees a change of the expected epoch.
             false
         });
     }
@@ -162,10 +167,11 @@ impl Assignments {
 
     /// The epoch that this host follows.
     pub(crate) fn lineage(&self) -> Lineage {
-        let held = self.held.read().settings.lineage.clone();
-        let Some(expected) = self.expected.borrow().clone() else { return held };
-        let is_former = held.relation_to(&expected.lineage) == LineageRelation::Past;
-        if is_former && !expected.is_return { held } else { expected.lineage }
+        let assigned = self.held.read().settings.lineage.clone();
+        let Some(expected) = self.expected.borrow().clone() else { return assigned };
+        let would_go_back = assigned.relation_to(&expected.lineage) == LineageRelation::Past;
+        // Only an operator can send this node back to a former epoch.
+        if would_go_back && !expected.is_return { assigned } else { expected.lineage }
     }
 
     pub(crate) fn watch_role(&self) -> watch::Receiver<Option<Role>> {
@@ -233,9 +239,9 @@ impl Assignments {
         self.confirmed.send_replace(true);
     }
 
-    /// Says whether this is a manager with autolock. Returns true once the file on disk matches that.
+    /// Sets whether this is a manager with autolock. Returns true once the file on disk matches that.
     pub(crate) fn set_locked(&self, is_locked: bool) -> bool {
-        self.locked.send_if_modified(|locked| std::mem::replace(locked, is_locked) != is_locked);
+        send_if_changed(&self.locked, &is_locked);
         *self.saved_as_locked.borrow() == Some(is_locked)
     }
 

@@ -14,6 +14,9 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// all the time, and a file that was not written recently need not wait.
 const BYTES_PER_SECOND: u32 = 8 << 20;
 
+/// A backlog up to this long causes no extra pause.
+const FREE_BACKLOG: Duration = Duration::from_secs(1);
+
 /// The write backlog: the time that recent writes should take at `BYTES_PER_SECOND`, minus the time that has passed.
 #[derive(Default)]
 struct WriteDebt(Duration);
@@ -23,7 +26,7 @@ impl WriteDebt {
     fn pause(&mut self, bytes: usize, since_last_write: Duration) -> Duration {
         let cost = Duration::from_secs_f64(bytes as f64 / f64::from(BYTES_PER_SECOND));
         self.0 = self.0.saturating_sub(since_last_write) + cost;
-        PAUSE.max(self.0.saturating_sub(Duration::from_secs(1)))
+        PAUSE.max(self.0.saturating_sub(FREE_BACKLOG))
     }
 }
 
@@ -59,6 +62,7 @@ pub(crate) fn keep(
                     ),
                 }
             }
+            // `saved_as_locked` must not change while the file still has the contents for the previous setting.
             let awaits_rewrite = newest.is_some() && file.lock().is_outdated();
             if !awaits_rewrite {
                 assignments.saved_as_locked.send_replace(Some(is_locked));
@@ -79,7 +83,8 @@ pub(crate) fn keep(
     }
 }
 
-/// True if the file must be rewritten even without a new assignment. Secrets cannot wait for one, because a locked manager gets none.
+/// True if the file must be rewritten even without a new assignment. Removing secrets from the file cannot wait for one, because a
+/// locked manager gets none.
 fn needs_full_copy(file: &SavedAssignment, is_last_write: bool) -> bool {
     file.is_outdated() || (is_last_write && file.has_changes())
 }

@@ -14,7 +14,7 @@ use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
 
 pub(crate) struct AssignmentFiles {
     pub(crate) disk: PathBuf,
-    /// This file and the next are in memory.
+    /// This file and the next are in the run directory, which is in memory, because they contain secrets.
     pub(crate) gossip_keys: PathBuf,
     pub(crate) task_specs: PathBuf,
 }
@@ -25,7 +25,7 @@ pub(crate) struct SavedAssignment {
     task_specs: SavedTaskSpecs,
     encoder: FileEncoder,
     /// True until the whole assignment has been written after the lock was turned on or off.
-    is_outdated: bool,
+    has_lock_changed: bool,
 }
 
 /// Encodes the file's contents without what must not be on disk:
@@ -151,7 +151,7 @@ pub(crate) fn load(files: &AssignmentFiles, is_locked: bool) -> (SavedAssignment
         gossip_keys: SavedGossipKeys::load(files.gossip_keys.clone()),
         task_specs: SavedTaskSpecs::new(files.task_specs.clone()),
         encoder: FileEncoder::default(),
-        is_outdated: false,
+        has_lock_changed: false,
     };
     if let Some(NodeAssignment { settings, tasks, .. }) = &mut assigned {
         if settings.gossip_keys.is_empty() {
@@ -180,7 +180,7 @@ impl SavedAssignment {
             return;
         }
         self.encoder.is_locked = is_locked;
-        self.is_outdated = true;
+        self.has_lock_changed = true;
         if is_locked {
             self.file.note_secrets();
         }
@@ -189,10 +189,10 @@ impl SavedAssignment {
     /// True if the whole assignment must be written although the assignment has not changed: the file may have secrets,
     /// or lacks the specs of tasks.
     pub(super) fn is_outdated(&self) -> bool {
-        self.is_outdated || self.file.has_secrets()
+        self.has_lock_changed || self.file.has_secrets()
     }
 
-    /// Writes the parts that are kept in memory only.
+    /// Writes the parts that must not be on disk to their files in the run directory.
     pub(super) fn save_secrets(&mut self, assignments: &Assignments) -> io::Result<()> {
         self.gossip_keys.save(&assignments.read(|assigned| assigned.settings.gossip_keys.clone()))?;
         if self.encoder.is_locked {
@@ -217,7 +217,7 @@ impl SavedAssignment {
         if !self.encoder.is_locked {
             self.task_specs.remove()?;
         }
-        self.is_outdated = false;
+        self.has_lock_changed = false;
         Ok(whole.len())
     }
 

@@ -13,7 +13,7 @@ use swarm_overlay::dns::{Answer, Callers, Kind, Order, Zone, answer};
 pub(crate) struct Zones {
     table: RwLock<Table>,
     /// Names on networks of this host alone, which are not in the assignment.
-    own: RwLock<Table>,
+    local: RwLock<Table>,
 }
 
 #[derive(Default)]
@@ -111,41 +111,39 @@ impl Zones {
         kind: Kind,
         order: Order<'_>,
     ) -> (Answer, bool) {
-        let (table, own) = (self.table.read(), self.own.read());
+        let (table, local) = (self.table.read(), self.local.read());
         let zones =
-            || networks.iter().filter_map(|id| table.networks.get(id).or_else(|| own.networks.get(id)));
+            || networks.iter().filter_map(|id| table.networks.get(id).or_else(|| local.networks.get(id)));
         let has_egress = zones().any(|network| !network.internal);
-        (
-            answer(zones().map(|network| &network.zone), table.callers.get(&sandbox), name, kind, order),
-            has_egress,
-        )
+        let caller = table.callers.get(&sandbox);
+        (answer(zones().map(|network| &network.zone), caller, name, kind, order), has_egress)
     }
 
     /// True if one of these networks leads to the external network.
     pub(crate) fn lead_outside(&self, networks: &[NetworkId]) -> bool {
-        let (table, own) = (self.table.read(), self.own.read());
+        let (table, local) = (self.table.read(), self.local.read());
         let mut zones =
-            networks.iter().filter_map(|id| table.networks.get(id).or_else(|| own.networks.get(id)));
+            networks.iter().filter_map(|id| table.networks.get(id).or_else(|| local.networks.get(id)));
         zones.any(|network| !network.internal)
     }
 
     /// Begins to answer the names of an endpoint on a local network. Call it once the endpoint can be reached.
     pub(crate) fn put_local(&self, network: &LocalNetwork, endpoint: &Endpoint) {
-        let mut own = self.own.write();
-        own.put_network(network.id, &network.spec);
-        own.put(endpoint);
+        let mut local = self.local.write();
+        local.put_network(network.id, &network.spec);
+        local.put(endpoint);
     }
 
     /// Keeps only these endpoints on the host's local networks, and removes networks that have no endpoint left.
     pub(crate) fn keep_own(&self, endpoints: &BTreeMap<EndpointId, Endpoint>) {
         let gone: Vec<EndpointId> =
-            self.own.read().network_of.keys().filter(|id| !endpoints.contains_key(id)).copied().collect();
+            self.local.read().network_of.keys().filter(|id| !endpoints.contains_key(id)).copied().collect();
         if gone.is_empty() {
             return;
         }
-        let mut own = self.own.write();
-        gone.into_iter().for_each(|id| own.drop_endpoint(id));
-        own.networks.retain(|_, network| !network.zone.is_empty());
+        let mut local = self.local.write();
+        gone.into_iter().for_each(|id| local.drop_endpoint(id));
+        local.networks.retain(|_, network| !network.zone.is_empty());
     }
 }
 

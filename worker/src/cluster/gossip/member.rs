@@ -51,7 +51,7 @@ pub(super) struct LocalMember {
     /// The work done since the last call of `take_work`.
     work: u32,
     log: VerdictLog,
-    /// The number of a later run that others have heard of, though this node never began it.
+    /// A later run that others have heard of, though this node never began it.
     later_run: Option<u32>,
 }
 
@@ -75,9 +75,9 @@ impl LocalMember {
         }
     }
 
-    /// Returns the number of a later run that others ascribe to this node, if one was found since the last call. They ignore this node
+    /// Returns a later run that others ascribe to this node, if one was found since the last call. They ignore this node
     /// until it begins a run that is later still.
-    pub(super) fn later_run(&mut self) -> Option<u32> {
+    pub(super) fn take_later_run(&mut self) -> Option<u32> {
         self.later_run.take()
     }
 
@@ -156,7 +156,7 @@ impl LocalMember {
         self.apply_effects(effects)
     }
 
-    pub(super) fn datagram(&mut self, frame: &[u8]) -> Vec<Outgoing> {
+    pub(super) fn receive_datagram(&mut self, frame: &[u8]) -> Vec<Outgoing> {
         if frame.len() > MAX_DATAGRAM {
             self.drop_frame(Dropped::BadFormat);
             return Vec::new();
@@ -186,6 +186,7 @@ impl LocalMember {
         }
     }
 
+    /// Handles one frame of a stream. Returns the reply on that stream, and what is to be sent to other members.
     fn proceed(&mut self, exchange: Option<Exchange>, frame: &[u8]) -> (Option<StreamReply>, Vec<Outgoing>) {
         let Some(Opened { sender, message }) = self.open(frame) else { return (None, Vec::new()) };
         self.count_work(&message);
@@ -246,7 +247,8 @@ impl LocalMember {
 
     /// Only one probe is pending at a time, so the previous one counts as missed if it is still unanswered.
     fn note_probe(&mut self, member: Number) {
-        if let Some((silent, _)) = self.probed.replace((member, Instant::now())) {
+        let unanswered = self.probed.replace((member, Instant::now()));
+        if let Some((silent, _)) = unanswered {
             self.liveness.contacts.note(silent.node(), |contact, now| contact.missed = Some(now));
         }
     }

@@ -35,12 +35,13 @@ pub(super) struct Runs {
     path: PathBuf,
     clock_ahead: ClockAhead,
     current: u32,
-    last: Option<Instant>,
+    /// When `begin_again` last tried to begin a run.
+    last_attempt: Option<Instant>,
 }
 
 impl Runs {
     pub(super) fn new(path: PathBuf, clock_ahead: ClockAhead) -> Self {
-        Self { path, clock_ahead, current: 0, last: None }
+        Self { path, clock_ahead, current: 0, last_attempt: None }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -66,17 +67,18 @@ impl Runs {
     /// Begins a run that is later than `other`. `None` if the last call did that less than `PAUSE` ago, if other members would ignore so high a
     /// number, or if the number cannot be written.
     pub(super) async fn begin_after(&mut self, other: u32) -> Option<u32> {
-        let latest = self.latest();
-        let lowest_run = other.checked_add(1).filter(|lowest_run| *lowest_run <= latest)?;
-        self.begin_again(lowest_run.max(now_s())).await
+        if other >= self.latest() {
+            return None;
+        }
+        self.begin_again(now_s().max(other + 1)).await
     }
 
     /// Begins a run that other members accept by now. `None` as in `begin_after`.
     pub(super) async fn begin_again(&mut self, lowest_run: u32) -> Option<u32> {
-        if self.last.is_some_and(|last| last.elapsed() < PAUSE) {
+        if self.last_attempt.is_some_and(|last| last.elapsed() < PAUSE) {
             return None;
         }
-        self.last = Some(Instant::now());
+        self.last_attempt = Some(Instant::now());
         match self.begin(lowest_run, Some(self.latest())).await {
             Ok(run) => Some(run),
             Err(e) => {

@@ -103,8 +103,8 @@ pub(super) async fn gossip(
     let (request_sender, requests) = mpsc::channel(MAX_WAITING);
     let streams = Streams::new(request_sender, stop.clone());
     tokio::spawn(streams.clone().accept(sockets.listener, member.liveness()));
-    let latest = runs.latest();
-    let task = GossipTask { member, runs, latest, datagrams: sockets.datagrams, streams };
+    let peak_latest = runs.latest();
+    let task = GossipTask { member, runs, peak_latest, datagrams: sockets.datagrams, streams };
     stop.run_until_cancelled(task.run_loop(assignment, requests)).await;
 }
 
@@ -112,7 +112,7 @@ struct GossipTask {
     member: LocalMember,
     runs: Runs,
     /// The highest value of [`Runs::latest`] so far. If a later value is much lower, a clock moved backward.
-    latest: u32,
+    peak_latest: u32,
     datagrams: UdpSocket,
     streams: Streams,
 }
@@ -128,7 +128,7 @@ impl GossipTask {
         // The extra byte shows that a datagram is too long.
         let mut buffer = [0; MAX_DATAGRAM + 1];
         let liveness = self.member.liveness();
-        self.member.set_latest_run(self.latest);
+        self.member.set_latest_run(self.peak_latest);
         loop {
             let due = self.member.due();
             tokio::select! {
@@ -153,7 +153,7 @@ impl GossipTask {
                     self.send(outgoing);
                 }
             }
-            if let Some(other) = self.member.later_run() {
+            if let Some(other) = self.member.take_later_run() {
                 self.begin_later_run(other).await;
             }
             work += self.member.take_work();
@@ -171,17 +171,19 @@ impl GossipTask {
     /// - If their clocks were ahead too, their new runs have lower numbers than before, and this node would ignore them.
     async fn follow_clock(&mut self, is_relied_on: bool) {
         let latest = self.runs.latest();
-        let went_back = latest < self.latest.saturating_sub(MAX_AHEAD_S);
+        // `latest` is the current time plus `MAX_AHEAD_S`.
+        let now_s = latest.saturating_sub(MAX_AHEAD_S);
+        let went_back = latest < self.peak_latest.saturating_sub(MAX_AHEAD_S);
         if went_back || self.runs.is_ignored() {
-            let Some(run) = self.runs.begin_again(latest.saturating_sub(MAX_AHEAD_S)).await else { return };
+            let Some(run) = self.runs.begin_again(now_s).await else { return };
             tracing::warn!("restarting gossip because a clock that was far ahead has been corrected");
             self.member.set_latest_run(latest);
             let seed = u64::from_be_bytes(swarm_identity::random::bytes());
             let outgoing = self.member.start_again(run, seed, is_relied_on);
             self.send(outgoing);
-            self.latest = latest;
+            self.peak_latest = latest;
         } else {
-            self.latest = latest.max(self.latest);
+            self.peak_latest = latest.max(self.peak_latest);
         }
         self.member.set_latest_run(latest);
     }
@@ -206,7 +208,7 @@ impl GossipTask {
         for _ in 0..DATAGRAM_BATCH {
             match self.datagrams.try_recv_from(buffer) {
                 Ok((length, _)) => {
-                    let outgoing = self.member.datagram(buffer.get(..length).unwrap_or_default());
+                    let outgoing = self.member.receive_datagram(buffer.get(..length).unwrap_or_default());
                     self.send(outgoing);
                 }
                 // The reply to a datagram that was sent to a closed port.

@@ -88,6 +88,7 @@ fn find_sources(mut holders: Vec<Holder>, target: &Node, from: &str) -> Result<V
 }
 
 fn check_has_left(source: &Holder) -> Result<(), Status> {
+    // Only a node that is still a member has a state.
     let Some(state) = source.state else { return Ok(()) };
     let (hostname, id) = (&source.hostname, source.id);
     let help = match state {
@@ -120,7 +121,7 @@ async fn check_engine(
     let question = v1::Question { number: 0, deadline_ms: ENGINE_DEADLINE_MS, kind };
     let too_old =
         || Ok(vec![format!("{host} runs an older release and cannot confirm that it has these volumes")]);
-    let v1::FoundVolumes { names, leftovers, .. } = match ask(ctx, target.id, question).await {
+    let v1::FoundVolumes { names: found_names, leftovers, .. } = match ask(ctx, target.id, question).await {
         Ok(answer::Kind::FoundVolumes(found)) => found,
         Ok(_) => return Err(Status::internal(format!("{host} responded to a different request"))),
         Err(AskFailed::TooOld { .. }) => return too_old(),
@@ -134,7 +135,7 @@ async fn check_engine(
         let help = format!("run `docker rm -f {}` on {host}, and try again", leftovers.join(" "));
         return Err(Status::failed_precondition(format!("{message}; {help}")));
     }
-    let found = BTreeSet::from_iter(names);
+    let found = BTreeSet::from_iter(found_names);
     let mut warnings = BTreeSet::new();
     for volume in volumes() {
         match name_on(target, &volume.name) {

@@ -63,10 +63,9 @@ pub fn is_right(port: PortName, end: &Link, plug: &Link) -> bool {
 /// not lost.
 pub fn ensure(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Result<(), KernelError> {
     let inside = links(&mut netlink.refresh_sandbox(&link.inside.sandbox)?.route)?;
-    let existing = host_end(netlink, port, &inside)?;
-    let (end, is_new) = match existing {
+    let (end, is_new) = match host_end(netlink, port, &inside)? {
         Some(end) if other_end(&inside, port, &end).is_some() => (end, false),
-        existing => (add_veth(netlink, port, link, existing)?, true),
+        missing_or_wrong => (add_veth(netlink, port, link, missing_or_wrong)?, true),
     };
     let act = format!("configure the interface {port} on the host");
     let done =

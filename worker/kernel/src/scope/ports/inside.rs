@@ -92,8 +92,8 @@ fn try_inside(netlink: &mut NetlinkScope, ops: &[Op]) -> Result<Failures, Kernel
             announce::announce_interface(sandbox, index, ops);
         }
     }
-    let errors =
-        failures.into_iter().filter(|f| !ops.get(f.index).is_some_and(|op| is_done(&op.act, f.errno)));
+    let is_harmless = |index: usize, errno: Errno| ops.get(index).is_some_and(|op| is_done(&op.act, errno));
+    let errors = failures.into_iter().filter(|f| !is_harmless(f.index, f.errno));
     Ok(errors.map(|f| (f.index, f.into_error(format!("set up {} in a sandbox", inside.ifname)))).collect())
 }
 
@@ -107,6 +107,7 @@ fn inner_end_of(act: &Act) -> Option<(PortName, &Inside)> {
     }
 }
 
+/// Whether this error means that the operation had nothing left to do.
 fn is_done(act: &Act, errno: Errno) -> bool {
     match act {
         Act::DeleteAddress(..) | Act::DeleteRoute(..) => {

@@ -76,11 +76,11 @@ pub fn observe(netlink: &mut NetlinkScope, want: &Segment) -> Result<Segment, Ke
     let parents = links(&mut here.route)?;
     let observed = netlink.observe_sandboxes(want);
     let mut segment = Segment { namespace: true, ..Segment::default() };
-    for (path, observed) in &observed {
-        for (name, link) in own_interfaces(&observed.links) {
+    for (path, sandbox) in &observed {
+        for (name, link) in own_interfaces(&sandbox.links) {
             netlink.inner.insert(name, (path.clone(), link.index));
             let wanted = want.ports.get(&name).map(|port| &port.link);
-            segment.ports.insert(name, Arc::new(port(path, observed, link, &parents, wanted)));
+            segment.ports.insert(name, Arc::new(port(path, sandbox, link, &parents, wanted)));
         }
     }
     let others = netlink.sandbox_names().into_iter().filter(|path| !observed.contains_key(path));
@@ -137,7 +137,8 @@ fn port(
     let parent = parents.iter().find(|parent| Some(parent.index) == link.peer);
     let parent = parent.zip(link.macvlan).map(|(p, mode)| Parent { ifname: p.name.clone(), mode });
     let found = link_without_host_end(inside, link);
-    // `mtu` 0 means the parent's MTU, so any value is right. In mode passthru the interface has its parent's MAC.
+    // Two values come from the parent and cannot be wrong, so they are reported as wanted: the MTU if 0 is wanted, and the MAC in mode
+    // passthru.
     let mtu = if wanted.is_some_and(|wanted| wanted.mtu == 0) { 0 } else { link.mtu };
     let mac = match wanted {
         Some(wanted) if link.macvlan == Some(MacvlanMode::Passthru) => wanted.mac,

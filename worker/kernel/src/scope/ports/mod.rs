@@ -66,6 +66,7 @@ fn add_veth(netlink: &mut NetlinkScope, port: PortName, link: &PortLink) -> Resu
     messages::add_port(&mut batch, port, link, Some(bridge), sandbox);
     messages::set_port_host(&mut batch, port, link, bridge);
     let failures = here.route.run(batch)?;
+    // The name of either end may be taken. Only a conflict in the sandbox gets its own error.
     let exists = failures.iter().any(|failure| failure.index == 0 && failure.errno == Errno::EEXIST);
     if exists && index_of(&mut netlink.sandbox(&link.inside.sandbox)?.route, &link.inside.ifname)?.is_some() {
         return Err(name_taken(&link.inside));
@@ -148,6 +149,7 @@ fn delete_together(netlink: &mut NetlinkScope, ports: &[(usize, PortName)]) -> F
         }
     }
     if let Err(error) = delete_host_ends(netlink, ports) {
+        // An error of the whole group is reported for its first operation.
         failures.push((ports.first().map_or(0, |(index, _)| *index), error));
     }
     for (index, port) in ports {

@@ -96,8 +96,11 @@ fn set(
     messages::no_link_local(&mut batch, name);
     messages::set_up(&mut batch, name);
     let is_harmless = |index: usize, errno: Errno| match errno {
+        // The device has its alternative name already.
         Errno::EEXIST => index == alt_name_message,
-        errno => errno == Errno::EAFNOSUPPORT,
+        // The host has no IPv6.
+        Errno::EAFNOSUPPORT => true,
+        _ => false,
     };
     match route.run(batch)?.into_iter().find(|f| !is_harmless(f.index, f.errno)) {
         None => Ok(()),
@@ -126,6 +129,7 @@ fn install(
     // A terminal selector without keys matches every frame.
     batch.attr(tc::U32_SELECTOR, &[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     let actions = batch.open(tc::U32_ACTIONS);
+    // In a list of actions, the attribute type is the action's position.
     let first = batch.open(1);
     batch.attr_text(tc::ACTION_KIND, "mirred");
     let mirred = batch.open(tc::ACTION_OPTIONS);
