@@ -111,7 +111,10 @@ impl Live {
         }
         for link in &sandbox.links {
             let ip = name_server_for(&link.ifname);
-            let is_new = ip != NAME_SERVER && self.further_servers.lock().insert(ip);
+            if ip == NAME_SERVER {
+                continue;
+            }
+            let is_new = self.further_servers.lock().insert(ip);
             if !is_new {
                 continue;
             }

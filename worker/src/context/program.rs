@@ -86,18 +86,21 @@ impl WorkerContext {
         let sandboxes = last.sandboxes.values().map(|sandbox| sandbox.description.clone()).collect();
         let facts = self.kernel.facts.facts.borrow().clone();
         let inputs = Inputs { sandboxes, networks, endpoints, facts };
+        // The last result is reused unless something that it depends on has changed.
         let derived =
             self.cluster.assignments.read_for_submission(|assigned, changed| match last.derived.take() {
-                Some((previous, unchanged)) if previous == inputs && !inputs.is_affected_by(&changed) => {
-                    unchanged
+                Some((last_inputs, last_derived))
+                    if last_inputs == inputs && !inputs.is_affected_by(&changed) =>
+                {
+                    last_derived
                 }
                 _ => inputs.derive(assigned, &mut last.ports),
             });
         self.balancer.set_target(&derived.mesh);
-        self.kernel.esp_target.send_if_modified(|held| {
-            let changed = held.as_ref() != Some(&derived.esp);
+        self.kernel.esp_target.send_if_modified(|target| {
+            let changed = target.as_ref() != Some(&derived.esp);
             if changed {
-                *held = Some(derived.esp.clone());
+                *target = Some(derived.esp.clone());
             }
             changed
         });

@@ -76,7 +76,7 @@ impl Forwarder {
         else {
             return failure(query.bytes);
         };
-        // One sandbox may not use more than what is left for all others together. So a sandbox that begins to ask always gets a permit.
+        // A sandbox may not hold more permits than are still free. So a sandbox that begins to ask always gets a permit.
         let used_by_sandbox = MAX_QUERIES_PER_SANDBOX - sandbox_slots.available_permits();
         if used_by_sandbox > self.free_slots.available_permits() {
             return failure(query.bytes);
@@ -91,9 +91,10 @@ impl Forwarder {
         let upstreams = self.resolvers.upstreams();
         let first = if upstreams.rotates { self.turn.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let count = upstreams.servers.len().max(1);
+        // One round asks every server once, beginning with the server `first`.
         let round = || upstreams.servers.iter().cycle().skip(first % count).take(count);
         let mut lookup = Lookup { waiting: FuturesUnordered::new(), refusal: None };
-        // Servers that get only a short time may work again. So they get the rest of their full time at the end.
+        // A silent server gets only `SILENT_PATIENCE` in the loop. It may work again, so its full timeout is waited out at the end.
         let mut final_deadline = Instant::now();
         for (number, server) in (0..upstreams.attempts).flat_map(|_| round()).enumerate() {
             // Another round is only for servers that did not answer. The client itself may ask again after a refusal.
@@ -127,16 +128,16 @@ struct Lookup<F> {
 }
 
 impl<F: Future<Output = (usize, io::Result<Vec<u8>>)>> Lookup<F> {
-    /// Returns the first final answer. Returns `None` early if the query with the number `last` has failed or got an answer that is not
-    /// final.
-    async fn answer_until(&mut self, deadline: Instant, last: Option<usize>) -> Option<Vec<u8>> {
+    /// Returns the first final answer to any of the queries. Gives up at the deadline, or as soon as the query with the number `awaited`
+    /// has failed or got an answer that is not final.
+    async fn answer_until(&mut self, deadline: Instant, awaited: Option<usize>) -> Option<Vec<u8>> {
         while let Ok(Some((number, answered))) = timeout_at(deadline, self.waiting.next()).await {
             match answered {
                 Ok(answer) if is_final(&answer) => return Some(answer),
                 Ok(answer) => self.refusal = Some(answer),
                 Err(_) => {}
             }
-            if last == Some(number) {
+            if awaited == Some(number) {
                 break;
             }
         }

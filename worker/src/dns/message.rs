@@ -64,18 +64,19 @@ pub(crate) fn answer_query(
     let name = if is_internet_class { lookup_text(&question.name, &mut text) } else { None };
     // Other classes, and names that are not plain text, are looked up as the empty name, which no endpoint has.
     // `ask` still decides whether it may be forwarded.
-    match ask(name.unwrap_or_default(), kind(question.query_type)) {
-        (Answer::Unknown, true) => QueryAction::Forward,
-        (Answer::Unknown, false) => error_reply(&query, ResponseCode::NXDomain, transport),
-        (Answer::Empty, _) => records_reply(&query, Vec::new(), transport),
-        (Answer::Addresses(ips), _) => {
+    let (answer, may_forward) = ask(name.unwrap_or_default(), kind(question.query_type));
+    match answer {
+        Answer::Unknown if may_forward => QueryAction::Forward,
+        Answer::Unknown => error_reply(&query, ResponseCode::NXDomain, transport),
+        Answer::Empty => records_reply(&query, Vec::new(), transport),
+        Answer::Addresses(ips) => {
             let records = ips.into_iter().map(|ip| match ip {
                 std::net::IpAddr::V4(ip) => record(question, RData::A(A(ip))),
                 std::net::IpAddr::V6(ip) => record(question, RData::AAAA(AAAA(ip))),
             });
             records_reply(&query, records.collect(), transport)
         }
-        (Answer::Names(names), _) => {
+        Answer::Names(names) => {
             let names = names.iter().filter_map(|name| Name::from_ascii(format!("{name}.")).ok());
             let records = names.map(|name| record(question, RData::PTR(PTR(name))));
             records_reply(&query, records.collect(), transport)
@@ -163,6 +164,7 @@ fn encode(mut response: Message, limit: usize) -> QueryAction {
     let records = std::mem::take(&mut response.answers);
     response.metadata.truncation = true;
     let empty_len = response.to_vec().map_or(limit, |bytes| bytes.len());
+    // Only address records have a known size. Records of other types are all left out.
     let are_addresses = records.iter().all(|r| matches!(r.data, RData::A(_) | RData::AAAA(_)));
     let mut record_count = if are_addresses { limit.saturating_sub(empty_len) / RECORD_BYTES } else { 0 };
     loop {

@@ -80,6 +80,7 @@ impl QuerySocket {
         let (answer, answered) = oneshot::channel();
         let reserved =
             ReservedId::take(&self.shared, Pending { question: question.to_vec(), answer: Some(answer) })?;
+        // Clients that share the socket may have chosen the same id, so the first two bytes are replaced, and restored in the answer.
         let mut rewritten = query.to_vec();
         rewritten.splice(..2, reserved.id);
         self.shared.socket.send(&rewritten).await?;
@@ -105,7 +106,7 @@ impl<'s> ReservedId<'s> {
     fn take(shared: &'s Shared, query: Pending) -> io::Result<Self> {
         let mut pending = shared.pending.lock();
         let pending = pending.as_mut().ok_or(io::ErrorKind::ConnectionRefused)?;
-        // Most ids are free: there are fewer queries in all than ids.
+        // This ends soon: the forwarder allows at most a quarter as many queries as there are ids.
         let id = loop {
             let id = swarm_identity::random::bytes();
             if !pending.contains_key(&id) {

@@ -135,17 +135,19 @@ impl Answerer {
         let Context { service, networks, forward_to } = &self.context;
         let is_container = matches!(forward_to, ForwardTo::Engine(_));
         let host_search_domains = || service.forwarder.resolvers.upstreams().search_first.clone();
+        // Only containers have search domains here: their own, or the host's until the engine has said where their `resolv.conf` is.
         let search =
             is_container.then(|| networks.search_first.load_full().unwrap_or_else(host_search_domains));
-        let action = answer_query(query, transport, |name, kind| {
-            answer_searched(name, search.as_deref().unwrap_or(&SearchFirst::default()), |name| {
+        let action = answer_query(query, transport, |queried_name, kind| {
+            answer_searched(queried_name, search.as_deref().unwrap_or(&SearchFirst::default()), |name| {
                 let turn = || self.turns.next(name, kind);
                 let order = Order { turn: &turn, last: &|node| service.liveness.is_doubted(node) };
-                let searched = networks.to_search(name, &service.engine_names);
-                let (answer, outside) =
-                    service.assignments.zones.ask((networks.sandbox, &searched), name, kind, order);
+                let network_ids = networks.to_search(name, &service.engine_names);
+                let (answer, leads_outside) =
+                    service.assignments.zones.ask((networks.sandbox, &network_ids), name, kind, order);
                 // A container's unknown names are always forwarded to `EngineServer`, which decides whether to ask the engine.
-                (answer, outside || is_container)
+                let may_forward = leads_outside || is_container;
+                (answer, may_forward)
             })
         });
         service.queries.count(&action);

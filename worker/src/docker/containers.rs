@@ -57,12 +57,14 @@ impl Containers {
     pub(super) async fn check_all(&self) -> Result<bool, DockerError> {
         let running = self.docker.running_containers().await?;
         let endpoint_ids = sandbox::engine_ids_in_containers(&self.host).into_iter().collect();
-        let removed_by_engine = removed_by_engine(&self.docker, endpoint_ids, &running).await;
-        for endpoint in removed_by_engine.iter().flatten() {
-            tracing::info!(
-                "releasing the endpoint of a container that was disconnected while swarmd was stopped"
-            );
-            sandbox::release_endpoint(self.host.clone(), EndpointRef::ById(endpoint.clone())).await;
+        let removed = removed_by_engine(&self.docker, endpoint_ids, &running).await;
+        if let Ok(endpoints) = &removed {
+            for endpoint in endpoints {
+                tracing::info!(
+                    "releasing the endpoint of a container that was disconnected while swarmd was stopped"
+                );
+                sandbox::release_endpoint(self.host.clone(), EndpointRef::ById(endpoint.clone())).await;
+            }
         }
         let ids: BTreeSet<&str> = running.iter().map(|container| container.id.as_str()).collect();
         self.host.engine.keep_containers(|id| ids.contains(id));
@@ -79,12 +81,12 @@ impl Containers {
                 self.spawn_naming(listed.id, None);
             }
         }
-        Ok(removed_by_engine.is_ok() && !has_unnamed)
+        Ok(removed.is_ok() && !has_unnamed)
     }
 
     /// Starts containers with a restart policy that could not start because the daemon or the managers were
-    /// unavailable: Docker tries only once. Returns how long to wait before this is called again: while no manager is
-    /// reached, and if a container has failed to start again.
+    /// unavailable: Docker tries only once. Returns the pause before the next call, which is needed
+    /// if no manager is reached or a container has failed to start again.
     pub(super) async fn start_failed(&self) -> Result<Option<Duration>, DockerError> {
         if !self.host.cluster.managers.no_session_reason().is_empty() {
             return Ok(Some(RETRY));
@@ -121,14 +123,14 @@ impl Containers {
                     name_starting(&host, &docker, &network, &container).await;
                 }
                 // Without an answer there are no names yet: `check_all` tries again.
-                let requested = health.begin_request();
+                let requested_at = health.begin_request();
                 let Ok(found) = docker.inspect_container(&container).await else { return };
-                // The outline is inserted before the data below, and `check_all` removes it after that data. So a check that
-                // removes any of the data also removes the outline, and the container is named again.
+                // A concurrent `check_all` may forget this container's names and health, and it forgets the outline last. The outline is
+                // stored first here, so it never outlives them, and the next check names the container again.
                 if let Some(outline) = ContainerOutline::of_inspected(&found) {
                     named.lock().insert(container.clone(), outline);
                 }
-                if !apply_inspection(&host, &health, requested, &found).await {
+                if !apply_inspection(&host, &health, requested_at, &found).await {
                     named.lock().remove(&container);
                 }
             };
@@ -144,7 +146,7 @@ impl Containers {
 async fn apply_inspection(
     host: &Arc<WorkerContext>,
     health: &Arc<ContainerHealth>,
-    requested: u64,
+    requested_at: u64,
     found: &ContainerDetails,
 ) -> bool {
     host.engine.set_files(&found.id, files(found));
@@ -155,7 +157,7 @@ async fn apply_inspection(
     let mut is_complete = sandbox.is_none_or(|sandbox| host.sandboxes.live.get(sandbox).is_some());
     learn_names(host, found, sandbox);
     if let Some(sandbox) = sandbox {
-        health.inspected(sandbox, requested, found);
+        health.inspected(sandbox, requested_at, found);
     }
     for (address, container_names) in names {
         if let Err(e) = sandbox::name_container(host, address, container_names).await {

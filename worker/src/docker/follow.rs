@@ -80,20 +80,22 @@ async fn serve(
     }
     let mut refusals = host.engine.refusals.subscribe();
     let mut wanted_check = host.engine.wanted_check.subscribe();
-    let (mut networks_at, mut check_at, mut start_at) =
-        (Instant::now(), Instant::now(), Some(Instant::now()));
+    // When to next sync the networks, check all containers, and start failed ones (`None`: none has failed).
+    let mut networks_at = Instant::now();
+    let mut check_at = Instant::now();
+    let mut start_at = Some(Instant::now());
     let mut networks_pause = RetryPause::default();
-    let running = service_tasks::run_while_member(host.clone(), docker.clone());
-    let _running = AbortOnDropHandle::new(tokio::spawn(running));
+    let supervisor = service_tasks::run_while_member(host.clone(), docker.clone());
+    let _supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
     let (mut revisions, mut task_network_ids) =
         (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
     loop {
         tokio::select! {
             Ok(()) = revisions.changed() => {
                 let networks = host.cluster.assignments.read(|assigned| task_networks(assigned));
-                let networks: BTreeSet<NetworkId> = networks.iter().map(|network| network.id).collect();
-                if networks != task_network_ids {
-                    task_network_ids = networks;
+                let ids: BTreeSet<NetworkId> = networks.iter().map(|network| network.id).collect();
+                if ids != task_network_ids {
+                    task_network_ids = ids;
                     networks_at = Instant::now();
                 }
             }
@@ -102,7 +104,8 @@ async fn serve(
                 networks_at = Instant::now() + networks_pause.after(is_done);
             }
             () = sleep_until(check_at) => {
-                let pause = if follower.containers.check_all().await? { RECHECK } else { RETRY };
+                let is_done = follower.containers.check_all().await?;
+                let pause = if is_done { RECHECK } else { RETRY };
                 check_at = Instant::now() + pause;
             }
             Some(()) = OptionFuture::from(start_at.map(sleep_until)) => {
@@ -120,10 +123,13 @@ async fn serve(
                 follower.containers.check_all().await?;
                 host.engine.last_check.send_replace(number);
             }
-            event = events.next() => match event? {
-                Some(event) => if follower.handle(event) { networks_at = Instant::now() },
-                None => return Ok(()),
-            },
+            event = events.next() => {
+                let Some(event) = event? else { return Ok(()) };
+                let affects_networks = follower.handle(event);
+                if affects_networks {
+                    networks_at = Instant::now();
+                }
+            }
         }
     }
 }
@@ -141,9 +147,9 @@ impl Follower<'_> {
     /// Makes the engine's networks match the cluster's. False if something is left to do.
     async fn make_networks(
         &mut self,
-        offered: &mut watch::Receiver<Option<Vec<Network>>>,
+        offers: &mut watch::Receiver<Option<Vec<Network>>>,
     ) -> Result<bool, DockerError> {
-        let offered = offered.borrow_and_update().clone();
+        let offered = offers.borrow_and_update().clone();
         let info = self.docker.info().await?;
         let in_swarm_mode = info.is_in_swarm_mode();
         self.host.engine.set_served(!in_swarm_mode);
@@ -159,26 +165,26 @@ impl Follower<'_> {
         let now = Instant::now();
         self.kept.retain(|_, until| *until > now);
         self.kept.extend(of_tasks.iter().map(|network| (network.id, now + KEPT_AFTER_TASK)));
-        let is_complete = offered.is_some();
-        let mut offered = offered.unwrap_or_default();
-        offered.extend(of_tasks);
-        offered.sort_by_key(|network| network.id);
-        offered.dedup_by_key(|network| network.id);
+        let has_manager_list = offered.is_some();
+        let mut wanted = offered.unwrap_or_default();
+        wanted.extend(of_tasks);
+        wanted.sort_by_key(|network| network.id);
+        wanted.dedup_by_key(|network| network.id);
         let lacks_esp = self.host.kernel.facts.facts.borrow().lacks_esp.clone();
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
-            offered.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
+            wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
         let existing = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
         let Plan { remove, create, taken } = plan(&usable, &existing);
-        let taken = taken.into_iter().map(|network| EngineTrouble::NameTaken { network });
+        let name_conflicts = taken.into_iter().map(|network| EngineTrouble::NameTaken { network });
         let lacks = lacks_esp.unwrap_or_default();
-        let unusable = unusable.iter().map(|network| EngineTrouble::CannotEncrypt {
+        let encryption_problems = unusable.iter().map(|network| EngineTrouble::CannotEncrypt {
             network: network.name().to_string(),
             lacks: lacks.to_string(),
         });
-        let mut troubles: Vec<EngineTrouble> = taken.chain(unusable).collect();
+        let mut troubles: Vec<EngineTrouble> = name_conflicts.chain(encryption_problems).collect();
         let mut is_done = true;
         // Without a manager the list of networks may be incomplete, so none is removed.
-        let removable = if is_complete { remove } else { Vec::new() };
+        let removable = if has_manager_list { remove } else { Vec::new() };
         for id in removable {
             if existing.iter().any(|network| network.id == id && self.is_kept(network, &create)) {
                 is_done = false;

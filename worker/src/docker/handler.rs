@@ -31,7 +31,7 @@ pub(super) struct PluginHandler {
     dual_stack_lock: Arc<Semaphore>,
     pending_ipv6: Mutex<Option<PendingIpv6>>,
     /// When the engine was last refused something that it may get later.
-    refused: Mutex<Option<Instant>>,
+    refused_at: Mutex<Option<Instant>>,
 }
 
 struct PendingIpv6 {
@@ -49,13 +49,13 @@ impl PluginHandler {
             restarts,
             dual_stack_lock: Arc::new(Semaphore::new(1)),
             pending_ipv6: Mutex::new(None),
-            refused: Mutex::new(None),
+            refused_at: Mutex::new(None),
         })
     }
 
     /// Remembers that a container was refused something, and that it may be started again after this time.
     pub(super) fn note_refusal(&self, again: Duration) {
-        *self.refused.lock() = Some(Instant::now());
+        *self.refused_at.lock() = Some(Instant::now());
         self.host.engine.refusals.send_replace(again);
     }
 
@@ -97,11 +97,11 @@ impl PluginHandler {
             sandbox::hand_out(&self.host, &endpoint).await?;
             return self.answer_ipv4(pool.network, &endpoint).await;
         }
-        // A starting engine requests addresses for one container after the other, and answers no other requests in the
-        // meantime. So refuse at once. The containers are started later.
+        // A starting engine requests addresses for one container after the other, and answers no other requests in the meantime. So
+        // without a manager, only the first request waits for its timeout, and the others fail at once. The containers are started later.
         let no_session_reason = self.host.cluster.managers.no_session_reason();
         let has_session = no_session_reason.is_empty();
-        let has_just_refused = self.refused.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE);
+        let has_just_refused = self.refused_at.lock().is_some_and(|at| at.elapsed() < REFUSE_AT_ONCE);
         if !has_session && has_just_refused {
             return Err(WorkerError::Unavailable(no_session_reason));
         }
@@ -120,7 +120,7 @@ impl PluginHandler {
         if let Some(ipv6) = ipv6_of(endpoint) {
             self.keep_ipv6(network, given.addr(), ipv6).await;
         }
-        Ok(address(given))
+        Ok(address_response(given))
     }
 
     /// Reserves an endpoint. If the node takes no new containers, the request may still be for one that has run before. The engine says only
@@ -145,6 +145,7 @@ impl PluginHandler {
         let handler = self.clone();
         self.host.tasks.spawn(async move {
             tokio::time::sleep(SECOND_REQUEST_WAIT).await;
+            // If the engine has not asked for the address, this drops the permit, and the next endpoint gets its turn.
             handler.pending_ipv6.lock().take_if(|pending| pending.address == address);
         });
     }
@@ -157,12 +158,14 @@ impl PluginHandler {
             ));
         };
         if requested.is_none_or(|ip| ip == reserved.addr()) {
-            return Ok(address(reserved));
+            return Ok(address_response(reserved));
         }
         let wanted = WantedEndpoint { ip: Some(ipv4), second_ip: requested, ..WantedEndpoint::default() };
         let endpoint = sandbox::replace_endpoint(self.host.clone(), ipv4, wanted).await?;
         let chosen = ipv6_of(&endpoint);
-        chosen.map(address).ok_or_else(|| WorkerError::Internal("the endpoint has no IPv6 address".into()))
+        chosen
+            .map(address_response)
+            .ok_or_else(|| WorkerError::Internal("the endpoint has no IPv6 address".into()))
     }
 
     async fn create(
@@ -203,6 +206,6 @@ fn ipv6_of(endpoint: &Endpoint) -> Option<ipnet::IpNet> {
     endpoint.addresses.iter().copied().find(|net| net.addr().is_ipv6())
 }
 
-fn address(net: ipnet::IpNet) -> Value {
+fn address_response(net: ipnet::IpNet) -> Value {
     json!({ "Address": net.to_string(), "Data": {} })
 }

@@ -64,7 +64,8 @@ impl ContainerHealth {
         let mut known = self.known.lock();
         let early_signal = known.early_signals.remove(&found.id);
         let previous = known.containers.get(&found.id).filter(|previous| previous.sandbox == sandbox);
-        if previous.is_some_and(|previous| previous.since > requested) {
+        let has_newer_state = previous.is_some_and(|previous| previous.since > requested);
+        if has_newer_state {
             return;
         }
         let mut container = Container {
@@ -119,7 +120,8 @@ impl ContainerHealth {
                 () = health.host.tasks.stop.cancelled() => return,
             }
             let mut known = health.known.lock();
-            let container = known.containers.get_mut(&id).filter(|held| held.stopping == Some(stopping));
+            let container =
+                known.containers.get_mut(&id).filter(|container| container.stopping == Some(stopping));
             if let Some(container) = container {
                 container.stopping = None;
                 health.host.readiness.set(container.sandbox, container.readiness());
@@ -137,10 +139,12 @@ impl Known {
 
 impl Container {
     fn readiness(&self) -> Readiness {
-        match (self.stopping, self.is_paused) {
-            (Some(_), _) => Readiness::Stopping,
-            (None, true) => Readiness::Paused,
-            (None, false) => self.health,
+        if self.stopping.is_some() {
+            Readiness::Stopping
+        } else if self.is_paused {
+            Readiness::Paused
+        } else {
+            self.health
         }
     }
 
@@ -149,12 +153,12 @@ impl Container {
         match event {
             HealthEvent::Health(health) => self.health = health,
             HealthEvent::Paused(is_paused) => self.is_paused = is_paused,
-            // Other signals have other purposes, such as to read the configuration again.
             HealthEvent::Signal(signal)
                 if signal == Signal::SIGKILL as i32 || Some(signal) == self.stop_signal =>
             {
                 self.stopping = Some(now);
             }
+            // Other signals have other purposes, such as to read the configuration again.
             HealthEvent::Signal(_) => {}
         }
     }

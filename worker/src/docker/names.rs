@@ -12,7 +12,7 @@ use swarm_model::{Alias, DnsName, NetworkId};
 /// The network that a container joins if no network is specified.
 pub(super) const DEFAULT_NETWORK: &str = "bridge";
 /// How many characters of its id Docker uses as a container's name.
-const SHORT: usize = 12;
+const SHORT_ID_LEN: usize = 12;
 
 /// A container's names, by its address on each of its networks. Text that is not a DNS name is left out, because nobody
 /// could look it up.
@@ -42,7 +42,7 @@ fn container_names<'g>(
     name: &str,
     others: impl Iterator<Item = &'g str>,
 ) -> Option<ContainerNames> {
-    let short: String = id.chars().take(SHORT).collect();
+    let short: String = id.chars().take(SHORT_ID_LEN).collect();
     let short_id: DnsName = short.parse().ok()?;
     let own: DnsName = name.parse().unwrap_or_else(|_| short_id.clone());
     let mut aliases: Vec<DnsName> = Vec::new();
@@ -68,7 +68,7 @@ pub(super) fn names_on_engine_networks(
     container: &ContainerDetails,
     is_ours: impl Fn(IpAddr) -> bool,
 ) -> BTreeMap<String, Vec<String>> {
-    let own = [container.name.trim_start_matches('/'), container.id.get(..SHORT).unwrap_or_default()];
+    let own = [container.name.trim_start_matches('/'), container.id.get(..SHORT_ID_LEN).unwrap_or_default()];
     let network_and_names = |(name, settings): (&String, &EndpointSettings)| {
         let address = settings.ip_address.parse().ok()?;
         // The engine resolves no names on its default network.
@@ -82,22 +82,23 @@ pub(super) fn names_on_engine_networks(
 }
 
 /// A container's networks in the order in which its engine searches them for a name. That is the order in which the engine chooses the
-/// default gateway. `ours` returns the cluster's network of an address, and whether the network is internal.
+/// default gateway: the highest priority first, then external before internal networks, then more gateways first, then by name.
+/// `cluster_network_of` returns the cluster's network of an address, and whether the network is internal.
 pub(super) fn search_order(
     container: &ContainerDetails,
-    ours: impl Fn(IpAddr) -> Option<(NetworkId, bool)>,
+    cluster_network_of: impl Fn(IpAddr) -> Option<(NetworkId, bool)>,
 ) -> Vec<SearchedNetwork> {
     let with_sort_key = |(name, settings): (&String, &EndpointSettings)| {
-        let ours = ours(settings.ip_address.parse().ok()?);
+        let cluster_network = cluster_network_of(settings.ip_address.parse().ok()?);
         let priority = settings.options.gateway_priority.as_i64().unwrap_or_default();
         let gateways = [&settings.gateway, &settings.ipv6_gateway];
-        let gateways = gateways.into_iter().filter(|gateway| !gateway.is_empty()).count();
-        let is_internal = ours.map_or(gateways == 0, |(_, is_internal)| is_internal);
-        let network = match ours {
+        let gateway_count = gateways.into_iter().filter(|gateway| !gateway.is_empty()).count();
+        let is_internal = cluster_network.map_or(gateway_count == 0, |(_, is_internal)| is_internal);
+        let network = match cluster_network {
             Some((id, _)) => SearchedNetwork::OfCluster(id),
             None => SearchedNetwork::OfEngine { id: settings.network_id.clone(), links: links(settings) },
         };
-        let sort_key = (Reverse(priority), is_internal, Reverse(gateways), name.clone());
+        let sort_key = (Reverse(priority), is_internal, Reverse(gateway_count), name.clone());
         Some((sort_key, network))
     };
     let mut all: Vec<_> = container.network_settings.networks.iter().filter_map(with_sort_key).collect();

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::future::IntoFuture;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::failure::NOT_YET;
@@ -28,13 +29,7 @@ const MISSING_BODY: &str = "the engine repeated a request without its body, whic
 /// Opens the socket and serves it until the worker stops.
 pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -> io::Result<()> {
     let path = host.config.plugin_socket();
-    // A container engine creates a directory here if a container mounts the socket before it exists.
-    if let Err(e) = std::fs::remove_file(&path) {
-        let was_directory = std::fs::remove_dir(&path).is_ok();
-        if !was_directory && e.kind() != io::ErrorKind::NotFound {
-            return Err(e);
-        }
-    }
+    clear_socket_path(&path)?;
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
     let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::max(MAX_BYTES));
@@ -48,6 +43,13 @@ pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -
         }
     });
     Ok(())
+}
+
+/// Removes an old socket, or the directory that an engine creates if a container mounts the socket before it exists.
+fn clear_socket_path(path: &Path) -> io::Result<()> {
+    let Err(e) = std::fs::remove_file(path) else { return Ok(()) };
+    let was_directory = std::fs::remove_dir(path).is_ok();
+    if was_directory || e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) }
 }
 
 async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes) -> Response {

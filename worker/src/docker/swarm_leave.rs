@@ -71,7 +71,9 @@ impl SwarmLeave {
         if self.connections.is_empty() {
             return Ok(());
         }
-        if self.left_at.get_or_insert_with(Instant::now).elapsed() > DISCONNECT_WINDOW {
+        // This is called only outside swarm mode, so the first call marks when the engine left.
+        let left_at = *self.left_at.get_or_insert_with(Instant::now);
+        if left_at.elapsed() > DISCONNECT_WINDOW {
             self.connections.clear();
             return Ok(());
         }
@@ -102,15 +104,15 @@ pub(super) async fn connect(
     network: &EngineNetwork,
     settings: &EndpointSettings,
 ) -> Result<(), DockerError> {
-    let connect = |options: EndpointOptions| {
+    let connect_with = |options: EndpointOptions| {
         let endpoint_config = EndpointConfig { aliases: settings.aliases.clone(), options };
         let joining = ConnectContainer { container: container.to_owned(), endpoint_config };
         async move { docker.connect_container(&network.id, &joining).await }
     };
     let options = with_chosen_mac(settings, docker.connects_with_mac());
-    if let Err(e) = connect(options.clone()).await {
+    if let Err(e) = connect_with(options.clone()).await {
         tracing::info!("container {container} gets a new address on network \"{}\": {e}", network.name);
-        connect(EndpointOptions { addresses: Value::Null, ..options }).await?;
+        connect_with(EndpointOptions { addresses: Value::Null, ..options }).await?;
     }
     Ok(())
 }
@@ -130,13 +132,13 @@ fn with_chosen_mac(settings: &EndpointSettings, connects_with_mac: bool) -> Endp
 }
 
 /// Removes attachable networks of the cluster that no container needs, not even a stopped one. The plan then recreates
-/// them.
+/// them. Returns the networks that remain.
 pub(super) async fn remove_attachable(
     docker: &DockerClient,
-    held: Vec<EngineNetwork>,
+    existing: Vec<EngineNetwork>,
 ) -> Result<Vec<EngineNetwork>, DockerError> {
     let mut remaining = Vec::new();
-    for network in held {
+    for network in existing {
         let is_old =
             network.driver == DRIVER && network.attachable && network.options.contains_key(NETWORK_OPTION);
         let is_replaceable = is_old && docker.all_containers("network", &[&network.id]).await?.is_empty();

@@ -112,14 +112,15 @@ impl TwoSlots {
     pub(crate) fn write(&mut self, contents: &[u8]) -> io::Result<()> {
         self.end = None;
         let image = encode_slot(self.newest + 1, contents);
-        // A quarter of the slot is left for records.
+        // The last quarter of the slot is reserved for records.
         let fits = image.len() <= self.slot / 4 * 3;
         let is_written = fits && self.write_at(&image, slot_offset(self.newest + 1, self.slot))?;
         if !is_written {
             self.replace(contents)?;
         }
         self.newest += 1;
-        self.end = image.get(HEADER_LEN - SHA256_OUTPUT_LEN..HEADER_LEN).map(|checksum| End {
+        let header_checksum = image.get(HEADER_LEN - SHA256_OUTPUT_LEN..HEADER_LEN);
+        self.end = header_checksum.map(|checksum| End {
             offset: image.len().next_multiple_of(BLOCK),
             checksum: checksum.to_vec(),
             has_records: false,
@@ -138,9 +139,9 @@ impl TwoSlots {
         let length = (record.len() as u64).to_be_bytes();
         let checksum = checksum([end.checksum.as_slice(), &length, &record]);
         let image = [length.as_slice(), &checksum, &record].concat();
-        let offset = end.offset as u64 + slot_offset(self.newest, self.slot);
+        let file_offset = end.offset as u64 + slot_offset(self.newest, self.slot);
         let fits = end.offset + image.len() <= self.slot;
-        let is_written = fits && self.write_at(&image, offset)?;
+        let is_written = fits && self.write_at(&image, file_offset)?;
         if !is_written {
             return Ok(false);
         }
@@ -168,6 +169,7 @@ impl TwoSlots {
         let mut image = encode_slot(number, contents);
         let slot = (image.len() * 2).next_multiple_of(BLOCK);
         image.resize(slot, 0);
+        // The old file is opened before it is replaced, so that its secrets can be overwritten afterwards.
         let former =
             if self.has_secrets { OpenOptions::new().write(true).open(&self.path).ok() } else { None };
         replace_file(&self.path, &[image.as_slice(), image.as_slice()].concat())?;

@@ -104,14 +104,14 @@ async fn forwarding_changed(settings: &AsyncFd<EventSocket>, is_blocked: bool) {
 fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Result<Vec<Obstacle>, KernelError> {
     let chains = Chains::read(&swarm_kernel::list_rules(&["list", "chains"])?);
     let interfaces = outbound.get(swarm_kernel::outbound_interfaces)?;
-    let unknown =
+    let as_obstacle =
         |(table, chain): (&str, &str)| Obstacle::UnknownChain { table: table.into(), chain: chain.into() };
-    // A table that cannot be read is reported with its chain.
+    // A chain of an unknown program is an obstacle unless it accepts the sandboxes' packets. One that cannot be read counts as closed.
     let is_open = |(table, chain): &(&str, &str)| {
         read_table(table).is_ok_and(|listing| listing.accepts_sandboxes(chain, &interfaces))
     };
     let closed = chains.unknown().filter(|location| !is_open(location));
-    let mut obstacles: Vec<Obstacle> = closed.map(unknown).collect();
+    let mut obstacles: Vec<Obstacle> = closed.map(as_obstacle).collect();
     let not_forwarding = swarm_kernel::interfaces_not_forwarding(&interfaces).into_iter();
     obstacles.extend(not_forwarding.map(|name| Obstacle::NotForwarding { interface: name.clone() }));
     for location in KNOWN_TABLES.into_iter().filter(|location| chains.has(location.table, location.chain)) {
@@ -129,7 +129,7 @@ fn add_missing_rules(outbound: &mut CachedReading<BTreeSet<String>>) -> Result<V
     Ok(obstacles)
 }
 
-/// Lists a table without the elements of its sets, which may be many.
+/// Lists a table with the handles of its rules (`-a`), and without the elements of its sets (`-t`), which may be many.
 fn read_table(table: &str) -> Result<Listing, KernelError> {
     let words: Vec<&str> = ["-a", "-t", "list", "table"].into_iter().chain(table.split(' ')).collect();
     swarm_kernel::list_rules(&words).map(|text| Listing::read(&text))

@@ -48,20 +48,25 @@ pub(crate) async fn learn_paths(
             previous = Some((addr, mtu));
             paths.ask_all();
         }
-        let due = paths.take_due(begun.elapsed(), MAX_CONCURRENT_PROBES);
+        let mut due = paths.take_due(begun.elapsed(), MAX_CONCURRENT_PROBES);
         // With MTU probing every connection begins with small segments, which say nothing about the other node.
-        let due = if swarm_kernel::is_probing_mtu() { Vec::new() } else { due };
-        let answers = join_all(due.iter().map(|node| mtu_towards(addr, *node)));
-        let Some(answers) = stop.run_until_cancelled(answers).await else { return };
-        due.into_iter().zip(answers).for_each(|(node, mtu)| paths.record_answer(node, mtu));
+        if swarm_kernel::is_probing_mtu() {
+            due.clear();
+        }
+        let probing = join_all(due.iter().map(|peer| mtu_towards(addr, *peer)));
+        let Some(answers) = stop.run_until_cancelled(probing).await else { return };
+        for (peer, peer_mtu) in due.into_iter().zip(answers) {
+            paths.record_answer(peer, peer_mtu);
+        }
         let smaller = paths.smaller_than(mtu);
-        kernel.facts.smaller_mtus.send_if_modified(|held| {
-            let changed = **held != smaller;
+        kernel.facts.smaller_mtus.send_if_modified(|current| {
+            let changed = **current != smaller;
             if changed {
-                *held = Arc::new(smaller);
+                *current = Arc::new(smaller);
             }
             changed
         });
+        // Wait for the next round. In the meantime, record the MTUs that other nodes announce.
         loop {
             let next = paths.next_due();
             tokio::select! {
@@ -69,9 +74,9 @@ pub(crate) async fn learn_paths(
                 Ok(()) = facts.changed() => break,
                 () = sleep_until(begun + next.unwrap_or_default()), if next.is_some() => break,
                 callers = liveness.contacts.announced() => {
-                    for (node, payload) in callers {
-                        if let Some(mtu) = known_mtu(node, payload) {
-                            paths.note_announced(node, mtu);
+                    for (peer, payload) in callers {
+                        if let Some(peer_mtu) = known_mtu(peer, payload) {
+                            paths.note_announced(peer, peer_mtu);
                         }
                     }
                 }

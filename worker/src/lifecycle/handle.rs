@@ -97,8 +97,8 @@ impl WorkerHandle {
     /// command, so that `network rm` works right afterwards.
     pub async fn wait_until_ended(&self, id: &str) {
         let Ok(id) = id.parse::<SandboxId>() else { return };
-        let endpoints = self.host.sandboxes.store.get(id).map(|s| s.links).unwrap_or_default();
-        let endpoints: Vec<_> = endpoints.iter().map(|link| link.endpoint).collect();
+        let links = self.host.sandboxes.store.get(id).map(|s| s.links).unwrap_or_default();
+        let endpoints: Vec<_> = links.iter().map(|link| link.endpoint).collect();
         let mut changes = self.host.sandboxes.store.watch();
         // The borrowed value is dropped here, because it would block writers during the next wait.
         let gone = async { drop(changes.wait_for(|_| self.host.sandboxes.store.get(id).is_none()).await) };
@@ -197,14 +197,14 @@ impl WorkerHandle {
 
     /// Reports which root CA issued this node's certificate (SHA-256 of the root's DER).
     pub fn set_trusted(&self, root: Option<[u8; 32]>) {
-        self.host.cluster.report.trusted.send_if_modified(|now| std::mem::replace(now, root) != root);
+        self.host.cluster.report.trusted.send_if_modified(|current| std::mem::replace(current, root) != root);
     }
 
     /// Reports a problem of this node to the managers, so that it is shown everywhere in the cluster. Empty: no problem.
     pub fn set_trouble(&self, message: String) {
-        self.host.cluster.report.trouble.send_if_modified(|now| {
-            let changed = *now != message;
-            *now = message;
+        self.host.cluster.report.trouble.send_if_modified(|current| {
+            let changed = *current != message;
+            *current = message;
             changed
         });
     }
@@ -216,7 +216,7 @@ impl WorkerHandle {
             .cluster
             .report
             .addresses
-            .send_if_modified(|now| std::mem::replace(now, addresses) != addresses);
+            .send_if_modified(|current| std::mem::replace(current, addresses) != addresses);
     }
 
     /// Sets the managers (`HOST:PORT`) to try in addition to those of the assignment.

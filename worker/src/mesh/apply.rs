@@ -101,9 +101,9 @@ pub fn in_sandbox(
     is_router: bool,
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
-        // The timeouts do not depend on the targets, which change in every sandbox of a network with each new task.
-        let is_update = wanted.is_some() && previous.is_some() && wanted != previous;
-        if !is_update {
+        // Each new task changes the table in every sandbox of its network. The timeouts stay the same then, so their check is skipped.
+        let replaces_table = wanted.is_some() && previous.is_some() && wanted != previous;
+        if !replaces_table {
             ensure_timeouts(wanted.is_some().then(|| timeouts(None, &conntrack_setting)));
         }
         let changed = ensure_table(INSIDE_TABLE, wanted)?;
@@ -119,7 +119,11 @@ pub fn in_sandbox(
 
 /// Removes the host's tables when the node leaves.
 pub(crate) async fn remove_from_kernel() {
-    let remove = || ensure_table(SOURCE_PORTS_TABLE, None).and_then(|_| in_host(false, None, None));
+    let remove = || {
+        ensure_table(SOURCE_PORTS_TABLE, None)?;
+        let has_gateway = false;
+        in_host(has_gateway, None, None)
+    };
     match tokio::task::spawn_blocking(remove).await {
         Ok(Ok(_)) => {}
         Ok(Err(e)) => tracing::warn!("could not remove the rules for published ports: {e}"),

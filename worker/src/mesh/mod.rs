@@ -80,10 +80,10 @@ impl Balancer {
 
     /// Sets the wanted state.
     pub(crate) fn set_target(&self, mesh: &Arc<Mesh>) {
-        self.target.send_if_modified(|held| {
-            let changed = held.number == 0 || held.mesh != *mesh;
+        self.target.send_if_modified(|target| {
+            let changed = target.number == 0 || target.mesh != *mesh;
             if changed {
-                *held = MeshTarget { number: held.number + 1, mesh: mesh.clone() };
+                *target = MeshTarget { number: target.number + 1, mesh: mesh.clone() };
             }
             changed
         });
@@ -126,6 +126,7 @@ impl Balancer {
     /// Checks all tables again, now that the kernel has the interfaces and addresses that the rules refer to, and waits until they are
     /// applied.
     pub(crate) async fn wait_applied(&self) -> Result<(), WorkerError> {
+        // A new number makes `keep_tables` apply the same mesh again.
         let mut wanted = 0;
         self.target.send_modify(|target| {
             target.number += 1;

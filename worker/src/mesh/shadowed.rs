@@ -27,8 +27,12 @@ pub(crate) async fn watch_shadowed(balancer: Arc<Balancer>, store: Arc<Store>, s
             move || if has_ports { ports_in_use(&task_balancer, &ports, &of_host) } else { Vec::new() };
         let shadowed = tokio::task::spawn_blocking(look).await.unwrap_or_default();
         balancer.shadowed.send_if_modified(|before| {
-            shadowed.iter().filter(|port| !before.contains(port)).for_each(|port| tracing::warn!("{port}"));
-            std::mem::replace(before, shadowed.clone()) != shadowed
+            for port in shadowed.iter().filter(|port| !before.contains(port)) {
+                tracing::warn!("{port}");
+            }
+            let changed = *before != shadowed;
+            *before = shadowed;
+            changed
         });
         tokio::select! {
             Ok(()) = targets.changed() => {}

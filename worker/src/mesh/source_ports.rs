@@ -22,14 +22,14 @@ const KEEP_UNUSED: Duration = Duration::from_secs(5);
 pub(crate) async fn keep_source_ports_apart(balancer: Arc<Balancer>, stop: CancellationToken) {
     let mut targets = balancer.target.subscribe();
     // An earlier run of the daemon may have left a table.
-    let (mut known, mut is_loaded) = (UsedPorts::default(), true);
+    let (mut known, mut may_be_loaded) = (UsedPorts::default(), true);
     loop {
         let target = targets.borrow_and_update().clone();
         let is_needed = target.number > 0 && target.mesh.has_way_out;
         if is_needed {
             let (mut updated, mesh) = (known.clone(), target.mesh);
             let result = tokio::task::spawn_blocking(move || updated.apply(&mesh).map(|()| updated)).await;
-            is_loaded = true;
+            may_be_loaded = true;
             match result {
                 Ok(Ok(updated)) => known = updated,
                 Ok(Err(e)) => {
@@ -41,9 +41,11 @@ pub(crate) async fn keep_source_ports_apart(balancer: Arc<Balancer>, stop: Cance
         tokio::select! {
             Ok(()) = targets.changed() => {}
             () = tokio::time::sleep(CHECK_INTERVAL), if is_needed => {}
-            () = tokio::time::sleep(KEEP_UNUSED), if is_loaded && !is_needed => {
+            () = tokio::time::sleep(KEEP_UNUSED), if may_be_loaded && !is_needed => {
                 let removed = tokio::task::spawn_blocking(|| ensure_table(SOURCE_PORTS_TABLE, None)).await;
-                is_loaded = !matches!(removed, Ok(Ok(_)));
+                if matches!(removed, Ok(Ok(_))) {
+                    may_be_loaded = false;
+                }
                 known = UsedPorts::default();
             }
             () = stop.cancelled() => return,
@@ -70,6 +72,7 @@ impl UsedPorts {
         };
         ensure_table(SOURCE_PORTS_TABLE, mesh.source_ports_table(&lasting).as_ref())?;
         let used = mesh.used_ports(&lasting);
+        // A sandbox may already send from a UDP port that has just come into use. Its conntrack entry is deleted, so that it gets another.
         let new = used.difference(&self.applied).filter(|port| port.protocol == Protocol::Udp);
         delete_flows_from(gateway_cidr, &new.map(|port| port.port).collect())?;
         self.listening = Some(now);

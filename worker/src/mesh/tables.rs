@@ -117,7 +117,7 @@ struct SandboxTable {
     id: SandboxId,
     netns: NetNs,
     wanted: Option<Arc<Table>>,
-    held: Option<Arc<Table>>,
+    previous: Option<Arc<Table>>,
     is_router: bool,
 }
 
@@ -128,9 +128,21 @@ impl AppliedTables {
         &mut self,
         live: &LiveSandboxes,
         target: &MeshTarget,
-        Tables { host: wanted, inside }: &Tables,
+        tables: &Tables,
     ) -> (String, String) {
-        let (mut host_error, mut sandbox_error) = (String::new(), String::new());
+        let sandbox_error = self.apply_in_sandboxes(live, target, &tables.inside).await;
+        let host_error = self.apply_in_host(target, tables.host.as_ref()).await;
+        (host_error, sandbox_error)
+    }
+
+    /// Returns the last error as a message; empty if there is none.
+    async fn apply_in_sandboxes(
+        &mut self,
+        live: &LiveSandboxes,
+        target: &MeshTarget,
+        inside: &BTreeMap<SandboxId, Arc<Table>>,
+    ) -> String {
+        let mut sandbox_error = String::new();
         let mut steps = self.steps(live, target, inside);
         // Steps are taken from the end. The router goes first, because all connections to published ports pass it.
         steps.sort_by_key(|step| step.is_router);
@@ -146,21 +158,27 @@ impl AppliedTables {
                 }
             }
         }
-        let (table, held) = (wanted.clone(), self.host.clone());
-        let was_applied = held.is_some() && held == *wanted;
+        sandbox_error
+    }
+
+    /// Returns the error as a message; empty if there is none.
+    async fn apply_in_host(&mut self, target: &MeshTarget, wanted: Option<&Table>) -> String {
+        let (table, previous) = (wanted.cloned(), self.host.clone());
+        let was_applied = previous.is_some() && previous.as_ref() == wanted;
         let has_gateway = target.mesh.gateway_cidr.is_some();
-        let work = move || apply::in_host(has_gateway, table.as_ref(), held.as_ref());
+        let work = move || apply::in_host(has_gateway, table.as_ref(), previous.as_ref());
         match tokio::task::spawn_blocking(work).await {
             Ok(Ok(changed)) => {
+                // If the kernel differs from a table that was applied before, another program has changed it.
                 if changed && was_applied {
                     tracing::warn!("repaired the rules for published ports");
                 }
-                self.host.clone_from(wanted);
+                self.host = wanted.cloned();
+                String::new()
             }
-            Ok(Err(e)) => host_error = format!("published ports do not work on this host: {e}"),
-            Err(e) => host_error = format!("published ports do not work on this host: {e}"),
+            Ok(Err(e)) => format!("published ports do not work on this host: {e}"),
+            Err(e) => format!("published ports do not work on this host: {e}"),
         }
-        (host_error, sandbox_error)
     }
 
     fn note_applied(&mut self, step: SandboxTable) {
@@ -189,7 +207,7 @@ impl AppliedTables {
             if let Some((user, _)) = new_user {
                 self.unchecked.insert(*user);
             } else {
-                steps.push(SandboxTable { id, netns, wanted: None, held: Some(table), is_router: false });
+                steps.push(SandboxTable { id, netns, wanted: None, previous: Some(table), is_router: false });
             }
         }
         self.unchecked.retain(|id| live.contains_key(id));
@@ -218,7 +236,7 @@ impl AppliedTables {
                     id,
                     netns: sandbox.netns.clone(),
                     wanted: wanted_table.cloned(),
-                    held: loaded_table.cloned(),
+                    previous: loaded_table.cloned(),
                     is_router,
                 });
             }
@@ -228,9 +246,9 @@ impl AppliedTables {
 }
 
 async fn apply_in_sandbox(step: SandboxTable) -> (SandboxTable, Result<(), String>) {
-    let (netns, wanted, held, is_router) =
-        (step.netns.clone(), step.wanted.clone(), step.held.clone(), step.is_router);
-    let work = move || apply::in_sandbox(&netns, wanted.as_deref(), held.as_deref(), is_router);
+    let (netns, wanted, previous, is_router) =
+        (step.netns.clone(), step.wanted.clone(), step.previous.clone(), step.is_router);
+    let work = move || apply::in_sandbox(&netns, wanted.as_deref(), previous.as_deref(), is_router);
     let joined = tokio::task::spawn_blocking(work).await;
     let done = match joined {
         Ok(Ok(_)) => Ok(()),

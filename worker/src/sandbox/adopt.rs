@@ -109,11 +109,12 @@ fn reopen(host: &WorkerContext, sandbox: &Sandbox) -> Result<(Arc<Live>, Option<
         Phase::Creating | Phase::Ready | Phase::Removing => return Err("its setup did not finish".into()),
     }
     let process = sandbox.process().map(Process::reopen).transpose().map_err(describe_end)?;
+    if sandbox.origin.is_managed_by_engine() && sandbox.links.is_empty() {
+        return Err("it has left its last network".into());
+    }
+    // `name` is swarmd's own mount of the namespace, and `path` is where its owner keeps it.
     let name = host.config.netns_of(sandbox.id);
     let netns = match (NetNs::open(&name), &sandbox.origin) {
-        (_, Origin::Engine(_)) if sandbox.links.is_empty() => {
-            return Err("it has left its last network".into());
-        }
         (Ok(netns), Origin::Path(path) | Origin::Engine(Some(path))) if !is_netns_at(path, netns.id()) => {
             return Err(format!("the namespace at {} is missing or was replaced", path.display()));
         }

@@ -87,13 +87,14 @@ async fn end_if_replaced(host: &Arc<WorkerContext>, name: &DnsName, owner: &str)
     let named = |sandbox: &&Sandbox| sandbox.name == *name;
     let existing = host.sandboxes.store.read(|contents| contents.sandboxes.values().find(named).cloned());
     let Some(existing) = existing else { return };
-    let is_gone = match &existing.origin {
+    let is_netns_gone = match &existing.origin {
         Origin::Path(path) => {
             !host.sandboxes.live.get(existing.id).is_some_and(|live| is_netns_at(path, live.netns.id()))
         }
         _ => false,
     };
-    if is_gone || (!owner.is_empty() && existing.owner == owner) {
+    let has_same_owner = !owner.is_empty() && existing.owner == owner;
+    if is_netns_gone || has_same_owner {
         let endpoints = end(host, existing.id).await;
         // The name stays taken on the network until the managers have released the endpoints.
         host.sandboxes.released(&endpoints, RELEASE_WAIT).await;
@@ -115,6 +116,7 @@ fn open_requested_netns(
         }
         (0, _, "") => (NetNs::open(&path)?, Origin::Path(path)),
         (0, _, handle) => {
+            // The caller's path may show another namespace to the daemon, or none. Then the open file is all that is known.
             let netns = NetNs::open(Path::new(handle))?;
             let origin = if is_netns_at(&path, netns.id()) { Origin::Path(path) } else { Origin::Handle };
             (netns, origin)

@@ -71,6 +71,7 @@ pub(crate) async fn create_sandbox(
     let Err(e) = creating.await else { return Ok(()) };
     remove_without_waiting(host, id).await;
     // If the sandbox was removed while a manager was asked, its endpoints were released before they existed. Release them again.
+    // A refused request has created no endpoints, so it needs no second release.
     if !matches!(e, WorkerError::Refused(_)) {
         host.sandboxes.store.change(|contents| contents.releasing.extend(requested_endpoints));
     }
@@ -126,13 +127,13 @@ async fn finish(
     let files = async {
         let _busy = live.busy.lock().await;
         match host.sandboxes.store.get(id) {
-            Some(now) if now.phase.is_desired() => write_files(host, &now).await,
+            Some(latest) if latest.phase.is_desired() => write_files(host, &latest).await,
             Some(_) | None => Err(WorkerError::sandbox_ended()),
         }
     };
     let (programmed, saved, named, written) = tokio::join!(program, saved, names, files);
     programmed.and(saved).and(named).and(written)?;
-    let still_exists = host.sandboxes.store.get(id).is_some_and(|now| now.phase.is_desired());
+    let still_exists = host.sandboxes.store.get(id).is_some_and(|latest| latest.phase.is_desired());
     if still_exists { Ok(()) } else { Err(WorkerError::sandbox_ended()) }
 }
 

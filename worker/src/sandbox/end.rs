@@ -5,7 +5,7 @@ use super::links::RELEASE_WAIT;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::live::Live;
-use crate::store::{Contents, Link, Origin, Phase, Sandbox};
+use crate::store::{Link, Origin, Phase, Sandbox};
 use futures::StreamExt;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
@@ -43,6 +43,7 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
     }
     let own_namespaces: Vec<NetNs> = ids.iter().filter_map(|id| netns_made_here(host, *id)).collect();
     for_each_limited(&ids, |id| return_names_to_engine(host, id)).await;
+    // A concurrent call may have removed the sandboxes from the store while this one waited for the locks.
     let is_listed = host.sandboxes.store.read(|c| ids.iter().any(|id| c.sandboxes.contains(id)));
     let endpoints = if is_listed { mark_removing(host, &ids) } else { Vec::new() };
     live.iter().for_each(|sandbox| sandbox.stop.cancel());
@@ -143,16 +144,16 @@ async fn kill_left_processes(own_namespaces: Vec<NetNs>) {
 
 /// Marks the sandboxes as being removed, and their endpoints as to be released.
 pub(crate) fn mark_removing(host: &WorkerContext, ids: &BTreeSet<SandboxId>) -> Vec<EndpointId> {
-    let mark = |contents: &mut Contents, id: &SandboxId| {
-        let Some(sandbox) = contents.sandboxes.get_mut(id) else { return Vec::new() };
-        sandbox.phase = Phase::Removing;
-        let (owner, links) = (sandbox.owner.clone(), std::mem::take(&mut sandbox.links));
-        contents.release(&owner, &links)
-    };
-    let (endpoints, _) = host
-        .sandboxes
-        .store
-        .change(|contents| ids.iter().flat_map(|id| mark(contents, id)).collect::<Vec<_>>());
+    let (endpoints, _) = host.sandboxes.store.change(|contents| {
+        let mut endpoints = Vec::new();
+        for id in ids {
+            let Some(sandbox) = contents.sandboxes.get_mut(id) else { continue };
+            sandbox.phase = Phase::Removing;
+            let (owner, links) = (sandbox.owner.clone(), std::mem::take(&mut sandbox.links));
+            endpoints.extend(contents.release(&owner, &links));
+        }
+        endpoints
+    });
     endpoints
 }
 

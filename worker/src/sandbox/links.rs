@@ -100,8 +100,11 @@ pub(crate) async fn avoid_taken_ifnames(
         return Ok(());
     }
     host.sandboxes.store.note(|contents| {
-        let links = contents.sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
-        links.filter(|link| link.network.is_none()).zip(names).for_each(|(link, name)| link.ifname = name);
+        let Some(stored) = contents.sandboxes.get_mut(&id) else { return };
+        let new_links = stored.links.iter_mut().filter(|link| link.network.is_none());
+        for (link, name) in new_links.zip(names) {
+            link.ifname = name;
+        }
     });
     Ok(())
 }
@@ -162,7 +165,7 @@ async fn create_endpoints(
     let (mut endpoints, mut revision) = (Vec::<Endpoint>::new(), 0);
     for part in requests.chunks(ENDPOINTS_PER_REQUEST) {
         let result = host.cluster.calls.create_endpoints(part.to_vec()).await;
-        // A refused request creates nothing. Only the endpoints of earlier requests have to be released.
+        // A refused request creates nothing. So only links whose endpoints exist are kept, and only those are released later.
         if matches!(result, Err(WorkerError::Refused(_))) {
             let exists = |link: &Link| {
                 link.network.is_some() || endpoints.iter().any(|created| created.id == link.endpoint)

@@ -90,6 +90,12 @@ fn share_port(first: &Publication, second: &Publication) -> bool {
     first.port.host_port() == second.port.host_port() && same_address
 }
 
+/// True if two sandboxes cannot have these publications at the same time.
+fn conflict(first: &Publication, second: &Publication) -> bool {
+    let are_both_ingress = first.mode == PublishMode::Ingress && second.mode == PublishMode::Ingress;
+    share_port(first, second) && !are_both_ingress
+}
+
 /// All ports that a sandbox publishes.
 pub(crate) fn publications(sandbox: &Sandbox) -> Vec<Publication> {
     let ingress = sandbox.links.iter().flat_map(|link| &link.ports);
@@ -103,12 +109,9 @@ pub(crate) fn check_other_sandboxes(contents: &Contents, new: &Sandbox) -> Resul
     let own = publications(new);
     for other in contents.sandboxes.values().filter(|other| other.phase.is_desired()) {
         let other_ports = publications(other);
-        let clash = own.iter().find(|publication| {
-            let may_share = |other: &Publication| {
-                publication.mode == PublishMode::Ingress && other.mode == PublishMode::Ingress
-            };
-            other_ports.iter().any(|other| share_port(publication, other) && !may_share(other))
-        });
+        let clash = own
+            .iter()
+            .find(|publication| other_ports.iter().any(|other_port| conflict(publication, other_port)));
         if let Some(publication) = clash {
             return Err(WorkerError::Exists(format!(
                 "port {} of this host is already published by sandbox \"{}\"; choose another port",
@@ -128,6 +131,7 @@ pub(crate) async fn check_ports_free(host: &WorkerContext, id: SandboxId) -> Res
         let holder = host.cluster.assignments.read(|assigned| {
             let mut all = assigned.endpoints.values();
             let found = all.find(|e| e.ports.iter().any(|published| published.host_port() == port));
+            // On `ingress`, the first alias is the sandbox's name.
             found.map(|endpoint| endpoint.aliases.first().unwrap_or(&endpoint.name).clone())
         });
         if let Some(holder) = holder {

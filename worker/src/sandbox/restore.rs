@@ -61,6 +61,7 @@ pub(crate) fn lost_to_next_session(host: Arc<WorkerContext>) -> impl Future<Outp
 async fn restore_missing(host: &Arc<WorkerContext>) {
     let _turn = host.sandboxes.lost.restoring.lock().await;
     remember(host);
+    // An endpoint counts as lost only if it is missing both before and after the pause.
     let before = missing(host);
     if !before.is_empty() {
         tokio::time::sleep(SETTLE).await;
@@ -69,7 +70,7 @@ async fn restore_missing(host: &Arc<WorkerContext>) {
     let restoring = still_missing.iter().map(|(id, endpoint)| restore(host, *id, *endpoint));
     let results = futures::future::join_all(restoring).await;
     // If no manager answered, it is not known yet whether the endpoints can be restored.
-    if results.iter().flat_map(|result| result.as_ref().err()).any(WorkerError::is_temporary) {
+    if results.iter().filter_map(|result| result.as_ref().err()).any(WorkerError::is_temporary) {
         return;
     }
     let mut lost: Vec<LostInterface> = Vec::new();
@@ -110,8 +111,9 @@ fn missing(host: &WorkerContext) -> BTreeSet<(SandboxId, EndpointId)> {
         return BTreeSet::new();
     }
     let should_be_assigned = |link: &&Link| {
-        let is_own = link.cluster_endpoint().is_some() && !link.is_of_task;
-        link.network.is_some() && is_own && link.stage() == Stage::Held
+        // The managers create the endpoints of tasks themselves.
+        let is_requested_by_worker = link.cluster_endpoint().is_some() && !link.is_of_task;
+        link.network.is_some() && is_requested_by_worker && link.stage() == Stage::Held
     };
     host.cluster.assignments.read(|assigned| {
         host.sandboxes.store.read(|contents| {
@@ -147,8 +149,10 @@ async fn restore(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> R
     // If the network was recreated with the same name, it has another id.
     let network = endpoints.first().map(|made| made.network);
     host.sandboxes.store.change(|contents| {
-        let links = contents.sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
-        links.filter(|link| link.endpoint == endpoint).for_each(|link| link.network = network);
+        let Some(stored) = contents.sandboxes.get_mut(&id) else { return };
+        if let Some(stored_link) = stored.links.iter_mut().find(|link| link.endpoint == endpoint) {
+            stored_link.network = network;
+        }
     });
     live.dns_networks.set(host.sandboxes.store.get(id).map(|sandbox| sandbox.networks()).unwrap_or_default());
     await_revision(host, revision).await?;

@@ -24,6 +24,7 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
     loop {
         let needed = targets.borrow_and_update().needs_router();
         let existing = router(&host);
+        // When the wait is over, a failed creation is tried again, or an unneeded router is removed.
         let wait = match (needed, existing) {
             (true, None) => try_make_router(&host, &mut pause).await,
             (false, Some(_)) => Some(LINGER),

@@ -27,11 +27,9 @@ pub(crate) async fn prepare(
     let name = if create.name.is_empty() { id.short() } else { &create.name };
     let name = request::name(name)?;
     let on_host_network = request::is_host(&create.attachments)?;
-    let hostname = match create.hostname {
-        // On the host's network the hostname stays empty, so the command keeps the host's.
-        given if given.is_empty() && !on_host_network => name.to_string(),
-        given => given,
-    };
+    // The hostname defaults to the name. On the host's network it stays empty instead, so the command keeps the host's.
+    let uses_name = create.hostname.is_empty() && !on_host_network;
+    let hostname = if uses_name { name.to_string() } else { create.hostname };
     if !hostname.is_empty() {
         request::check_hostname(&hostname)?;
     }

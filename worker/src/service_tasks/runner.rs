@@ -122,9 +122,10 @@ impl Runner {
         let found = self.current_container(task).await?;
         let policy = restart_policy(task);
         let now = board.now();
-        let (action, status) = match board.takes_tasks {
-            true => board.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now)),
-            false => refuse_task(task, found.as_ref()),
+        let (action, status) = if board.takes_tasks {
+            board.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now))
+        } else {
+            refuse_task(task, found.as_ref())
         };
         board.set_status(task.id, status.clone());
         match (action, found) {
@@ -185,12 +186,12 @@ impl Runner {
 
     /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
     async fn current_container(&mut self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
-        let known = match &self.last {
+        let by_id = match &self.last {
             Some(id) => inspect(&self.docker, id).await?,
             None => None,
         };
-        let last = match known {
-            Some(known) => Some(known),
+        let last = match by_id {
+            Some(details) => Some(details),
             None => last_container(&self.docker, task.id).await?,
         };
         self.last = last.as_ref().map(|details| details.id.clone());
@@ -199,14 +200,19 @@ impl Runner {
         board.with(task.id, |known| known.inspected = outline);
         let Some(details) = last else { return Ok(None) };
         let last_check = details.state.health.log.last();
+        // The output of a health check is plain text without stream headers, like that of a terminal.
+        let is_plain_text = true;
         let mut found = Container {
             id: details.id.clone(),
             state: state(&details),
-            output: last_check.map(|check| last_lines(check.output.as_bytes(), true)).unwrap_or_default(),
+            output: last_check
+                .map(|check| last_lines(check.output.as_bytes(), is_plain_text))
+                .unwrap_or_default(),
             ports: ports(&details),
             lost_network: networks::lost(&self.host, task, &details),
         };
         let is_new_end = board.with(task.id, |known| known.history.is_new_end(&found));
+        // A container may exit with 0 only because its engine was stopped, which does not mean that the task is complete.
         let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
         if let ContainerState::Ended { exit_code: 0, cause } = &mut found.state
             && started_by.is_some_and(|label| board.engine_run(&self.docker).has_outlived(label))
@@ -309,6 +315,7 @@ async fn start(
     check_host_access(host, task)?;
     let mut networks = networks::find(host, docker, task).await?;
     if networks.is_err() {
+        // The engine may lack a network only because its networks have not been synced yet.
         host.engine.check_now().await;
         networks = networks::find(host, docker, task).await?;
     }

@@ -82,10 +82,10 @@ fn needs_files(host: &WorkerContext, task: TaskId) -> bool {
         return false;
     }
     let assignments = &host.cluster.assignments;
-    // An assignment read from disk may lack running tasks.
-    let may_be_missing = !assignments.is_from_manager();
+    // An assignment read from disk may lack running tasks, so the files of an unknown task are kept until a manager has sent one.
+    let keeps_unknown = !assignments.is_from_manager();
     assignments.read(|assigned| {
-        assigned.tasks.get(&task).map_or(may_be_missing, |task| task.wanted && !task.status.state.is_final())
+        assigned.tasks.get(&task).map_or(keeps_unknown, |task| task.wanted && !task.status.state.is_final())
     })
 }
 

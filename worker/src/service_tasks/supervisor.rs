@@ -21,7 +21,13 @@ pub(super) const RETRY: Duration = Duration::from_secs(3);
 /// How often the supervisor looks for images that no task needs anymore.
 const IMAGES_CHECK: Duration = Duration::from_secs(600);
 
-type Running = BTreeMap<TaskId, (watch::Sender<AssignedTask>, AbortOnDropHandle<()>)>;
+type Running = BTreeMap<TaskId, RunnerHandle>;
+
+/// Passes changes of a task to its runner. The runner ends when this is dropped.
+struct RunnerHandle {
+    task: watch::Sender<AssignedTask>,
+    _abort: AbortOnDropHandle<()>,
+}
 
 /// Runs the node's tasks until this future is dropped, because the engine is gone or the node has departed.
 pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
@@ -49,7 +55,8 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
             continue;
         }
         if cleaned_up_for.as_ref() != Some(&ids) {
-            cleaned_up_for = remove_surplus(&host, &docker, &ids).await.is_ok().then_some(ids);
+            let removed = remove_surplus(&host, &docker, &ids).await;
+            cleaned_up_for = removed.is_ok().then_some(ids);
         }
     }
 }
@@ -62,7 +69,7 @@ fn update_runners(
     running: &mut Running,
 ) -> BTreeSet<TaskId> {
     let is_current = |task: &AssignedTask, running: &Running| {
-        running.get(&task.id).is_some_and(|(current, _)| *current.borrow() == *task)
+        running.get(&task.id).is_some_and(|runner| *runner.task.borrow() == *task)
     };
     let (ids, changed) = host.cluster.assignments.read(|assigned| {
         // After a restart of its host, a locked manager lacks the specs of its tasks until it is unlocked.
@@ -73,8 +80,8 @@ fn update_runners(
     });
     running.retain(|id, _| ids.contains(id));
     for task in changed {
-        if let Some((current, _)) = running.get(&task.id) {
-            current.send_replace(task);
+        if let Some(runner) = running.get(&task.id) {
+            runner.task.send_replace(task);
         } else {
             running.insert(task.id, start_runner(host, docker, task));
         }
@@ -82,11 +89,7 @@ fn update_runners(
     ids
 }
 
-fn start_runner(
-    host: &Arc<WorkerContext>,
-    docker: &DockerClient,
-    task: AssignedTask,
-) -> (watch::Sender<AssignedTask>, AbortOnDropHandle<()>) {
+fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: AssignedTask) -> RunnerHandle {
     let container_changed = host.task_board.with(task.id, |known| known.container_changed.clone());
     let task = watch::Sender::new(task);
     let runner = Runner {
@@ -96,7 +99,7 @@ fn start_runner(
         container_changed,
         last: None,
     };
-    (task, AbortOnDropHandle::new(tokio::spawn(runner.run())))
+    RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
 }
 
 async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {

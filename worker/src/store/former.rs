@@ -23,8 +23,11 @@ impl Contents {
     /// Marks the endpoints of removed links as to be released, and remembers whose they were. Returns their ids.
     /// A task's endpoints are left out, because the managers release those.
     pub(crate) fn release(&mut self, owner: &str, links: &[Link]) -> Vec<EndpointId> {
-        for link in links.iter().filter(|link| !owner.is_empty() && link.network.is_some()) {
+        // Only a sandbox of a container runtime has an owner.
+        let is_of_runtime = !owner.is_empty();
+        for link in links.iter().filter(|link| is_of_runtime && link.network.is_some()) {
             let former = FormerEndpoint { owner: owner.to_owned(), network: link.reference.clone() };
+            // An existing entry moves to the end, so that it is forgotten last.
             self.former.retain(|other| *other != former);
             self.former.push(former);
         }

@@ -2,58 +2,83 @@
 //!
 //! An endpoint on such a network exists in its sandbox's record only.
 
-use super::{Contents, Link, Sandbox, find_network};
+use super::{Contents, Link, Networks, Sandbox, find_network};
 use std::collections::BTreeMap;
 use swarm_model::{Endpoint, EndpointId, NetworkId, NodeId, SandboxId};
 use swarm_overlay::local::{Holder, LocalRefusal, RequestedAddresses, lease};
 
+/// A link that refers to a local network and has no addresses yet.
+struct PendingLink {
+    endpoint: EndpointId,
+    network: NetworkId,
+    requested: RequestedAddresses,
+}
+
 /// Allocates addresses for those links of a sandbox that refer to local networks and have no addresses yet.
 pub(crate) fn allocate_local(contents: &mut Contents, id: SandboxId) -> Result<(), LocalRefusal> {
-    check_aliases(contents, id)?;
-    let Contents { networks, sandboxes, .. } = contents;
-    let Some(sandbox) = sandboxes.get(&id) else { return Ok(()) };
-    let waiting = sandbox.links.iter().filter(|link| link.network.is_none());
-    let address_request = |link: &Link| {
-        let requested = RequestedAddresses { ips: [link.ip, link.second_ip], mac: link.mac };
-        Some((link.endpoint, find_network(networks, &link.reference)?.id, requested))
-    };
-    let waiting: Vec<(EndpointId, NetworkId, RequestedAddresses)> =
-        waiting.filter_map(address_request).collect();
-    for (endpoint, network_id, requested) in waiting {
-        let Some(network) = networks.get_mut(&network_id) else { continue };
-        if sandboxes.get(&id).is_some_and(|sandbox| sandbox.networks().contains(&network_id)) {
-            return Err(LocalRefusal::Twice(network.name().clone()));
+    let Some(sandbox) = contents.sandboxes.get(&id) else { return Ok(()) };
+    check_aliases(contents, sandbox)?;
+    let pending = pending_links(sandbox, &contents.networks);
+    pending.into_iter().try_for_each(|link| allocate_link(contents, id, link))
+}
+
+fn pending_links(sandbox: &Sandbox, networks: &Networks) -> Vec<PendingLink> {
+    let mut pending = Vec::new();
+    for link in sandbox.links.iter().filter(|link| link.network.is_none()) {
+        if let Some(network) = find_network(networks, &link.reference) {
+            let requested = RequestedAddresses { ips: [link.ip, link.second_ip], mac: link.mac };
+            pending.push(PendingLink { endpoint: link.endpoint, network: network.id, requested });
         }
-        let links =
-            sandboxes.values().flat_map(|sandbox| sandbox.links.iter().map(move |link| (sandbox, link)));
-        let on_network = links.filter(|(_, link)| link.network == Some(network_id));
-        let holders: Vec<Holder<'_>> = on_network
-            .filter_map(|(sandbox, link)| Some(Holder { name: &sandbox.name, given: link.given.as_ref()? }))
-            .collect();
-        let given = lease(network, requested, &holders)?;
-        let links = sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
-        for link in links.filter(|link| link.endpoint == endpoint) {
-            link.network = Some(network_id);
-            link.given = Some(given.clone());
-            // A macvlan interface has no other end that could be exposed.
-            if network.parent.is_some() {
-                link.exposed = false;
-            }
+    }
+    pending
+}
+
+/// Leases addresses for one link of the sandbox `id`, and records them in the link.
+fn allocate_link(contents: &mut Contents, id: SandboxId, pending: PendingLink) -> Result<(), LocalRefusal> {
+    let PendingLink { endpoint, network: network_id, requested } = pending;
+    let Some(network) = contents.networks.get_mut(&network_id) else { return Ok(()) };
+    let Some(sandbox) = contents.sandboxes.get(&id) else { return Ok(()) };
+    if sandbox.networks().contains(&network_id) {
+        return Err(LocalRefusal::Twice(network.name().clone()));
+    }
+    let given = lease(network, requested, &holders(contents.sandboxes.values(), network_id))?;
+
+    let Some(sandbox) = contents.sandboxes.get_mut(&id) else { return Ok(()) };
+    if let Some(link) = sandbox.links.iter_mut().find(|link| link.endpoint == endpoint) {
+        link.network = Some(network_id);
+        link.given = Some(given);
+        // A macvlan interface has no other end that could be exposed.
+        if network.parent.is_some() {
+            link.exposed = false;
         }
     }
     Ok(())
 }
 
+/// The endpoints that have addresses on a local network.
+fn holders<'a>(sandboxes: impl Iterator<Item = &'a Sandbox>, network: NetworkId) -> Vec<Holder<'a>> {
+    let mut holders = Vec::new();
+    for sandbox in sandboxes {
+        let on_network = sandbox.links.iter().filter(|link| link.network == Some(network));
+        for given in on_network.filter_map(|link| link.given.as_ref()) {
+            holders.push(Holder { name: &sandbox.name, given });
+        }
+    }
+    holders
+}
+
 /// Refuses an alias `NAME.NETWORK` if another sandbox has that name on that network. For networks of the cluster, a manager has checked
 /// this already.
-fn check_aliases(contents: &Contents, id: SandboxId) -> Result<(), LocalRefusal> {
-    let links = contents.sandboxes.get(&id).into_iter().flat_map(|sandbox| &sandbox.links);
-    let new = links.filter(|link| link.network.is_none()).flat_map(|link| &link.aliases);
-    for alias in new {
-        let Some((name, network)) = alias.split_network() else { continue };
-        let Some(network) = contents.networks.values().find(|own| *own.name() == network) else { continue };
-        let is_taken_by =
-            |other: &Sandbox| other.id != id && other.name == name && other.networks().contains(&network.id);
+fn check_aliases(contents: &Contents, sandbox: &Sandbox) -> Result<(), LocalRefusal> {
+    let new_links = sandbox.links.iter().filter(|link| link.network.is_none());
+    for alias in new_links.flat_map(|link| &link.aliases) {
+        let Some((name, network_name)) = alias.split_network() else { continue };
+        let Some(network) = contents.networks.values().find(|own| *own.name() == network_name) else {
+            continue;
+        };
+        let is_taken_by = |other: &Sandbox| {
+            other.id != sandbox.id && other.name == name && other.networks().contains(&network.id)
+        };
         if contents.sandboxes.values().any(is_taken_by) {
             let (alias, network) = (alias.clone(), network.name().clone());
             return Err(LocalRefusal::AliasTaken { alias, network });

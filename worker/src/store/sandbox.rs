@@ -194,10 +194,11 @@ impl Link {
 
     /// The endpoint's addresses, as far as this host knows them.
     pub(crate) fn addresses<'a>(&'a self, assigned: &'a NodeAssignment) -> &'a [IpNet] {
-        let given = self.given.as_ref().map(|given| &given.addresses);
-        let given =
-            given.or_else(|| assigned.endpoints.get(&self.endpoint).map(|endpoint| &endpoint.addresses));
-        given.map(Vec::as_slice).unwrap_or_default()
+        if let Some(given) = &self.given {
+            return &given.addresses;
+        }
+        let endpoint = assigned.endpoints.get(&self.endpoint);
+        endpoint.map(|endpoint| endpoint.addresses.as_slice()).unwrap_or_default()
     }
 }
 
@@ -222,14 +223,13 @@ impl Phase {
 impl Sandbox {
     /// The process whose exit ends the sandbox.
     pub(crate) fn process(&self) -> Option<ProcessId> {
-        let runner = match (&self.origin, &self.phase) {
-            (Origin::Process(runner), _) | (Origin::Run | Origin::Host, Phase::Running(Some(runner))) => {
-                *runner
-            }
+        let process = match (&self.origin, &self.phase) {
+            (Origin::Process(attached), _) => *attached,
+            (Origin::Run | Origin::Host, Phase::Running(Some(command))) => *command,
             (Origin::Run | Origin::Host | Origin::Path(_) | Origin::Handle, _)
             | (Origin::Tap | Origin::Engine(_) | Origin::Router, _) => return None,
         };
-        Some(ProcessId { pid: runner.pid, start_ticks: runner.start_ticks })
+        Some(ProcessId { pid: process.pid, start_ticks: process.start_ticks })
     }
 
     /// True if programs run in a namespace that belongs to this sandbox alone, so that they can be checked.

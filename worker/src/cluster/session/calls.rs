@@ -25,6 +25,7 @@ const DEADLINE: Duration = Duration::from_millis(4_900);
 const HEDGE: Duration = Duration::from_millis(300);
 /// How many managers are asked at a time.
 const MAX_IN_FLIGHT: usize = 3;
+/// The pause after a failure, before the next manager is asked.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longer than the twenty seconds after which a manager answers that nothing has changed.
 const LONG_POLL_DEADLINE: Duration = Duration::from_secs(30);
@@ -187,17 +188,17 @@ impl Calls {
             }
             let hedge_at = end.min(Instant::now() + HEDGE);
             let Ok(finished) = timeout_at(hedge_at, in_flight.next()).await else { continue };
-            match finished {
-                None => connection_error = "no manager address is known".to_owned(),
-                Some((addr, response)) => {
-                    rotation.answered(&addr);
-                    match response {
-                        Ok(response) => return Ok(response),
-                        Err(CallFailure::Decided(status)) => return Err(status.into()),
-                        Err(CallFailure::Unavailable(why)) => unavailable_reason = Some(why),
-                        Err(CallFailure::NoAnswer(why)) => connection_error = why,
-                    }
+            if let Some((addr, response)) = finished {
+                rotation.answered(&addr);
+                match response {
+                    Ok(response) => return Ok(response),
+                    Err(CallFailure::Decided(status)) => return Err(status.into()),
+                    Err(CallFailure::Unavailable(why)) => unavailable_reason = Some(why),
+                    Err(CallFailure::NoAnswer(why)) => connection_error = why,
                 }
+            } else {
+                // No request is in flight, so there was no manager to ask.
+                connection_error = "no manager address is known".to_owned();
             }
             sleep_until(end.min(Instant::now() + PAUSE)).await;
         }

@@ -19,7 +19,9 @@ pub(crate) async fn follow(
     registration: Registration,
     stop: CancellationToken,
 ) {
-    let (mut backoff, mut behind, mut attempts) = (Backoff::default(), None, Attempts::default());
+    let (mut backoff, mut attempts) = (Backoff::default(), Attempts::default());
+    // These two outlive a session; see the fields of `Session`.
+    let mut behind = None;
     let mut assigned_at_level = 0;
     let mut interruptions = Interruptions::new(&managers, &registration, assignments.watch_expected());
     loop {
@@ -64,7 +66,7 @@ pub(crate) async fn follow(
         } else {
             attempts.mark_tried(tried);
         }
-        let nodes = assignments.read(|held| held.members.len());
+        let nodes = assignments.read(|assigned| assigned.members.len());
         let wait = backoff.next_wait(nodes, u32::from_ne_bytes(swarm_identity::random::bytes()));
         let watch_own_manager = true;
         tokio::select! {
@@ -79,9 +81,9 @@ pub(crate) async fn follow(
 #[derive(Clone, Copy)]
 enum Interruption {
     OwnManager,
-    Moved,
-    Named,
-    Epoch,
+    AddressChanged,
+    ManagersNamed,
+    EpochChanged,
 }
 
 impl Interruption {
@@ -92,17 +94,17 @@ impl Interruption {
             Self::OwnManager => attempts.restart_with(Vec::new()),
             // The manager of the last session is tried again. It either learns this node's new address, or is refused because it belongs to
             // a former epoch.
-            Self::Moved | Self::Epoch => {}
-            Self::Named => attempts.restart_with(managers.named()),
+            Self::AddressChanged | Self::EpochChanged => {}
+            Self::ManagersNamed => attempts.restart_with(managers.named()),
         }
     }
 
     fn why(self) -> &'static str {
         match self {
             Self::OwnManager => "moving to this node's own manager",
-            Self::Moved => "this node's address has changed",
-            Self::Named => "an operator specified other managers",
-            Self::Epoch => "the cluster's epoch has changed",
+            Self::AddressChanged => "this node's address has changed",
+            Self::ManagersNamed => "an operator specified other managers",
+            Self::EpochChanged => "the cluster's epoch has changed",
         }
     }
 }
@@ -128,9 +130,9 @@ impl Interruptions {
     async fn next(&mut self, watch_own_manager: bool) -> Interruption {
         tokio::select! {
             Ok(()) = self.own.changed(), if watch_own_manager => Interruption::OwnManager,
-            Ok(()) = self.addresses.changed() => Interruption::Moved,
-            Ok(()) = self.named.changed() => Interruption::Named,
-            Ok(()) = self.epoch.changed() => Interruption::Epoch,
+            Ok(()) = self.addresses.changed() => Interruption::AddressChanged,
+            Ok(()) = self.named.changed() => Interruption::ManagersNamed,
+            Ok(()) = self.epoch.changed() => Interruption::EpochChanged,
             else => std::future::pending().await,
         }
     }

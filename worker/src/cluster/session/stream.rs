@@ -40,6 +40,19 @@ pub struct Session<'a> {
     pub reports_endpoints: bool,
 }
 
+/// Why a session could not be opened.
+enum OpenFailure {
+    /// The manager accepts only a registration that includes this node's endpoints.
+    WantsEndpoints(SessionFailure),
+    Other(SessionFailure),
+}
+
+impl From<SessionFailure> for OpenFailure {
+    fn from(why: SessionFailure) -> Self {
+        Self::Other(why)
+    }
+}
+
 /// The time between heartbeats, as a manager has sent it.
 fn beat(interval_ms: u64) -> Duration {
     Duration::from_millis(interval_ms.clamp(100, 60_000))
@@ -59,23 +72,24 @@ fn unseen<T>(receiver: &watch::Receiver<T>) -> watch::Receiver<T> {
 }
 
 impl Session<'_> {
+    /// Opens a session with the manager at `addr` and runs it. Returns why it ended.
     pub async fn hold(&mut self, addr: Option<&str>) -> SessionFailure {
         let Some(addr) = addr else {
             return failure(Severity::Unreachable, "no manager address is known");
         };
-        let opened = match self.open(addr).await {
-            // The manager has refused because it wants this node's endpoints. The second registration has them.
-            Err(_) if self.reports_endpoints => self.open(addr).await,
-            opened => opened,
-        };
+        let mut opened = self.open(addr).await;
+        if matches!(opened, Err(OpenFailure::WantsEndpoints(_))) {
+            self.reports_endpoints = true;
+            opened = self.open(addr).await;
+        }
         let SessionFailure { severity, reason } = match opened {
             Ok(open) => self.listen(open).await,
-            Err(why) => why,
+            Err(OpenFailure::WantsEndpoints(why) | OpenFailure::Other(why)) => why,
         };
         failure(severity, format!("manager {addr}: {reason}"))
     }
 
-    async fn open(&mut self, addr: &str) -> Result<OpenSession, SessionFailure> {
+    async fn open(&mut self, addr: &str) -> Result<OpenSession, OpenFailure> {
         let channel = self.managers.dial(addr).await.map_err(|why| failure(Severity::Unreachable, why))?;
         let (outgoing, queued) = mpsc::channel(OUTGOING);
         // Responses have their own queue, so that a waiting response does not block heartbeats.
@@ -90,17 +104,17 @@ impl Session<'_> {
         };
         let Ok(opened) = tokio::time::timeout(WELCOME_DEADLINE, opening).await else {
             let late = format!("did not answer within {} s", WELCOME_DEADLINE.as_secs());
-            return Err(failure(Severity::Unreachable, late));
+            return Err(failure(Severity::Unreachable, late).into());
         };
         let (incoming, first) = match opened {
             Ok(opened) => opened,
-            Err(status) => {
-                self.reports_endpoints = status.metadata().contains_key(REPORT_ENDPOINTS);
-                return Err(failure_of(&status));
+            Err(status) if status.metadata().contains_key(REPORT_ENDPOINTS) => {
+                return Err(OpenFailure::WantsEndpoints(failure_of(&status)));
             }
+            Err(status) => return Err(failure_of(&status).into()),
         };
         let Some(Message::Welcome(welcome)) = first.and_then(|m| m.message) else {
-            return Err(failure(Severity::NotNow, "did not start with a welcome message"));
+            return Err(failure(Severity::NotNow, "did not start with a welcome message").into());
         };
         self.managers.set_last_session(welcome.session.clone());
         self.manager_level = welcome.features;
@@ -136,8 +150,10 @@ impl Session<'_> {
         // Read the revision before the list of endpoints. Then the list has every endpoint that is assigned at this revision, because an
         // endpoint is put on it before a manager is asked for it.
         let revision = self.assignments.revision().unwrap_or_default();
-        let lineage = self.assignments.lineage();
-        let is_same_epoch = self.assignments.read(|held| held.settings.lineage.epoch == lineage.epoch);
+        // After a recovery, this node may already follow a new epoch while its assignment is still from the old one.
+        let followed = self.assignments.lineage();
+        let is_same_epoch =
+            self.assignments.read(|assigned| assigned.settings.lineage.epoch == followed.epoch);
         to_message(worker_message::Message::Register(v1::Register {
             hostname: config.hostname.clone(),
             addr: addresses.addr.to_string(),
@@ -148,8 +164,8 @@ impl Session<'_> {
             held: (self.registration.held)().iter().map(ToString::to_string).collect(),
             revision,
             last_session: Some(self.managers.last_session()),
-            epoch: lineage.epoch.as_u64(),
-            past: swarm_proto::past(&lineage),
+            epoch: followed.epoch.as_u64(),
+            past: swarm_proto::past(&followed),
             assigned_at_level: if is_same_epoch { *self.assigned_at_level } else { 0 },
             // The state of a manager of another epoch may lack this node's endpoints.
             endpoints: (self.reports_endpoints || !is_same_epoch).then(|| self.held_endpoints()),
@@ -158,9 +174,9 @@ impl Session<'_> {
 
     /// The endpoints that this node has, as they were assigned last.
     fn held_endpoints(&self) -> v1::HeldEndpoints {
-        let held = (self.registration.held)();
+        let ids = (self.registration.held)();
         self.assignments.read(|assigned| {
-            let endpoints = held.iter().filter_map(|id| assigned.endpoints.get(id));
+            let endpoints = ids.iter().filter_map(|id| assigned.endpoints.get(id));
             v1::HeldEndpoints { endpoints: endpoints.map(Into::into).collect() }
         })
     }
@@ -248,20 +264,25 @@ impl Session<'_> {
     /// for this node's endpoints has the cluster's newest state, and has taken them over.
     fn check_not_older(&mut self, complete: &NodeAssignment) -> Result<(), SessionFailure> {
         let manager_lineage = &complete.settings.lineage;
-        if let Some(reason) = self.assignments.lineage().refusal(manager_lineage) {
+        let followed = self.assignments.lineage();
+        if let Some(reason) = followed.refusal(manager_lineage) {
             return Err(failure(Severity::Refused, reason));
         }
-        let held_epoch = self.assignments.read(|held| held.settings.lineage.epoch);
-        let (revision, held) = (complete.revision, self.assignments.revision().unwrap_or_default());
+        let current_epoch = self.assignments.read(|assigned| assigned.settings.lineage.epoch);
+        let current_revision = self.assignments.revision().unwrap_or_default();
+        let revision = complete.revision;
         // After a recovery the last changes may be lost, so a lower revision of another epoch is accepted.
-        let is_behind = revision < held && manager_lineage.epoch == held_epoch;
+        let is_behind = revision < current_revision && manager_lineage.epoch == current_epoch;
         if is_behind && !self.reports_endpoints {
             let since = *self.behind.get_or_insert_with(Instant::now);
             if since.elapsed() < CATCH_UP_WAIT {
-                let behind = format!("it is behind (at revision {revision}, while this node has {held})");
+                let behind =
+                    format!("it is behind (at revision {revision}, while this node has {current_revision})");
                 return Err(failure(Severity::NotNow, behind));
             }
-            tracing::warn!("reverting from revision {held} to {revision} because no manager has a newer one");
+            tracing::warn!(
+                "reverting from revision {current_revision} to {revision} because no manager has a newer one"
+            );
         }
         *self.behind = None;
         Ok(())

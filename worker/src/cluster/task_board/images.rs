@@ -69,6 +69,7 @@ impl Images {
     ) -> Result<(), DockerError> {
         let checks = self.checks.lock().entry(image.to_owned()).or_default().clone();
         let mut checks = checks.lock().await;
+        // Each forced update of a service increments this counter, which starts at 0.
         let is_new_value = checks.force_updates.insert(force_update);
         let is_forced = is_new_value && force_update > 0;
         let login = login.map(|login| login.0.as_str());
@@ -98,7 +99,7 @@ impl Images {
 
     async fn note_pulled(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
         if let Some(found) = docker.inspect_image(image).await? {
-            self.change(|pulled| pulled.insert(image.to_owned(), PulledImage::new(&found.id)));
+            self.change_and_save(|pulled| pulled.insert(image.to_owned(), PulledImage::new(&found.id)));
         }
         Ok(())
     }
@@ -109,7 +110,7 @@ impl Images {
         let unneeded = unneeded(&mut self.pulled.lock(), needed);
         for image in unneeded {
             match self.remove(docker, &image).await {
-                Ok(()) => self.change(|pulled| pulled.remove(&image)),
+                Ok(()) => self.change_and_save(|pulled| pulled.remove(&image)),
                 // For example, another container uses the image.
                 Err(e) => tracing::debug!("could not remove image \"{image}\": {e}"),
             }
@@ -127,7 +128,7 @@ impl Images {
         Ok(())
     }
 
-    fn change(&self, change: impl FnOnce(&mut Pulled) -> Option<PulledImage>) {
+    fn change_and_save(&self, change: impl FnOnce(&mut Pulled) -> Option<PulledImage>) {
         let mut pulled = self.pulled.lock();
         change(&mut pulled);
         let lines: String = pulled.iter().map(|(name, image)| format!("{name} {}\n", image.id)).collect();

@@ -53,11 +53,12 @@ impl ControlPortsTask {
     async fn run(mut self) {
         let (mut revisions, mut addresses) =
             (self.host.cluster.assignments.watch(), self.host.cluster.report.addresses.subscribe());
+        // When to read the members and the address again; `None` until one of them changes.
         let mut refresh_at = Some(Instant::now());
         loop {
             if refresh_at.is_some_and(|at| Instant::now() >= at) {
                 refresh_at = None;
-                self.follow();
+                self.refresh();
             }
             let tick_at = self.ports.next_ms().map(|ms| self.begun + Duration::from_millis(ms));
             let next = tick_at.into_iter().chain(refresh_at).min();
@@ -73,7 +74,7 @@ impl ControlPortsTask {
     }
 
     /// Passes this node's current address and the other members on to the check.
-    fn follow(&mut self) {
+    fn refresh(&mut self) {
         let members =
             self.host.cluster.assignments.read(|assigned| members(assigned, &self.host.health.node.id));
         self.ports.follow(self.host.cluster.report.addresses.borrow().addr, members);
@@ -137,18 +138,19 @@ struct SignReader<'a> {
 
 impl SignReader<'_> {
     fn signs(&self, node: &NodeId) -> Signs {
-        let time = |at: Option<Instant>| at.map(|at| ms(at.saturating_duration_since(self.begun)));
+        let to_ms = |at: Instant| ms(at.saturating_duration_since(self.begun));
         let contact = self.liveness.contacts.of(node);
-        let session = self.session.heard.filter(|(manager, _)| manager == node).map(|(_, at)| at);
+        let heard_in_session = self.session.heard.filter(|(manager, _)| manager == node).map(|(_, at)| at);
+        let last_sign_besides_gossip = contact.greeted.max(heard_in_session);
         Signs {
-            gossip_ms: time(contact.heard),
-            answered_ms: time(contact.answered),
-            missed_ms: time(contact.missed),
+            gossip_ms: contact.heard.map(to_ms),
+            answered_ms: contact.answered.map(to_ms),
+            missed_ms: contact.missed.map(to_ms),
             is_doubted: self.liveness.is_doubted(node),
-            since_ms: time(contact.started).unwrap_or_default(),
-            other_ms: time(contact.greeted.max(session)),
-            lost_ms: time(self.session.lost.get(node).copied()),
-            round_trip: contact.round_trip.and_then(|(at, took)| Some((time(Some(at))?, ms(took)))),
+            since_ms: contact.started.map_or(0, to_ms),
+            other_ms: last_sign_besides_gossip.map(to_ms),
+            lost_ms: self.session.lost.get(node).copied().map(to_ms),
+            round_trip: contact.round_trip.map(|(at, took)| (to_ms(at), ms(took))),
         }
     }
 }

@@ -78,7 +78,7 @@ impl DataPathTask {
         let mut refresh_at = Instant::now();
         loop {
             if Instant::now() >= refresh_at {
-                refresh_at = Instant::now() + self.follow().await;
+                refresh_at = Instant::now() + self.refresh().await;
                 // An examination may have waited only for a node that is gone now.
                 self.report();
             }
@@ -115,8 +115,8 @@ impl DataPathTask {
         ms(Instant::now().saturating_duration_since(self.begun))
     }
 
-    /// Reads which nodes to check, and opens the socket if it is needed. Returns when to do that again.
-    async fn follow(&mut self) -> Duration {
+    /// Reads which nodes to check, and opens the socket if it is needed. Returns the pause until the next refresh.
+    async fn refresh(&mut self) -> Duration {
         let facts = self.host.kernel.facts.facts.borrow().clone();
         let (port, peers) = self
             .host
@@ -125,7 +125,9 @@ impl DataPathTask {
             .read(|assigned| (assigned.settings.data_path_port, peers(assigned, &facts)));
         let interface = if peers.is_empty() { String::new() } else { interface(&facts).await };
         let here = here(&self.host, port, &facts, interface);
-        let now = (self.now(), ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));
+        let (elapsed_ms, unix_ms) =
+            (self.now(), ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));
+        let now = (elapsed_ms, unix_ms);
         if peers.is_empty() {
             self.socket = None;
             self.path.follow(now, here, peers);
@@ -173,7 +175,11 @@ impl DataPathTask {
         };
         for effect in self.path.tick(now, &life) {
             match effect {
-                Effect::Send(frame) => self.socket.iter().for_each(|socket| socket.send(&frame)),
+                Effect::Send(frame) => {
+                    if let Some(socket) = &self.socket {
+                        socket.send(&frame);
+                    }
+                }
                 Effect::Ask(node) => self.host.cluster.liveness.contacts.ask([node]),
                 Effect::TestAddress(node) => self.test_address(node),
                 Effect::TestSending(node, frame) => {
@@ -192,7 +198,7 @@ impl DataPathTask {
             .read(|assigned| assigned.peers.get(&node).map(|peer| peer.data_path_addr));
         let from = self.host.kernel.facts.facts.borrow().data_path_addr;
         if let Some(to) = to {
-            let test = async move { (node, TestResult::Address(test(from, to).await)) };
+            let test = async move { (node, TestResult::Address(connect_to_address(from, to).await)) };
             self.tests.push(Box::pin(test));
         }
     }
@@ -217,9 +223,10 @@ impl DataPathTask {
         });
         let Some(flow) = flow else { return };
         self.tests.push(Box::pin(async move {
-            let drops = swarm_kernel::reverse_path_drops();
+            let drops_before = swarm_kernel::reverse_path_drops();
             tokio::time::sleep(DROPS_COUNTED_FOR).await;
-            let found = tokio::task::spawn_blocking(move || misconfigurations::on_way(&flow, drops)).await;
+            let found =
+                tokio::task::spawn_blocking(move || misconfigurations::on_way(&flow, drops_before)).await;
             (node, TestResult::Settings(found.unwrap_or_default().into_iter().next()))
         }));
     }
@@ -256,22 +263,22 @@ async fn interface(facts: &HostFacts) -> String {
 }
 
 fn peers(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, Peer> {
-    let peer = |(node, full_size): (NodeId, u16)| {
+    let describe = |(node, full_size): (NodeId, u16)| {
         let peer = assigned.peers.get(&node)?;
         let member = assigned.members.get(&node);
-        let peer = Peer {
+        let described = Peer {
             hostname: peer.hostname.clone(),
             addr: peer.data_path_addr,
             is_separate: member.is_none_or(|member| member.addr.ip() != peer.data_path_addr),
             full_size,
         };
-        Some((node, peer))
+        Some((node, described))
     };
-    checked_nodes(assigned, facts).into_iter().filter_map(peer).collect()
+    checked_nodes(assigned, facts).into_iter().filter_map(describe).collect()
 }
 
 /// Connects to the port for gossip at a node's data-path address.
-async fn test(from: IpAddr, to: IpAddr) -> AddressTest {
+async fn connect_to_address(from: IpAddr, to: IpAddr) -> AddressTest {
     let connect = async {
         let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.bind(SocketAddr::new(from, 0))?;

@@ -28,7 +28,7 @@ use swarm_overlay::out_of_reach;
 /// How often this host asks whether another machine uses its address. It asks more often while a node seems dead.
 const PROBE_EVERY: Duration = Duration::from_secs(60);
 
-type Interfaces = Arc<Mutex<CachedReading<Vec<InterfaceState>>>>;
+type InterfaceCache = Arc<Mutex<CachedReading<Vec<InterfaceState>>>>;
 
 /// Runs until the worker stops.
 pub(crate) async fn check_host(host: Arc<WorkerContext>) {
@@ -36,7 +36,7 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
     let (mut state, mut confirmation, begun) =
         (HostCheck::default(), Confirmation::default(), Instant::now());
     let (mut wait, mut probe_at) = (INTERVAL, begun);
-    let interfaces = Interfaces::default();
+    let interfaces = InterfaceCache::default();
     while let Some(due) = host.tasks.stop.run_until_cancelled(check.due(wait)).await {
         let seems_dead = !host.cluster.liveness.doubted().is_empty();
         let is_probe_due =
@@ -61,24 +61,24 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
     }
 }
 
-async fn read(host: &WorkerContext, interfaces: &Interfaces, due: Due, begun: Instant) -> HostReading {
+async fn read(host: &WorkerContext, interfaces: &InterfaceCache, due: Due, begun: Instant) -> HostReading {
     let (config, interfaces) = (host.config.clone(), interfaces.clone());
     let is_manager = host.cluster.managers.watch_own_manager().borrow().is_some();
     // One reading at a time: a file system that hangs holds this check up, and nothing else.
-    let files = tokio::task::spawn_blocking(move || Files::read(&config, &interfaces, is_manager));
-    let files = files.await.unwrap_or_default();
+    let reading = tokio::task::spawn_blocking(move || BlockingReads::read(&config, &interfaces, is_manager));
+    let blocking = reading.await.unwrap_or_default();
     if due == Due::Examination {
         other_firewalls::check(&host.kernel).await;
     }
-    let way_out = way_out(host, files.is_forwarding);
+    let way_out = way_out(host, blocking.is_forwarding);
     let tests_resolvers =
         way_out.is_needed && (due == Due::Examination || host.names.forwarder.is_unanswered());
     let resolvers = if tests_resolvers { host.names.forwarder.ask_resolvers().await } else { Vec::new() };
     let (facts, here) = (host.kernel.facts.facts.borrow().clone(), *host.cluster.report.addresses.borrow());
     let (unusable_peers, versions) = host.cluster.assignments.read(|assigned| {
-        let unusable =
+        let describe =
             |peer: &swarm_model::Peer| UnusablePeer { node: node_ref(peer), address: peer.data_path_addr };
-        let unusable: Vec<UnusablePeer> = out_of_reach(assigned, &facts).into_iter().map(unusable).collect();
+        let unusable: Vec<UnusablePeer> = out_of_reach(assigned, &facts).into_iter().map(describe).collect();
         let others = assigned.peers.values().filter(|peer| peer.node != host.config.node);
         let addresses = others.map(|peer| peer.data_path_addr).chain([here.data_path_addr]);
         let versions = if unusable.is_empty() { IpVersions::default() } else { IpVersions::count(addresses) };
@@ -88,15 +88,15 @@ async fn read(host: &WorkerContext, interfaces: &Interfaces, due: Due, begun: In
         now_ms: ms(begun.elapsed()),
         addresses: NodeAddresses { control: here.addr, data_path: here.data_path_addr },
         seen_at: seen_at(host, &here),
-        interfaces: files.interfaces,
+        interfaces: blocking.interfaces,
         probes: None,
         networks: used_networks(host),
         way_out,
-        connections: files.connections,
+        connections: blocking.connections,
         resolvers,
         clock: clock(host),
-        disk: files.disk,
-        mounts: files.mounts,
+        disk: blocking.disk,
+        mounts: blocking.mounts,
         kernel: kernel(host),
         lost: host.sandboxes.lost.missing.borrow().clone(),
         shadowed: host.balancer.shadowed.borrow().clone(),
@@ -107,7 +107,7 @@ async fn read(host: &WorkerContext, interfaces: &Interfaces, due: Due, begun: In
 
 /// The facts about the host that are read with blocking calls.
 #[derive(Default)]
-struct Files {
+struct BlockingReads {
     interfaces: Option<Vec<Interface>>,
     connections: Option<TrackedConnections>,
     disk: Option<Disk>,
@@ -115,8 +115,8 @@ struct Files {
     is_forwarding: bool,
 }
 
-impl Files {
-    fn read(config: &WorkerConfig, interfaces: &Interfaces, is_manager: bool) -> Self {
+impl BlockingReads {
+    fn read(config: &WorkerConfig, interfaces: &InterfaceCache, is_manager: bool) -> Self {
         let interfaces = interfaces.lock().get(swarm_kernel::interfaces);
         if let Err(error) = &interfaces {
             tracing::warn!("cannot check this host's interfaces: {error}");

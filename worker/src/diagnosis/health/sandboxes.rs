@@ -60,7 +60,7 @@ async fn read_some(host: &WorkerContext, checks: &mut SandboxChecks, count: usiz
         let Ok(Some(inside)) = live.netns.run_async(move || Inside::read(resolv_conf)).await else {
             continue;
         };
-        let reading = SandboxReading { now_ms: ms(begun.elapsed()), ..reading(host, &sandbox, inside) };
+        let reading = reading(host, &sandbox, inside, ms(begun.elapsed()));
         // If its record has changed in the meantime, the interfaces may not match it.
         if host.sandboxes.store.get(id).as_ref() == Some(&sandbox) {
             checks.add(&host.health.node, id, &reading);
@@ -109,11 +109,12 @@ fn beginning(path: &Path) -> Option<String> {
     read_beginning(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside) -> SandboxReading {
-    let held = || sandbox.links.iter().filter(|link| link.stage() == Stage::Held);
+/// `elapsed_ms`: the time since the check began.
+fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside, elapsed_ms: u64) -> SandboxReading {
+    let links_inside = || sandbox.links.iter().filter(|link| link.stage() == Stage::Held);
     let age_ms = now_ms().saturating_sub(sandbox.created_ms);
     let (given, reached_at, foreign) = host.known(|known| {
-        let given = |link: &Link| GivenInterface {
+        let describe = |link: &Link| GivenInterface {
             name: link.ifname.clone(),
             network: link
                 .network
@@ -121,16 +122,16 @@ fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside) -> SandboxRe
                 .map_or_else(|| link.reference.clone(), ToString::to_string),
             addresses: link.addresses(known.assigned).to_vec(),
         };
-        let ingress = held().filter(|link| !link.ports.is_empty());
+        let ingress = links_inside().filter(|link| !link.ports.is_empty());
         let reached_at = ingress.flat_map(|link| link.addresses(known.assigned)).map(IpNet::addr);
         // An endpoint without addresses was lost by the managers, and its interface is removed. `sandbox/restore.rs` reports that.
         let given: Vec<GivenInterface> =
-            held().map(given).filter(|given| !given.addresses.is_empty()).collect();
+            links_inside().map(describe).filter(|interface| !interface.addresses.is_empty()).collect();
         let foreign = foreign_addresses(known.assigned, sandbox, &inside.interfaces);
         (given, reached_at.collect::<Vec<IpAddr>>(), foreign)
     });
     SandboxReading {
-        now_ms: 0,
+        now_ms: elapsed_ms,
         age_ms,
         name: sandbox.name.to_string(),
         is_container: sandbox.origin.is_managed_by_engine(),

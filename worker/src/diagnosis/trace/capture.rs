@@ -19,6 +19,8 @@ const MAX_PACKETS: usize = 256;
 /// `PACKET_OTHERHOST` and `PACKET_OUTGOING` of linux/if_packet.h.
 const TO_ANOTHER_MAC: u8 = 3;
 const OUTGOING: u8 = 4;
+/// The interface index that binds a packet socket to every interface.
+const ALL_INTERFACES: u32 = 0;
 
 /// A capture point.
 pub(super) struct CaptureSource {
@@ -74,22 +76,24 @@ impl Capture {
                     Err(Errno::EINTR) => continue,
                     Err(_) => break,
                 };
-                // A switch may also deliver frames for other machines, which this host ignores. Bridges of networks do not.
+                // A switch may also deliver frames for other machines, which this host ignores. At the other capture points, on a
+                // network's bridge, frames for another MAC are the normal case.
                 if *point == CapturePoint::Wire && from.is_some_and(|from| from.pkttype() == TO_ANOTHER_MAC) {
                     continue;
                 }
-                let packet = buffer.get(..got).unwrap_or(&buffer);
-                let packet = match encapsulation {
-                    Some(encapsulation) => self.pattern.recognise_encapsulated(packet, encapsulation),
-                    None => self.pattern.recognise(packet),
+                let bytes = buffer.get(..got).unwrap_or(&buffer);
+                let recognized = match encapsulation {
+                    Some(encapsulation) => self.pattern.recognise_encapsulated(bytes, encapsulation),
+                    None => self.pattern.recognise(bytes),
                 };
-                self.seen.extend(packet.map(|packet| CapturedPacket {
+                let Some(packet) = recognized else { continue };
+                self.seen.push(CapturedPacket {
                     point: *point,
                     packet,
                     interface: from.map_or(0, |from| from.ifindex()),
                     is_outgoing: from.is_some_and(|from| from.pkttype() == OUTGOING),
                     source_mac: from.and_then(|from| from.addr()).map(MacAddr),
-                }));
+                });
             }
         }
         &self.seen
@@ -111,7 +115,7 @@ impl CaptureSource {
         let program = pattern.filter(self.encapsulation.as_ref());
         let interface = self.interface;
         let open = move || {
-            let index = interface.as_deref().map_or(Ok(0), if_nametoindex)?;
+            let index = interface.as_deref().map_or(Ok(ALL_INTERFACES), if_nametoindex)?;
             network_packet_socket(index, &program)
         };
         match self.netns {

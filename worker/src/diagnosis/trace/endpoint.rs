@@ -70,7 +70,7 @@ impl Tracer<'_> {
         let Attempt { outcome, sender, receiver, encrypted } = attempt;
         let remote_end =
             self.other_end(&pair, receiver.as_ref().map(|report| report.netns.as_str()).unwrap_or_default());
-        let (receiver, listening, accepted) = match receiver {
+        let (receiver, listening, receiver_mtu) = match receiver {
             Ok(report) => (Ok(report.view), report.listening, report.mtu),
             Err(why) => (Err(why), None, None),
         };
@@ -93,7 +93,7 @@ impl Tracer<'_> {
             self.report.add([test.step()])?;
         }
         let underlay = path.underlay.as_ref().zip(tunnel.as_ref().map(added_bytes));
-        let sized = SizedPath { from: &from, to: Some(&remote_end), accepted, underlay };
+        let sized = SizedPath { from: &from, to: Some(&remote_end), accepted: receiver_mtu, underlay };
         self.measure((to, route_out.mtu), &sized, outcome, Some((&pair, tunnel))).await
     }
 
@@ -105,13 +105,16 @@ impl Tracer<'_> {
         socket: &mut EchoSocket,
     ) -> Option<(Side, Rule)> {
         let pattern = PacketPattern { ipv4: to.is_ipv4(), from: None, to: Some(to), flow: socket.flow() };
-        let observed = ObservedPair { pair: pair.clone(), tunnel, is_sender: true, finds_rule: true };
+        let finds_rule = true;
+        let observed = ObservedPair { pair: pair.clone(), tunnel, is_sender: true, finds_rule };
         let mut sender = Observer::begin(self.host, observed, pattern).await?;
-        let receiver = OtherEnd::watch(self.host, pair, pattern, true).await;
+        let receiver = OtherEnd::watch(self.host, pair, pattern, finds_rule).await;
+        // Size 0 gives the smallest possible ping.
         socket.answered_sizes(&[0; PINGS]).await;
-        let receiver = receiver.report(self.host, (to, None)).await.ok().and_then(|report| report.view.rule);
-        let sender = sender.view(self.host).await.rule;
-        receiver.map(|rule| (Side::Receiver, rule)).or(sender.map(|rule| (Side::Sender, rule)))
+        let receiver_rule =
+            receiver.report(self.host, (to, None)).await.ok().and_then(|report| report.view.rule);
+        let sender_rule = sender.view(self.host).await.rule;
+        receiver_rule.map(|rule| (Side::Receiver, rule)).or(sender_rule.map(|rule| (Side::Sender, rule)))
     }
 
     /// Sends requests, and looks for them at both ends.

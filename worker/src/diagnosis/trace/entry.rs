@@ -36,22 +36,27 @@ impl EntryWatch {
             Protocol::Udp => Flow::Udp { port: from_port },
         };
         let pattern = PacketPattern { ipv4: true, from: None, to: None, flow };
-        let router = router(host).and_then(|id| host.sandboxes.live.get(id)).map(|live| live.netns.clone());
+        let router_netns =
+            router(host).and_then(|id| host.sandboxes.live.get(id)).map(|live| live.netns.clone());
         // In the router's namespace, packets are seen with the address of the endpoint that it has chosen.
-        let router = router.map(|netns| CaptureSource {
+        let in_router = router_netns.map(|netns| CaptureSource {
             point: CapturePoint::Port,
             netns: Some(netns),
             interface: None,
             encapsulation: None,
         });
-        let here =
+        let on_host =
             CaptureSource { point: CapturePoint::Wire, netns: None, interface: None, encapsulation: None };
-        Self { port, capture: Capture::begin(pattern, router.into_iter().chain([here]).collect()).await }
+        Self {
+            port,
+            capture: Capture::begin(pattern, in_router.into_iter().chain([on_host]).collect()).await,
+        }
     }
 
     /// `reply`: what came back to the caller.
     pub(super) async fn trace(mut self, host: &WorkerContext, reply: Reply) -> Vec<Step> {
         let mut report = Report::default();
+        // The steps say why the trace stopped.
         let _ = self.follow(host, reply, &mut report).await;
         report.into_steps()
     }
@@ -94,8 +99,8 @@ impl EntryWatch {
                 report.add([PortTest { to: &to, ip, port: inside, reply, listening, rule: None }.step()])
             }
             Some(Target::Elsewhere { pair, ip }) => {
-                let inside = pair.other.ports.iter().find(|published| published.host_port() == port);
-                let inside = inside.map(|published| HostPort { port: published.target, ..port });
+                let published = pair.other.ports.iter().find(|published| published.host_port() == port);
+                let inside = published.map(|published| HostPort { port: published.target, ..port });
                 let Some(router) = router(host).and_then(|id| host.sandboxes.store.get(id)) else {
                     return Ok(());
                 };
@@ -121,6 +126,7 @@ impl EntryWatch {
                 (Some(Caller::Outside(captured.packet.from)), name)
             }
             None if requests.is_empty() => (None, None),
+            // Requests left this host, but none arrived, so they come from the host itself.
             None => (Some(Caller::Here), None),
         }
     }
@@ -129,10 +135,10 @@ impl EntryWatch {
     fn target(&mut self, host: &WorkerContext) -> Option<Target> {
         let seen = self.capture.read();
         let sent = || seen.iter().filter(|captured| captured.is_outgoing && !captured.packet.is_answer);
-        let router = router(host);
+        let router_id = router(host);
         if let Some(from_router) = sent().find(|captured| captured.point == CapturePoint::Port) {
             let ip = from_router.packet.to;
-            let router = host.sandboxes.store.get(router?)?;
+            let router = host.sandboxes.store.get(router_id?)?;
             let endpoints: Vec<_> = router.links.iter().map(|link| link.endpoint).collect();
             let Destination::Endpoint(pair) = destination(host, &endpoints, ip) else { return None };
             return Some(Target::Elsewhere { pair, ip });
@@ -141,7 +147,7 @@ impl EntryWatch {
         sent().find_map(|captured| {
             let name = if_indextoname(u32::try_from(captured.interface).ok()?).ok()?.into_string().ok()?;
             let short = name.strip_prefix(GATEWAY_PORT_PREFIX)?.to_owned();
-            let owns_port = |id: &SandboxId| id.as_str().starts_with(&short) && Some(*id) != router;
+            let owns_port = |id: &SandboxId| id.as_str().starts_with(&short) && Some(*id) != router_id;
             let sandbox = host.sandboxes.store.read(|contents| {
                 contents.sandboxes.values().find(|sandbox| owns_port(&sandbox.id)).cloned()
             })?;

@@ -159,6 +159,7 @@ impl Tracer<'_> {
     async fn look_up(&mut self, name: &str) -> Result<IpAddr, Stopped> {
         let server = name::server_of(&self.from).await;
         let mut answer = name::look_up(&self.from.netns, server, name).await;
+        // The sandbox may use another name server that lacks a name which swarmd's server has.
         let is_known_here = server != NAME_SERVER
             && answer == NameAnswer::NoSuchName
             && matches!(
@@ -252,15 +253,16 @@ impl Tracer<'_> {
     ) -> Result<(), Stopped> {
         let opened = self.from.netns.run_async(move || EchoSocket::open(to)).await;
         let mut socket = opened.ok().and_then(Result::ok);
-        let pinged = match &socket {
+        let ping_time = match &socket {
             Some(socket) => socket.ping().await,
             None => None,
         };
-        if pinged.is_some()
+        if ping_time.is_some()
             && let Some(socket) = socket.as_mut()
         {
             let mtu = self.settled_mtu(socket, (to, mtu), path.accepted).await;
-            let mut search = SizeSearch::new(mtu, to.is_ipv4(), endpoints.is_none());
+            let is_external = endpoints.is_none();
+            let mut search = SizeSearch::new(mtu, to.is_ipv4(), is_external);
             loop {
                 let sizes = search.next();
                 if sizes.is_empty() {
@@ -281,12 +283,12 @@ impl Tracer<'_> {
             });
             self.report.add([search.step(path, dropped_by)])?;
         }
-        let times: Vec<Duration> = pinged.into_iter().chain(outcome.round_trip).collect();
+        let times: Vec<Duration> = ping_time.into_iter().chain(outcome.round_trip).collect();
         self.report.add(times.into_iter().min().map(round_trip))
     }
 
-    /// Returns the MTU to test with. After a change, hosts adopt a smaller MTU one by one, so this waits while packets of the full size
-    /// are lost and this host may still follow. `accepted`: the MTU at the other end, if it is known.
+    /// Returns the MTU to test with. After a change, hosts adopt a smaller MTU one by one. So while packets of the full size are lost,
+    /// this tries again as long as the local MTU keeps changing or is above `accepted`, the MTU at the other end if it is known.
     async fn settled_mtu(
         &self,
         socket: &mut EchoSocket,
@@ -296,8 +298,8 @@ impl Tracer<'_> {
         let until = Instant::now() + MTU_FOLLOWS_WITHIN;
         while socket.answered_sizes(&[mtu]).await.is_empty() && Instant::now() < until {
             let current = self.mtu_towards(to).await.unwrap_or(mtu);
-            let has_followed = accepted.is_none_or(|accepted| accepted >= current);
-            if current == mtu && has_followed {
+            let fits_other_end = accepted.is_none_or(|accepted| accepted >= current);
+            if current == mtu && fits_other_end {
                 break;
             }
             mtu = current;

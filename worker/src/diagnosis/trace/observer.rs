@@ -47,7 +47,7 @@ pub(super) struct Observer {
     capture: Capture,
     rules: Option<RuleSearch>,
     /// The counters of encrypted packets before the trace.
-    counted: EncryptedPackets,
+    encrypted_before: EncryptedPackets,
     /// The packets that this host had dropped for their reverse path before the trace.
     reverse_path_drops: u64,
 }
@@ -115,7 +115,7 @@ impl Observer {
             interface: Some(inner_end),
             encapsulation: None,
         });
-        let counted = observed.tunnel.map(|tunnel| tunnel.encrypted_packets()).unwrap_or_default();
+        let encrypted_before = observed.tunnel.map(|tunnel| tunnel.encrypted_packets()).unwrap_or_default();
         let capture = Capture::begin(pattern, sources).await;
         let rules = if observed.finds_rule {
             let inside = netns.as_ref().map(|netns| (netns, link.ifname.as_str()));
@@ -130,7 +130,7 @@ impl Observer {
             netns,
             capture,
             rules,
-            counted,
+            encrypted_before,
             reverse_path_drops: swarm_kernel::reverse_path_drops(),
         })
     }
@@ -147,7 +147,7 @@ impl Observer {
     /// Packets that were encrypted towards the other host since the beginning. `None` if the network is not encrypted.
     pub(super) fn encrypted(&self) -> Option<u64> {
         let tunnel = self.observed.tunnel.filter(|tunnel| tunnel.is_encrypted)?;
-        Some(tunnel.encrypted_packets().sent.saturating_sub(self.counted.sent))
+        Some(tunnel.encrypted_packets().sent.saturating_sub(self.encrypted_before.sent))
     }
 
     /// Where the packets were seen so far, and what is wrong on this host.
@@ -156,9 +156,11 @@ impl Observer {
         let mut view = places(seen);
         let is_refused = is_source_refused(seen, &self.observed);
         self.add_encrypted(&mut view);
-        view.problems.extend(is_refused.then_some(PathProblem::SourceRefused));
+        if is_refused {
+            view.problems.insert(PathProblem::SourceRefused);
+        }
         view.problems.extend(self.problems_inside().await);
-        view.problems.extend(self.observed.tunnel.into_iter().flat_map(|tunnel| problems_between(&tunnel)));
+        view.problems.extend(self.observed.tunnel.as_ref().and_then(problem_between));
         if !self.is_member(host) {
             view.problems.insert(PathProblem::NotMember);
         }
@@ -192,11 +194,16 @@ impl Observer {
     fn add_encrypted(&self, view: &mut HostView) {
         let Some(tunnel) = self.observed.tunnel.filter(|tunnel| tunnel.is_encrypted) else { return };
         let now = tunnel.encrypted_packets();
-        let (has_sent, has_received) = (now.sent > self.counted.sent, now.received > self.counted.received);
-        let (request, answer) =
+        let (has_sent, has_received) =
+            (now.sent > self.encrypted_before.sent, now.received > self.encrypted_before.received);
+        let (saw_request, saw_answer) =
             if self.observed.is_sender { (has_sent, has_received) } else { (has_received, has_sent) };
-        view.requests.extend(request.then_some(CapturePoint::Wire));
-        view.answers.extend(answer.then_some(CapturePoint::Wire));
+        if saw_request {
+            view.requests.insert(CapturePoint::Wire);
+        }
+        if saw_answer {
+            view.answers.insert(CapturePoint::Wire);
+        }
     }
 
     async fn problems_inside(&self) -> Vec<PathProblem> {
@@ -295,8 +302,9 @@ fn firewalls(sandbox: Option<(&NetNs, &str)>, tunnel: Option<VxlanTunnel>) -> Ve
         encapsulation: None,
         interface: Some(ifname.to_owned()),
     });
-    let between = tunnel.filter(|tunnel| !tunnel.is_encrypted);
-    let host = between.and_then(|tunnel| {
+    // Rules cannot recognize the trace's packets once they are encrypted.
+    let plain_tunnel = tunnel.filter(|tunnel| !tunnel.is_encrypted);
+    let host = plain_tunnel.and_then(|tunnel| {
         let interface = swarm_kernel::interface_with(tunnel.own).ok().filter(|name| !name.is_empty());
         let (netns, encapsulation) = (NetNs::current().ok()?, Some(tunnel.encapsulation));
         Some(RulePlace { netns, is_inside: false, encapsulation, interface })
@@ -320,7 +328,7 @@ fn is_source_refused(seen: &[CapturedPacket], observed: &ObservedPair) -> bool {
 }
 
 /// Returns the problem, if any, that keeps this host from sending to the other one.
-fn problems_between(tunnel: &VxlanTunnel) -> Option<PathProblem> {
+fn problem_between(tunnel: &VxlanTunnel) -> Option<PathProblem> {
     match swarm_kernel::outgoing_vxlan(&tunnel.flow()) {
         Ok(RouteTo::Leads(way)) => {
             let next_hop = way.via.unwrap_or(tunnel.other);

@@ -33,7 +33,9 @@ impl Tracer<'_> {
         let left_by = left_by(seen);
         let mut sender = places(seen);
         let is_host_answered = self.try_from_host(to, outcome.reply).await;
-        if !is_answered && (left_by.is_none() || is_host_answered == Some(true)) {
+        // The cause is probably on this host if the packets never left it, or if the host's own packets get an answer.
+        let is_cause_local = left_by.is_none() || is_host_answered == Some(true);
+        if !is_answered && is_cause_local {
             sender.rule = self.rule_towards(to).await;
         }
         let blocked = blocked(self.host, left_by.as_ref().map(|(interface, _)| interface.as_str()));
@@ -70,9 +72,19 @@ impl Tracer<'_> {
     async fn rule_towards(&self, to: IpAddr) -> Option<Rule> {
         let probe = Probe::prepare(&self.from.netns, to, self.port).await.ok()?;
         let pattern = PacketPattern { ipv4: to.is_ipv4(), from: None, to: Some(to), flow: probe.flow() };
-        let place = |netns, is_inside| RulePlace { netns, is_inside, encapsulation: None, interface: None };
-        let places = vec![place(self.from.netns.clone(), true), place(NetNs::current().ok()?, false)];
-        let rules = RuleSearch::begin(pattern, places).await;
+        let sandbox = RulePlace {
+            netns: self.from.netns.clone(),
+            is_inside: true,
+            encapsulation: None,
+            interface: None,
+        };
+        let host = RulePlace {
+            netns: NetNs::current().ok()?,
+            is_inside: false,
+            encapsulation: None,
+            interface: None,
+        };
+        let rules = RuleSearch::begin(pattern, vec![sandbox, host]).await;
         probe.send().await;
         rules.end().await
     }

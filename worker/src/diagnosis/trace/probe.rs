@@ -135,8 +135,8 @@ pub(super) struct EchoSocket {
     to: IpAddr,
     /// The ICMP identifier of the pings, and the random number in them.
     identity: (u16, u64),
-    /// The sequence number of the next packet of [`EchoSocket::answered_sizes`].
-    next: u16,
+    /// The sequence number of the next packet of [`EchoSocket::answered_sizes`]. [`EchoSocket::ping`] uses those below `ATTEMPTS`.
+    next_sequence: u16,
 }
 
 impl EchoSocket {
@@ -150,7 +150,7 @@ impl EchoSocket {
         let socket = std::net::UdpSocket::from(socket(family, SockType::Raw, flags, protocol)?);
         socket.connect((to, 0))?;
         let identity = (u16::from_ne_bytes(random::bytes()), u64::from_ne_bytes(random::bytes()));
-        Ok(Self { socket: UdpSocket::from_std(socket)?, to, identity, next: ATTEMPTS })
+        Ok(Self { socket: UdpSocket::from_std(socket)?, to, identity, next_sequence: ATTEMPTS })
     }
 
     /// Pings up to three times. Returns the time until the answer.
@@ -175,10 +175,10 @@ impl EchoSocket {
 
     /// Sends packets of these sizes, with the IP header, all at once. Returns the sizes of those that were answered.
     pub(super) async fn answered_sizes(&mut self, sizes: &[u32]) -> Vec<u32> {
-        let first = self.next;
+        let first = self.next_sequence;
         for size in sizes {
-            let _ = self.request(self.next, *size).await;
-            self.next = self.next.wrapping_add(1);
+            let _ = self.request(self.next_sequence, *size).await;
+            self.next_sequence = self.next_sequence.wrapping_add(1);
         }
         let (mut answered, until) = (BTreeMap::new(), Instant::now() + SIZES_WITHIN);
         while answered.len() < sizes.len() {
@@ -192,12 +192,12 @@ impl EchoSocket {
         answered.into_values().collect()
     }
 
-    fn header_bytes(&self) -> usize {
+    fn ip_header_bytes(&self) -> usize {
         if self.to.is_ipv4() { 20 } else { 40 }
     }
 
     async fn request(&self, sequence: u16, size: u32) -> io::Result<usize> {
-        let bytes = (size as usize).saturating_sub(self.header_bytes());
+        let bytes = (size as usize).saturating_sub(self.ip_header_bytes());
         self.socket.send(&echo_request(self.to.is_ipv4(), self.identity, sequence, bytes)).await
     }
 

@@ -81,9 +81,11 @@ impl RuleSearch {
             };
             let ended = netns.run_async(end).await;
             match ended.map_err(Into::into).and_then(|ended| ended) {
-                Ok(reports) => {
-                    found = found.or_else(|| Some(Rule { is_inside, ..dropping_rule(&reports)? }));
+                Ok(reports) if found.is_none() => {
+                    found = dropping_rule(&reports).map(|rule| Rule { is_inside, ..rule });
                 }
+                // The remaining namespaces are visited only to remove their tables.
+                Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(%error, "cannot read which firewall rules the packets have passed");
                 }

@@ -53,6 +53,7 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
     let mounts = MountChanges::watch().ok();
     while let Some((sandbox, link)) = awaited_link(host, id, endpoint) {
         let arrival = claim_if_arrived(host, &sandbox, &link).await;
+        // While the namespace is missing, a new mount ends the pause early.
         let lacks_namespace = matches!(arrival, Ok(Arrival::NoNamespace));
         let awaited_mounts = if lacks_namespace { mounts.as_ref() } else { None };
         let pause = match arrival {
@@ -112,7 +113,9 @@ async fn claim_if_arrived(
         },
     };
     // The container may have joined another network while its namespace was opened.
-    live.dns_networks.set(host.sandboxes.store.get(sandbox.id).as_ref().unwrap_or(sandbox).networks());
+    let networks =
+        host.sandboxes.store.get(sandbox.id).map_or_else(|| sandbox.networks(), |latest| latest.networks());
+    live.dns_networks.set(networks);
     live.dns_networks.set_engine_order(host.names.engine_names.order(sandbox.id));
     let (port, former_name) = (PortName::of_endpoint(link.endpoint), link.ifname.clone());
     let internal = |e: KernelError| WorkerError::Internal(e.to_string());
@@ -134,7 +137,7 @@ async fn claim_if_arrived(
     host.sandboxes.store.update(sandbox.id, |sandbox| {
         let missing = mesh.filter(|mesh| sandbox.link(mesh.endpoint).is_none());
         sandbox.links.extend(missing);
-        for stored in sandbox.links.iter_mut().filter(|stored| stored.endpoint == link.endpoint) {
+        if let Some(stored) = sandbox.links.iter_mut().find(|stored| stored.endpoint == link.endpoint) {
             stored.ifname.clone_from(&ifname);
             if let Some(engine) = &mut stored.engine {
                 engine.stage = Stage::Held;
@@ -170,13 +173,14 @@ async fn open_container(
     };
     let busy = live.busy.lock().await;
     let path = host.config.netns_of(sandbox.id);
-    let named = tokio::task::spawn_blocking(move || netns.bind_at(&path));
-    let (named, served) = tokio::join!(named, live.serve_container(&host.names, &host.tasks));
+    let mounting = tokio::task::spawn_blocking(move || netns.bind_at(&path));
+    let (mounted, served) = tokio::join!(mounting, live.serve_container(&host.names, &host.tasks));
     if let Err(e) = served {
         tracing::warn!("container {}: {e}", sandbox.name);
     }
-    if let Err(e) =
-        named.map_err(|e| WorkerError::Internal(e.to_string())).and_then(|named| named.map_err(Into::into))
+    if let Err(e) = mounted
+        .map_err(|e| WorkerError::Internal(e.to_string()))
+        .and_then(|result| result.map_err(Into::into))
     {
         live.stop.cancel();
         host.sandboxes.live.remove(sandbox.id);

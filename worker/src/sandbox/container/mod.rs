@@ -105,9 +105,10 @@ pub(crate) async fn confirm_endpoint(
     let second_ip = current.ips().find(|ip| *ip != address);
     let wanted = WantedEndpoint { ip: Some(address), second_ip, mac, ..WantedEndpoint::default() };
     let replacement = replace_endpoint(host.clone(), address, wanted).await?;
-    let (id, endpoint) =
+    // The replacement has the same address, but new ids.
+    let (new_id, new_endpoint) =
         find_endpoint(&host, &EndpointRef::ByAddress(address)).ok_or_else(WorkerError::sandbox_ended)?;
-    set_engine_id(&host, id, endpoint, &engine_id).map(|()| replacement.mac)
+    set_engine_id(&host, new_id, new_endpoint, &engine_id).map(|()| replacement.mac)
 }
 
 /// Replaces an endpoint that the engine has not used yet by one on the same network with other addresses. The engine says in several calls
@@ -167,8 +168,9 @@ pub(crate) async fn make_interface(
 ) -> Result<String, WorkerError> {
     let (from, endpoint) =
         find_endpoint(&host, &EndpointRef::ById(engine_id)).ok_or_else(WorkerError::sandbox_ended)?;
-    let joined = host.sandboxes.store.read(|contents| Some(container_at(contents, &netns)?.networks().len()));
-    request::check_network_count(joined.unwrap_or_default() + 1)?;
+    let network_count =
+        host.sandboxes.store.read(|contents| Some(container_at(contents, &netns)?.networks().len()));
+    request::check_network_count(network_count.unwrap_or_default() + 1)?;
     let (moved, change) =
         host.sandboxes.store.change(|contents| assign_netns(contents, from, endpoint, &netns));
     let id = moved.ok_or_else(WorkerError::sandbox_ended)?;

@@ -29,8 +29,10 @@ pub(crate) async fn name_container(
     address: IpAddr,
     new: ContainerNames,
 ) -> Result<(), WorkerError> {
-    let Some((id, endpoint)) = find_endpoint(host, &EndpointRef::ByAddress(address)) else { return Ok(()) };
-    let Some(endpoint) = host.cluster.assignments.read(|a| a.endpoints.get(&endpoint).cloned()) else {
+    let Some((id, endpoint_id)) = find_endpoint(host, &EndpointRef::ByAddress(address)) else {
+        return Ok(());
+    };
+    let Some(endpoint) = host.cluster.assignments.read(|a| a.endpoints.get(&endpoint_id).cloned()) else {
         return Ok(());
     };
     let new = without_reserved(new);
@@ -41,10 +43,12 @@ pub(crate) async fn name_container(
         return Ok(());
     }
     rename_sandbox(host, id, &new);
+    // An endpoint's name must be unique on its network, but aliases may be shared. This is the fallback if the name is taken.
     let with_aliases = as_aliases(&new);
     if has_names(&endpoint, id, &new) || has_names(&endpoint, id, &with_aliases) {
         return Ok(());
     }
+    // The managers must know that the container is not ready before it gets a shared name, or it would get connections.
     if !host.readiness.of(id).is_ready() && is_shared(host, &endpoint, &new) {
         let records = (&*host.sandboxes.store, &*host.cluster.assignments);
         host.readiness.wait_recorded(records, id, READINESS_WAIT).await;
@@ -71,6 +75,7 @@ async fn name_task(
     endpoint: &Endpoint,
     new: &ContainerNames,
 ) -> Result<(), WorkerError> {
+    // `ingress` is the only predefined network of the cluster.
     let is_ingress = host
         .cluster
         .assignments
@@ -121,14 +126,15 @@ fn without_reserved(new: ContainerNames) -> ContainerNames {
     ContainerNames { name, aliases, short_id: new.short_id }
 }
 
-/// Earlier releases also gave a container `db.prod` the name `db-prod`. Endpoints that have such a name keep it.
+/// Earlier releases also gave a container `db.prod` the name `db-prod`. An endpoint with such a name keeps it, as long as all other
+/// names of the container are among its aliases.
 fn keeps_earlier_name(endpoint: &Endpoint, id: SandboxId, new: &ContainerNames) -> bool {
-    let made_from =
+    let is_dotted_form =
         |alias: &DnsName| alias.has_dots() && alias.as_str().replace('.', "-") == endpoint.name.as_str();
-    let mut names = [&new.name].into_iter().chain(&new.aliases).filter(|name| **name != endpoint.name);
+    let mut other_names = [&new.name].into_iter().chain(&new.aliases).filter(|name| **name != endpoint.name);
     endpoint.sandbox == id
-        && endpoint.aliases.iter().any(made_from)
-        && names.all(|name| endpoint.aliases.contains(name))
+        && endpoint.aliases.iter().any(is_dotted_form)
+        && other_names.all(|name| endpoint.aliases.contains(name))
 }
 
 fn request(endpoint: &Endpoint, id: SandboxId, new: &ContainerNames) -> v1::NameEndpointRequest {

@@ -55,8 +55,8 @@ pub(crate) async fn release_interface(host: Arc<WorkerContext>, engine_id: Strin
         None => None,
     };
     host.sandboxes.store.change(|contents| {
-        let links = contents.sandboxes.get_mut(&id).into_iter().flat_map(|sandbox| &mut sandbox.links);
-        for link in links.filter(|link| link.endpoint == endpoint) {
+        let Some(sandbox) = contents.sandboxes.get_mut(&id) else { return };
+        if let Some(link) = sandbox.links.iter_mut().find(|link| link.endpoint == endpoint) {
             link.ifname = engine_ifname(endpoint);
             if let Some(engine) = &mut link.engine {
                 engine.stage = Stage::Returned;
@@ -86,6 +86,7 @@ pub(crate) async fn release_endpoint(host: Arc<WorkerContext>, reference: Endpoi
     unlink(&host, id, endpoint);
     let remaining = host.sandboxes.store.get(id).map(|sandbox| sandbox.networks()).unwrap_or_default();
     if remaining.is_empty() {
+        // `end` takes this lock itself.
         drop(busy);
         end(&host, id).await;
     } else {
