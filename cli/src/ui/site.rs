@@ -103,7 +103,7 @@ impl Site {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            if let Some(slot) = connections.enter_unless_spared(()) {
+            if let Some(slot) = connections.try_enter(()) {
                 tokio::spawn(serve_connection(stream, self.shared.clone(), slot));
             }
         }

@@ -62,7 +62,7 @@ async fn accept(
         match accepted {
             Ok((io, _)) => {
                 failures = 0;
-                let Some(slot) = slots.enter_unless_spared(()) else {
+                let Some(slot) = slots.try_enter(()) else {
                     tracing::warn!(
                         most = limits.max_connections,
                         "closed a connection to the local socket: too many are open"

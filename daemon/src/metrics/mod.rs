@@ -44,7 +44,7 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
                 failures = 0;
                 // At a limit, this connection replaces an older one, but none that is spared (see below). If only spared ones
                 // could make room, this connection is closed.
-                let Some(slot) = connections.enter_unless_spared(counted_address(from.ip())) else {
+                let Some(slot) = connections.try_enter(counted_address(from.ip())) else {
                     continue;
                 };
                 let render = page();

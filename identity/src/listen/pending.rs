@@ -103,7 +103,7 @@ impl<G: Group> PendingConnections<G> {
     }
 
     /// Like [`Self::enter`], but never evicts a spared connection. Returns `None` if there is no other way to get a slot.
-    pub fn enter_unless_spared(self: &Arc<Self>, group: G) -> Option<PendingConnection<G>> {
+    pub fn try_enter(self: &Arc<Self>, group: G) -> Option<PendingConnection<G>> {
         let mut slots = self.slots.lock();
         if !slots.make_room(group, self.cap, Evictable::OnlyIdle) {
             return None;

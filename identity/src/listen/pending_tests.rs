@@ -44,14 +44,14 @@ fn spared_connections_are_not_ended_for_a_newer_one() {
     let slots = PendingConnections::new(Cap { total: 4, per_address: 2 });
     let (busy, silent) = (from(&slots, &[1, 1, 2]), slots.enter(host(2)));
     busy.iter().for_each(|slot| slot.spare(true));
-    assert!(slots.enter_unless_spared(host(1)).is_none());
-    let newer = slots.enter_unless_spared(host(2)).unwrap();
+    assert!(slots.try_enter(host(1)).is_none());
+    let newer = slots.try_enter(host(2)).unwrap();
     assert!(silent.ended.is_cancelled());
     newer.spare(true);
-    assert!(slots.enter_unless_spared(host(3)).is_none());
+    assert!(slots.try_enter(host(3)).is_none());
     assert!(ended_slots(&busy).is_empty());
     busy[0].spare(false);
-    slots.enter_unless_spared(host(1)).unwrap();
+    slots.try_enter(host(1)).unwrap();
     assert_eq!(ended_slots(&busy), [0]);
 }
 

@@ -217,7 +217,7 @@ impl Server {
                 continue;
             };
             let slot = loop {
-                match connections.enter_unless_spared(()) {
+                match connections.try_enter(()) {
                     Some(slot) => break slot,
                     None if self.stop.is_cancelled() => return,
                     None => tokio::time::sleep(TCP_RETRY).await,

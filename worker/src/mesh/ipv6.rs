@@ -108,7 +108,7 @@ impl Ipv6Relay {
                 continue;
             };
             // At the limit, a connection that has carried no data is closed to make room for the new one.
-            let Some(slot) = callers.enter_unless_spared(port) else {
+            let Some(slot) = callers.try_enter(port) else {
                 if warned.is_none_or(|warned| warned.elapsed() > WARN_INTERVAL) {
                     tracing::warn!(
                         "refusing IPv6 connections to port {port}: the daemon's connection limit is reached"

@@ -103,7 +103,7 @@ async fn connection_without_data_ends_for_a_newer_one() {
     for _ in 0..2 {
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (caller, _) = listener.accept().await.unwrap();
-        let (theirs, slot) = (stop.clone(), slots.enter_unless_spared(80).unwrap());
+        let (theirs, slot) = (stop.clone(), slots.try_enter(80).unwrap());
         tokio::spawn(async move { relay(caller, &[to], &theirs, &slot).await });
         open.push((client, service.accept().await.unwrap().0));
     }
@@ -111,7 +111,7 @@ async fn connection_without_data_ends_for_a_newer_one() {
     speaking.write_all(b"hello").await.unwrap();
     let mut read = [0; 5];
     served.read_exact(&mut read).await.unwrap();
-    let _newer = slots.enter_unless_spared(80).unwrap();
+    let _newer = slots.try_enter(80).unwrap();
     assert_eq!(silent.read(&mut read).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
     served.write_all(b"world").await.unwrap();
     speaking.read_exact(&mut read).await.unwrap();

@@ -99,7 +99,7 @@ impl Streams {
                 liveness.contacts.note_announced(from.ip().to_canonical(), payload);
             }
             // Members may share a /64, so each address counts for itself.
-            let Some(slot) = connections.enter_unless_spared(from.ip().to_canonical()) else { continue };
+            let Some(slot) = connections.try_enter(from.ip().to_canonical()) else { continue };
             let (streams, accept_permits) = (self.clone(), accept_permits.clone());
             tokio::spawn(async move {
                 let reading = timeout(FRAME_DEADLINE, read(&mut stream, MAX_DATAGRAM));
