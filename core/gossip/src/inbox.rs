@@ -33,7 +33,7 @@ pub struct Opened {
 /// Which frames of one sender were accepted under one key.
 #[derive(Debug, Clone, Copy, Default)]
 struct SenderFrames {
-    /// The highest boot number accepted so far. `window` covers the frames of this boot.
+    /// The sender's current boot number. `window` covers the frames of this boot.
     boot: u32,
     /// The sender's boot numbers before `boot`, latest first; 0 for none.
     earlier: [u32; 3],

@@ -83,7 +83,7 @@ fn setting(interface: &str, name: &str) -> String {
 }
 
 /// Sets a sysctl now and at each boot. `sysctl -w` prints `name = value`, which is also the format of /etc/sysctl.d, so its
-/// output becomes the file. The prefix `zz-` makes the file the last to be read, so that it overrides the others.
+/// output becomes the file. The prefix `zz-` sorts the file after others in that directory, so that it overrides them.
 fn set_persistently(setting: &str, value: u64) -> String {
     let file = format!("/etc/sysctl.d/zz-{}.conf", setting.replace('/', "."));
     format!("sysctl -w {}={value} >{}", quote(setting), quote(&file))

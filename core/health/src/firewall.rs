@@ -3,9 +3,9 @@
 //! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses and never opens a port to
 //! everybody.
 //!
-//! A fix reads `Accept TRAFFIC on HOSTS from PEERS: COMMANDS`. A manager parses the part before the colon and generates
-//! the commands again. That lets it join the findings of several nodes, and replace commands of older releases, which
-//! open the port to everybody.
+//! A fix reads `Accept TRAFFIC on HOSTS from PEERS: COMMANDS`, or `Let TRAFFIC out on HOSTS to PEERS: COMMANDS`. A manager
+//! parses the part before the colon and generates the commands again. That lets it join the findings of several nodes,
+//! and replace commands of older releases, which open the port to everybody.
 
 use crate::commands::{
     Direction, FirewallRule, Traffic, by_family, firewalld_accept, iptables_accept, nft_accept, ufw_allow,

@@ -144,7 +144,7 @@ impl ClusterSettings {
     }
 
     /// The time between two heartbeats of each of `nodes` nodes. In a large cluster it is longer than the setting, so that the
-    /// managers never get more than 2,000 heartbeats per second.
+    /// managers get at most about 2,000 heartbeats per second.
     pub fn heartbeat_of_each_ms(&self, nodes: usize) -> u64 {
         const MAX_PER_SECOND: u64 = 2_000;
         self.heartbeat_ms.max(nodes as u64 * 1_000 / MAX_PER_SECOND)

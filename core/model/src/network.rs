@@ -243,7 +243,7 @@ impl NetworkSpec {
     }
 
     fn check_mtu(&self) -> Result<(), SpecError> {
-        // Every host must accept packets of this size (RFC 8200, RFC 791).
+        // The minimum link MTU of IPv6 (RFC 8200), and the packet size that every IPv4 host must accept (RFC 791).
         let least = if self.ipv6 { 1280 } else { 576 };
         match self.mtu {
             Some(mtu) if mtu < least => Err(SpecError::MtuOutOfRange { mtu }),

@@ -96,7 +96,7 @@ impl ForwardingSettings {
 
     /// The value for any other interface. `before`: its last known value.
     fn interface_value(&self, current: u32, before: Option<u32>, is_wanted: bool) -> u32 {
-        // Only our own value is ever taken back; any other was set by somebody else.
+        // On a router, or on an interface that is not needed, only our own value is reverted.
         if self.is_router {
             return if current == FOR_SANDBOXES { ON } else { current };
         }
@@ -108,7 +108,7 @@ impl ForwardingSettings {
             // An administrator had turned this interface off. swarmd reports that, and suggests a command that sets
             // it to 1. So here 1 does not mean that the host should become a router.
             (ON, Some(OFF)) => FOR_SANDBOXES,
-            // The interface forwards already, or an administrator has turned it off since it was last seen.
+            // The interface forwards already, or an administrator has turned it off.
             _ => current,
         }
     }

@@ -40,7 +40,7 @@ const FRAMED: &str = "@ll,0,48 != 0";
 /// Matches the VNI in a VXLAN packet.
 const VNI: &str = "@th,96,24";
 
-/// No user has this ID, so `meta skuid != NO_USER` matches exactly the packets that have a socket.
+/// No user has this ID, so `meta skuid != NO_USER` matches the packets of every program's socket.
 const NO_USER: u32 = u32::MAX;
 
 /// The values that the table is made from.

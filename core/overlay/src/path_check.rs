@@ -10,7 +10,7 @@ use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, 
 use alloc::collections::BTreeMap;
 use swarm_model::{NodeAssignment, NodeId, Vni, mac_for_node};
 
-/// This host's segment of the network. `None` if this host does not answer checks, or has no reachable peer that does.
+/// This host's segment of the network. `None` if this host does not answer checks, or if no peer that it can send to does.
 pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Segment> {
     let own = assigned.peers.get(&facts.node).filter(|own| own.answers_checks)?;
     let others = assigned.peers.values().filter(|peer| {

@@ -60,7 +60,6 @@ impl Gossip {
             return;
         }
         probe.answered = true;
-        // Only a direct response says something about the path to the member.
         let is_direct = matches!(message, FocaMessage::Ack(_));
         if is_direct && let Some(member) = self.roster.member(responder) {
             self.effects.push(Effect::Answer { of: member.number });

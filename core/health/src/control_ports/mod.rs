@@ -183,7 +183,6 @@ impl ControlPorts {
                 running_series += 1;
             }
             let is_connecting = checks_all && node.manager.step(now, &signs);
-            // A manager is also probed while this node connects to it, to learn whether it is alive.
             if should_probe || is_connecting {
                 effects.push(Effect::Ask(*id));
             }
@@ -321,7 +320,7 @@ impl ProbeSeries {
     fn result(&self, signs: &Signs) -> Option<SeriesResult> {
         let ends_early = self.is_examination && signs.is_doubted;
         let max_silent = if ends_early { MAX_SILENT_IF_DOUBTED } else { MAX_SILENT };
-        // A miss shows that the node is alive, so the series then continues for as long as `probes` can count.
+        // A miss shows that the node is alive, so the limit for silent nodes no longer applies.
         let max_probes = if self.misses == 0 { max_silent } else { u8::MAX };
         if signs.answered_ms.is_some_and(|at| at >= self.began_ms) {
             Some(SeriesResult::Answered)

@@ -266,8 +266,8 @@ impl DataPath {
         }
     }
 
-    /// Chooses the node that gets this round's full-sized hello, and adds it to the probed nodes. If it is busy with a
-    /// probe, returns the idle node that has gone longest without a full-sized hello.
+    /// Chooses the node that gets this round's full-sized hello, and adds it to the probed nodes. If it is being probed
+    /// or has a fault, returns the idle node that has gone longest without a full-sized hello.
     fn partner(&mut self, now: u64) -> Option<NodeId> {
         let others = || self.nodes.iter().filter(|(_, known)| self.here.can_send_to(&known.peer));
         // This node's position among all nodes, sorted by ID.

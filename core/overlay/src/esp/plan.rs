@@ -31,7 +31,7 @@ pub const ANSWER_MS: u64 = 1_000;
 /// A peer counts as silent if this many probes in a row have not come back, for [`SILENCE_MS`] or longer.
 const LOST_PROBES: usize = 5;
 const SILENCE_MS: u64 = 4_000;
-/// The minimum time between two plans, so that a probe that is due at once does not cause a busy loop.
+/// The shortest delay after which a plan asks for the next one.
 const MIN_PLAN_PAUSE_MS: u64 = 10;
 /// The minimum time between two incarnations.
 const MIN_RENEWAL_MS: u64 = 10_000;

@@ -49,7 +49,6 @@ impl Mesh {
             let used: BTreeSet<u16> =
                 all_used.iter().filter(|port| port.protocol == protocol).map(|port| port.port).collect();
             let used_in = |ports: RangeInclusive<u16>| used.range(ports).map(ToString::to_string);
-            // TCP avoids only the registered ports that are in use; UDP avoids all of them.
             let registered = match protocol {
                 Protocol::Tcp => used_in(REGISTERED).collect(),
                 Protocol::Udp => Vec::from([format!("{}-{}", REGISTERED.start(), REGISTERED.end())]),
