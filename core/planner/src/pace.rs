@@ -74,7 +74,7 @@ impl<'t> Pace<'t> {
     }
 }
 
-/// `rules`: those of the open rollout, which may be a rollback.
+/// `rules`: those of the open rollout, which may be a rollback, or else the service's update rules.
 fn time_between_tasks_ms(view: &ServiceView<'_>, rules: &UpdateRules) -> u64 {
     let service = view.service;
     // An `update_config` that only spells out the defaults gives the default rules, so the document is checked too.
@@ -84,7 +84,7 @@ fn time_between_tasks_ms(view: &ServiceView<'_>, rules: &UpdateRules) -> u64 {
         return rules.monitor_ms.max(rules.delay_ms);
     }
     let live_tasks = view.wanted.iter().flat_map(SlotView::live);
-    let new_tasks = live_tasks.filter(|task| task.version == service.version).count();
+    let new_tasks = live_tasks.filter(|task| task.version == service.version).take(2).count();
     if new_tasks > 1 { FURTHER_TASK_MS } else { FIRST_TASK_MS }
 }
 

@@ -254,7 +254,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
-        // The budget only limits replacements that would begin in a slot whose old task serves.
+        // Only an idle slot whose old task serves has to wait for its turn.
         let has_turn = stage != Stage::Idle || !tasks.is_old_serving() || self.budget.may_begin();
         if !has_turn || self.placed >= MAX_PLACED {
             return Ok(());

@@ -95,8 +95,8 @@ impl<'a> ServiceView<'a> {
         self.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !self.is_lost(task))
     }
 
-    /// The recorded slots, scaled up or down to `replicas`. New slots first take the numbers that still have a volume, the one
-    /// that was scaled down last first.
+    /// The recorded slots, scaled up or down to `replicas`. New slots first take the numbers that still have a volume,
+    /// those with the newest data first.
     fn replicas(&self, slots: &SlotMap<'a>, replicas: usize) -> BTreeSet<SlotId> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
         let mut wanted: BTreeSet<SlotId> = recorded.iter().map(|slot| slot.id).collect();

@@ -264,7 +264,7 @@ impl TaskHistory {
         container: Option<&Container>,
         now: Duration,
     ) {
-        // A daemon that has restarted has no start time, and does not know whether it had sent the stop signal. It assumes so.
+        // After a restart of the daemon, a task that has to stop has no start time, and may have been signaled already.
         let may_have_signaled = self.is_signaled || self.started.is_none();
         let is_own_stop = !task.wanted && may_have_signaled;
         match container.map(|container| (container, &container.state)) {

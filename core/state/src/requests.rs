@@ -29,7 +29,7 @@ pub struct Remembered {
 }
 
 impl Requests {
-    /// The reply to a request that was seen before. The reply is a rejection if the id was used for another command then.
+    /// The reply to a request that was seen before. The reply is a rejection if the id was used for another kind of command.
     pub fn recall(&self, request: &RequestId, verb: Verb) -> Option<Reply> {
         let past = self.by_id.get(request)?;
         if past.verb == verb {

@@ -52,7 +52,7 @@ impl State {
         self.retire(endpoint, self.tables.clock.ms.saturating_add(RETIRED_MS), events);
     }
 
-    /// Retires the endpoint's IPv4 address if its service is load-balanced. Otherwise ends an earlier retirement of the address.
+    /// Retires the endpoint's IPv4 address if it has a `balanced_service`. Otherwise ends an earlier retirement of the address.
     fn retire(&mut self, endpoint: &Endpoint, until_ms: u64, events: &mut Vec<Event>) {
         let (network, Some(IpAddr::V4(ip))) = (endpoint.network, endpoint.ipv4()) else { return };
         let Some(service) = self.balanced_service(endpoint).cloned() else {

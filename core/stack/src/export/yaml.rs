@@ -33,7 +33,7 @@ fn lines(value: &Json, parent: Parent) -> Vec<String> {
     }
 }
 
-/// `parent` contains the mapping of this field. Users never choose the keys of a mapping in a list, so `mode` is no label there.
+/// `parent`: what contains this field's mapping. Users never choose the keys of a mapping in a list, so `mode` is not a label there.
 fn field(key: &str, value: &Json, parent: Parent) -> Vec<String> {
     // Variables are not replaced in keys, so a `$` stays single.
     let mut head = text(key);

@@ -39,7 +39,6 @@ impl Loader<'_> {
             return;
         }
         let id = |name: &String| ServiceId { file: None, name: name.clone() };
-        // The services move into `bases` to be resolved there, and move back at the end.
         for entry in services.iter_mut() {
             let service = std::mem::replace(&mut entry.node, Node::new(entry.at, Value::Null));
             bases.services.insert(id(&entry.key), service);

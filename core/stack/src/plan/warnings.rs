@@ -106,7 +106,7 @@ fn changed_volume(mount: &Mount, service: &StackService, deployed: &Deployed) ->
         .map(|copy| copy.hostname.as_str())
         .collect();
     let location = if hosts.is_empty() {
-        // `deployed.volumes` does not cover every node. Assume that the others have the volume as the deployed spec describes it.
+        // `deployed.volumes` may not cover every node. Assume that the others have the volume as the deployed spec describes it.
         let mounts = &deployed.services.get(&service.name)?.spec.task.container.mounts;
         let has_changed = named_volumes(mounts)
             .any(|old| old.source == *name && !is_same_driver(&old.volume.driver, wanted));

@@ -220,7 +220,7 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
         }
     }
     if !users.is_empty() {
-        // If all users are stopping tasks, the network counts as removed now, and disappears when they have exited.
+        // A network that can be closed counts as removed now, and disappears when its stopping tasks have exited.
         if closing_networks::close(step.state, id) {
             return Ok(Reply::Removed { network: id, name });
         }

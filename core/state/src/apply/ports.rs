@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol, ServiceId};
 
-/// Routers and endpoints that publish ports must be on `ingress`. Any other endpoint needs an attachable network.
+/// Routers and endpoints that publish ports must be on `ingress`. Other endpoints need an attachable network. Not for tasks.
 pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal> {
     let is_ingress = network.predefined;
     let needs_ingress = new.is_router || !new.ports.is_empty();

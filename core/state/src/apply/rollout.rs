@@ -15,7 +15,7 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
     if let Verdict::Pause(reason) | Verdict::RollBack(reason) = &judge.verdict {
         size::check_text("the reason", reason, MAX_OBJECT_BYTES)?;
     }
-    // The leader judged an earlier state of the service, and will judge again.
+    // A verdict on an earlier state of the service is ignored.
     let has_changed = step.state.has_slots() && judge.if_revision.is_some_and(|seen| seen != before.revision);
     if before.version != judge.version || has_changed {
         return Ok(Reply::Done);

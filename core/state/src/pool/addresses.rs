@@ -55,7 +55,7 @@ impl Leases {
         self.kept.remove(ip);
     }
 
-    /// Keeps a released address from being allocated before `until_ms`.
+    /// Keeps a released address from being allocated automatically before `until_ms`.
     pub fn rest(&mut self, ip: IpAddr, now_ms: u64, until_ms: u64) {
         self.resting.remove_expired(now_ms);
         self.resting.insert(ip, until_ms);

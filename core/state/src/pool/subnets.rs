@@ -22,7 +22,7 @@ impl Blocks {
         u32::from(self.pool.max_prefix_len() - self.prefix)
     }
 
-    /// The number of blocks. In a larger IPv6 pool, only as many are used as a `u64` can count.
+    /// The number of blocks. Of a larger IPv6 pool, only the first 2^63 are used.
     fn count(&self) -> u64 {
         let number_bits = u32::from(self.prefix.saturating_sub(self.pool.prefix_len()));
         1u64 << number_bits.min(u64::BITS - 1)
