@@ -45,7 +45,6 @@ impl FastPathPrograms {
         let loaded = self.found.get_or_init(LoadedPrograms::read);
         match loaded.open(attached?) {
             Ok(Some(program)) => self.put(scope, program),
-            // The attached program differs from the one that this release loads.
             Ok(None) => return None,
             Err(error) => {
                 tracing::debug!(%scope, %error, "replacing the fast path program of a previous daemon")

@@ -86,7 +86,6 @@ impl WorkerContext {
         let sandboxes = last.sandboxes.values().map(|sandbox| sandbox.description.clone()).collect();
         let facts = self.kernel.facts.facts.borrow().clone();
         let inputs = Inputs { sandboxes, networks, endpoints, facts };
-        // The last result is reused unless something that it depends on has changed.
         let derived =
             self.cluster.assignments.read_for_submission(|assigned, changed| match last.derived.take() {
                 Some((last_inputs, last_derived))

@@ -131,7 +131,7 @@ pub(crate) async fn check_ports_free(host: &WorkerContext, id: SandboxId) -> Res
         let holder = host.cluster.assignments.read(|assigned| {
             let mut all = assigned.endpoints.values();
             let found = all.find(|e| e.ports.iter().any(|published| published.host_port() == port));
-            // On `ingress`, the first alias is the sandbox's name.
+            // On `ingress`, the first alias is the name of the sandbox, or of the task's service.
             found.map(|endpoint| endpoint.aliases.first().unwrap_or(&endpoint.name).clone())
         });
         if let Some(holder) = holder {

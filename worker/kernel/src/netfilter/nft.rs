@@ -85,7 +85,6 @@ fn read_output(child: &mut Child, stream: Option<impl Read + AsFd>, max_bytes: u
         let mut watched = [PollFd::new(stream.as_fd(), PollFlags::POLLIN)];
         match poll(&mut watched, timeout) {
             Err(Errno::EINTR) => continue,
-            // There is output to read, and time is left.
             Ok(1..) if !left.is_zero() => {}
             Ok(_) | Err(_) => {
                 let _ = child.kill();

@@ -20,7 +20,6 @@ pub(crate) async fn follow(
     stop: CancellationToken,
 ) {
     let (mut backoff, mut attempts) = (Backoff::default(), Attempts::default());
-    // These two outlive a session; see the fields of `Session`.
     let mut behind = None;
     let mut assigned_at_level = 0;
     let mut interruptions = Interruptions::new(&managers, &registration, assignments.watch_expected());

@@ -76,8 +76,8 @@ impl Capture {
                     Err(Errno::EINTR) => continue,
                     Err(_) => break,
                 };
-                // A switch may also deliver frames for other machines, which this host ignores. At the other capture points, on a
-                // network's bridge, frames for another MAC are the normal case.
+                // A switch may also deliver frames for other machines, which this host ignores. At the other capture points, frames for
+                // another MAC are normal, because a bridge forwards them.
                 if *point == CapturePoint::Wire && from.is_some_and(|from| from.pkttype() == TO_ANOTHER_MAC) {
                     continue;
                 }

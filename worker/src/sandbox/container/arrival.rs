@@ -137,7 +137,7 @@ async fn claim_if_arrived(
     host.sandboxes.store.update(sandbox.id, |sandbox| {
         let missing = mesh.filter(|mesh| sandbox.link(mesh.endpoint).is_none());
         sandbox.links.extend(missing);
-        if let Some(stored) = sandbox.links.iter_mut().find(|stored| stored.endpoint == link.endpoint) {
+        for stored in sandbox.links.iter_mut().filter(|stored| stored.endpoint == link.endpoint) {
             stored.ifname.clone_from(&ifname);
             if let Some(engine) = &mut stored.engine {
                 engine.stage = Stage::Held;

@@ -56,7 +56,7 @@ pub(crate) async fn release_interface(host: Arc<WorkerContext>, engine_id: Strin
     };
     host.sandboxes.store.change(|contents| {
         let Some(sandbox) = contents.sandboxes.get_mut(&id) else { return };
-        if let Some(link) = sandbox.links.iter_mut().find(|link| link.endpoint == endpoint) {
+        for link in sandbox.links.iter_mut().filter(|link| link.endpoint == endpoint) {
             link.ifname = engine_ifname(endpoint);
             if let Some(engine) = &mut link.engine {
                 engine.stage = Stage::Returned;
