@@ -175,7 +175,7 @@ mod tests {
         let file = directory.path().join("pulled-images");
         std::fs::write(&file, "redis:7\n").unwrap();
         Images::load(file.clone())
-            .change(|pulled| pulled.insert("nginx:1.27".into(), PulledImage::new("sha256:1")));
+            .change_and_save(|pulled| pulled.insert("nginx:1.27".into(), PulledImage::new("sha256:1")));
         let images = Images::load(file);
         assert_eq!(["nginx:1.27", "redis:7"].map(|name| images.pulled_id(name).unwrap()), ["sha256:1", ""]);
     }
