@@ -80,8 +80,7 @@ pub fn merge(cluster: &[pb::Network], engine: Vec<Value>, is_complete: bool) -> 
             all.push(Listed { engine_id, shown: network });
             continue;
         };
-        let is_known = all.iter().any(|listed| listed.id() == id);
-        if !is_known && !is_complete {
+        if !is_complete && !all.iter().any(|listed| listed.id() == id) {
             all.push(Listed { engine_id, shown: engine_network_as_swarm(&network, id) });
         }
     }

@@ -35,7 +35,7 @@ impl EngineProcess {
 pub struct EngineSearch {
     /// The listening sockets, in the form in which `/proc` shows descriptors.
     listeners: BTreeSet<PathBuf>,
-    /// Processes that have none of these sockets. They cannot get one later: a process has a socket only if it created or inherited it.
+    /// Processes that have none of these sockets. An engine creates or inherits its socket, so they are not checked again.
     ruled_out: BTreeSet<i32>,
 }
 

@@ -76,7 +76,7 @@ fn missing_quotes_error(text: &str, error: &toml::de::Error) -> Option<anyhow::E
         .then(|| anyhow::anyhow!("line {line_number}: strings must be quoted, as in `{key} = \"{value}\"`"))
 }
 
-/// The flags also take `~`, URLs and "none". Nothing expands a `$`.
+/// The flags also take `~`, `unix://PATH` and "none". Nothing expands a `$`.
 fn is_valid_path(path: &str) -> bool {
     let is_absolute = path.starts_with(['/', '~']) && !path.contains('$');
     is_absolute || path.contains("://") || path.eq_ignore_ascii_case("none")

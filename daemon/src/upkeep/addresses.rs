@@ -120,7 +120,7 @@ pub async fn apply(
     match running.manager_server() {
         Some(server) if member.listen == before.listen => {
             server.manager.set_advertised_address(member.advertise, member.moves);
-            // Setting the same server again tells the worker its new address.
+            // Setting the same server again tells the worker the manager's new address.
             running.set_manager_server(Some(server));
         }
         // A new listen address needs a new socket, so the manager restarts.

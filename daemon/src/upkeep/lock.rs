@@ -120,7 +120,7 @@ async fn apply_wanted_lock(
     }
     let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let locked = wanted.is_some();
-    // Step 1 above. It is already done if an earlier attempt was interrupted.
+    // Step 1 above. An attempt that was interrupted may have done it already.
     if held.unlock != wanted {
         daemon.state.set_keys(OpenKeys { ring: held.ring.succeeded_by(random::bytes()), unlock: wanted })?;
     }
@@ -141,7 +141,7 @@ fn is_sealed_as_wanted(daemon: &Daemon, wanted: Option<&UnlockKey>) -> bool {
 async fn reseal(daemon: &Daemon, manager: &Manager) -> anyhow::Result<()> {
     let held = daemon.state.keys().held().context("the encryption keys are not loaded")?;
     let identity = daemon.state.identity()?.context("the certificate is missing")?;
-    // Storing the identity again writes the node's key as the new keys require.
+    // This seals the node's key with the new key, or stores it unsealed if the lock is off.
     daemon.state.set_identity(&identity)?;
     manager.change_key(&held.ring).await.context("cannot re-encrypt the Raft files")?;
     let current_key = held.ring.without_earlier_keys();

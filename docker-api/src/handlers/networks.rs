@@ -252,7 +252,7 @@ pub async fn change_member(
         return pass(api, api_request, &api_request.target).await;
     };
     let engine_id = match &found.engine_id {
-        // A disconnect skips the check for `attachable`, because the containers of tasks are also on other networks.
+        // A disconnect skips the check for `attachable`, because tasks also use networks that are not attachable.
         Some(id) if action == "disconnect" => id.clone(),
         _ => engine_id(api, found).await?,
     };

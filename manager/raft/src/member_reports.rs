@@ -66,7 +66,7 @@ impl MemberReports {
     /// Notes that the member has given this vote, and has the log of its leader up to `last` on disk.
     pub fn note(&self, member: u64, vote: Vote, last: Option<LogId>) {
         let mut members = self.0.lock();
-        // The map overflows only with members that are long gone. Current members are noted again with their next response.
+        // Most of these members are gone. Current ones are noted again with their next response.
         if members.len() >= MAX_MEMBERS && !members.contains_key(&member) {
             members.clear();
         }

@@ -145,7 +145,7 @@ struct Missing<'a> {
 
 impl Record {
     /// Whether the rate limit applies to this record. Beyond the limit, records are only counted. A call that
-    /// succeeded is always written. Failures are limited too if the caller has no certificate, because anybody can cause them.
+    /// succeeded is never limited. Failures are limited too if the caller has no certificate, because anybody can cause them.
     pub fn is_rate_limited(&self) -> bool {
         match self.who.kind {
             CallerKind::Local => false,

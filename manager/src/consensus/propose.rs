@@ -89,7 +89,7 @@ pub struct Proposer {
 
 enum Attempt {
     Done(Done),
-    /// The command was certainly not carried out. Try again, perhaps at another manager.
+    /// The command was not carried out. Try again, perhaps at another manager.
     NotNow,
     /// The command may have been carried out. It is safe to repeat it with the same request ID.
     Unconfirmed,

@@ -93,7 +93,7 @@ impl Rounds {
         }
         let leads = current_leader == Leader::Here;
         if leads != self.leads {
-            // The leader watches other nodes than a follower does, so the grace periods begin again.
+            // A leader and a follower watch different nodes, so the grace periods begin again.
             self.liveness = Liveness::default();
         }
         self.leads = leads;

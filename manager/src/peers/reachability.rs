@@ -41,7 +41,6 @@ impl ManagerReachability {
     pub fn presence(&self, raft_id: u64) -> Presence {
         let leads = self.leader == Some(raft_id);
         let answers = leads || self.heard.contains(&raft_id);
-        // The first arm that applies wins: storage problems come before a wrong address.
         match self.storage_problems.get(&raft_id) {
             // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
             Some(problem @ (Presence::Outdated | Presence::DiskHangs)) => *problem,

@@ -117,7 +117,8 @@ struct AcknowledgedTracker {
 }
 
 impl AcknowledgedTracker {
-    /// Called before a request is written to the log. Updates `after_flush`. A truncation or a probe also writes the file at once.
+    /// Called before a request is written to the log. Updates `after_flush`. A probe also writes the file at once,
+    /// and so does a truncation of acknowledged entries.
     fn track(&mut self, op: &Op, shared: &SharedLog) -> Result<(), LogError> {
         match op {
             Op::Append { entries, .. } => {

@@ -37,7 +37,7 @@ pub fn run(raft: &Raft, timing: Timing, contact: LeaderContact, files: FileCheck
     tokio::spawn(async move {
         loop {
             let duty = next_duty(&server.borrow_watched(), contact.last(), &timing, Instant::now());
-            // Without ticks this manager starts no election, which it must not do while its files may be outdated.
+            // A manager whose files may be outdated must not start an election, so it gets no ticks.
             let may_start_election = duty == Duty::Tick && files.may_lead(log.last());
             raft.runtime_config().tick(may_start_election);
             if duty == Duty::SendHeartbeat {

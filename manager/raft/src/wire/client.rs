@@ -133,7 +133,7 @@ impl Peer {
 }
 
 /// Records a failed call for its connection, and tells openraft how soon it may try again: it backs off after `Unreachable`,
-/// and retries at once after a network error.
+/// but after network errors only if several come in a row.
 pub fn rpc_error(connection: &PeerConnection, status: &Status) -> RPCError<Types> {
     let is_connection_broken =
         matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Unauthenticated);

@@ -240,7 +240,6 @@ fn accepted_requests(
             check_request(&envelope)?;
             Ok(envelope)
         })
-        // `scan` ends the stream at the first `None`.
         .scan((), move |(), request: Result<_, Status>| {
             let accepted = match request {
                 Ok(envelope) => Some(envelope),

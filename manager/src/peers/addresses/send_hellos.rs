@@ -83,7 +83,7 @@ async fn greet_all(peers: &Peers) -> GreetingResults {
     if !managers.is_empty() {
         peers.links.book().keep_only(|node| managers.iter().any(|peer| peer.node == *node));
     }
-    // Seeds are addresses that the operator gave. One that is on record too is greeted only once.
+    // A seed address that is on record too is greeted only once.
     let mut seeds = peers.addresses.seeds();
     seeds.retain(|seed| !managers.iter().any(|peer| peer.addr.to_string() == *seed));
     let others = managers.into_iter().filter(|peer| peer.node != peers.own_id());

@@ -134,7 +134,6 @@ impl OtherEpochs {
             }
         }
         drop(inner);
-        // A confirmed report causes the same warning as an unconfirmed one.
         self.note_unconfirmed(own, reported, manager);
     }
 

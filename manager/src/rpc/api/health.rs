@@ -67,7 +67,6 @@ pub async fn examine(
             notes.push(why.sentence(&nodes));
         }
     }
-    // A finding without a node is about the whole cluster.
     let is_shown = |merged: &&ClusterFinding| {
         merged.finding.node.is_none() || merged.nodes().any(|node| is_wanted(&node.id))
     };

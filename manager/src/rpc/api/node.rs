@@ -121,7 +121,6 @@ pub async fn remove(
     match ctx.proposer.propose(permit.map(|_| Command::RemoveNode { node, force }), request).await {
         Ok(done) if done.reply == Reply::Done => Ok(v1::RemoveNodeResponse { id: node.to_string(), name }),
         Ok(done) => Err(unexpected(&done.reply)),
-        // These two errors suggest a command, so they must name the node unambiguously.
         Err(ProposeFailed::Refused(Refusal::NodeNotDown(_))) => {
             Err(refusal(&Refusal::NodeNotDown(unambiguous_reference(ctx, node))))
         }

@@ -54,7 +54,7 @@ fn spec_before_last_change(state: &State, service: &Service) -> Option<Arc<Servi
     let version = match &service.last_changed {
         Some(version) => version,
         None if state.has_slots() => return None,
-        // Below `SLOTS_LEVEL`, `last_changed` is not recorded. The last stable version is shown instead.
+        // Below `SLOTS_LEVEL`, `last_changed` is not recorded.
         None => service.previous.as_ref()?,
     };
     Some(Arc::clone(&version.spec))

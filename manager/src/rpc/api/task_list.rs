@@ -165,7 +165,6 @@ impl<'a> Page<'a> {
         }
         // A removed service has only tasks with a record.
         let service = service?;
-        // These tasks belong to no node, so they match no node filter.
         let completed = if node.is_none() { completed_without_task(state, service) } else { Vec::new() };
         let pending = pending
             .into_iter()
