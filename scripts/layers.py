@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the folders and files at the top of a crate do not import each other in a circle.
+"""Checks that the directories and files at the top of a crate do not import each other in a circle.
 
 Imports are `use crate::…`, `use super::…`, and such paths inside of code. Tests may import anything.
 """
@@ -35,7 +35,7 @@ def end_of_item(code, at):
     return len(code)
 
 
-def folder_of(file):
+def directory_of(file):
     """Where the modules that a file declares are."""
     return file.parent if file.stem in ("mod", "lib", "main") else file.with_suffix("")
 
@@ -48,7 +48,7 @@ def without_tests(file):
         end = end_of_item(code, test.end())
         item = code[test.start():end]
         if name := re.search(r"\bmod\s+(\w+)\s*;", item):
-            test_files |= {folder_of(file) / name[1], folder_of(file) / f"{name[1]}.rs"}
+            test_files |= {directory_of(file) / name[1], directory_of(file) / f"{name[1]}.rs"}
             test_files |= {file.parent / path for path in re.findall(r'#\[path = "(.+?)"\]\s*mod tests;', source)}
         code = code[:test.start()] + "\n" * item.count("\n") + code[end:]
     return VISIBILITY.sub(blank, code), test_files
@@ -140,8 +140,8 @@ def plant(src, files):
 
 def prove():
     """Checks this script on a small crate: without a circle, with one only in tests, and with a real one."""
-    with tempfile.TemporaryDirectory() as folder:
-        src = Path(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        src = Path(directory)
         tests = "#[cfg(test)]\nmod tests {\n    use crate::above::f;\n}\n// crate::above::f\n"
         clean = {
             "lib.rs": "mod above;\nmod below;\npub use above::f;\n",
@@ -171,7 +171,7 @@ def main():
             wrong = True
             print(f"{crate}: these import each other in a circle:", *steps, sep="\n  ", file=sys.stderr)
     if not wrong:
-        print(f"layers: no circle between the folders of any of the {len(all_crates)} crates")
+        print(f"layers: no circle between the directories of any of the {len(all_crates)} crates")
     return wrong
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that the files and folders that ARCHITECTURE.md names exist.
+"""Checks that the files and directories that ARCHITECTURE.md names exist.
 
 `manager: audit/` is a path below that crate's `src`. Further paths in the same line belong to the crate that was named last.
 """
@@ -12,7 +12,7 @@ PATH = re.compile(r"`(?:([\w-]+): )?([\w/]+(?:\.rs|/))`")
 
 
 def sources():
-    """The `src` of each crate, by the name of the crate's folder."""
+    """The `src` of each crate, by the name of the crate's directory."""
     manifests = [*ROOT.glob("*/Cargo.toml"), *ROOT.glob("*/*/Cargo.toml")]
     return {manifest.parent.name: manifest.parent / "src" for manifest in manifests}
 

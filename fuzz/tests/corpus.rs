@@ -13,13 +13,13 @@ const CHANGED_COPIES: u64 = 200;
 /// Each corpus must have at least this many files.
 const MIN_FILES: usize = 3;
 
-fn folder(target: &str) -> PathBuf {
+fn directory(target: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target)
 }
 
 fn corpus(target: &str) -> Vec<Vec<u8>> {
     let mut paths: Vec<PathBuf> =
-        fs::read_dir(folder(target)).expect("a corpus").map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(directory(target)).expect("a corpus").map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths.iter().map(|path| fs::read(path).unwrap()).collect()
 }
@@ -76,7 +76,7 @@ fn targets_programs_and_corpora_match() {
         assert!(manifest.contains(&format!("name = \"{name}\"")), "{name} is not in run/Cargo.toml");
         assert!(run.join(format!("src/{name}.rs")).exists(), "{name}");
     }
-    for entry in fs::read_dir(folder("")).unwrap() {
+    for entry in fs::read_dir(directory("")).unwrap() {
         let name = entry.unwrap().file_name();
         assert!(TARGETS.iter().any(|(target, _)| name.to_str() == Some(target)), "{name:?} is no target");
     }

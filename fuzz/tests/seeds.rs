@@ -17,9 +17,9 @@ fn root() -> PathBuf {
 }
 
 fn put(target: &str, name: &str, bytes: &[u8]) {
-    let folder = root().join("corpus").join(target);
-    fs::create_dir_all(&folder).unwrap();
-    fs::write(folder.join(name), bytes).unwrap();
+    let directory = root().join("corpus").join(target);
+    fs::create_dir_all(&directory).unwrap();
+    fs::write(directory.join(name), bytes).unwrap();
 }
 
 #[expect(clippy::string_slice, reason = "the text is ASCII")]

@@ -17,7 +17,7 @@ pub enum FileError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("it is a directory, not a file")]
-    Folder,
+    Directory,
     #[error("it is larger than {} KiB; is it the right file?", MAX_BYTES >> 10)]
     TooLarge,
     #[error("it is a pipe with no writer")]
@@ -39,7 +39,7 @@ impl GivenFile {
         let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
         let metadata = file.metadata()?;
         if metadata.is_dir() {
-            return Err(FileError::Folder);
+            return Err(FileError::Directory);
         }
         if metadata.len() > MAX_BYTES {
             return Err(FileError::TooLarge);
@@ -108,7 +108,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let error = |path: &Path| GivenFile::open(path).and_then(GivenFile::read).unwrap_err();
-        assert!(matches!(error(dir.path()), FileError::Folder));
+        assert!(matches!(error(dir.path()), FileError::Directory));
         assert!(matches!(error(Path::new("/dev/zero")), FileError::TooLarge));
         let large = File::create(path("large")).unwrap();
         large.set_len(100 << 20).unwrap();

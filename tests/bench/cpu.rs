@@ -6,7 +6,7 @@ use std::fs;
 /// The length of a clock tick in `/proc/PID/stat`, in ms.
 const TICK_MS: f64 = 10.0;
 
-/// The processor time of a process so far, in ms.
+/// The CPU time of a process so far, in ms.
 pub fn of(pid: i32) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let fields = stat.rsplit(") ").next().context("no fields")?;
@@ -15,7 +15,7 @@ pub fn of(pid: i32) -> Result<f64> {
     Ok(times.iter().sum::<f64>() * TICK_MS)
 }
 
-/// The processor time of this process so far, in ms.
+/// The CPU time of this process so far, in ms.
 pub fn own() -> Result<f64> {
     of(i32::try_from(std::process::id())?)
 }

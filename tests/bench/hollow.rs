@@ -108,7 +108,7 @@ fn attach(fleet: &Fleet, host: &Host, workers: usize) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
-/// The managers' memory, and their processor time while nothing changes.
+/// The managers' memory, and their CPU time while nothing changes.
 fn rest(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
     interrupt::wait(REST)?;
     let leader = rig.world.leader()?;
@@ -117,7 +117,7 @@ fn rest(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
     let work = || pids.iter().map(|pid| cpu::of(*pid)).collect::<Result<Vec<_>>>();
     let (before, own) = (work()?, cpu::own()?);
     interrupt::wait(REST)?;
-    // Converts processor time to per cent of one core.
+    // Converts CPU time to per cent of one core.
     let share = |ms: f64| ms / REST.as_secs_f64() / 10.0;
     let shares =
         work()?.iter().zip(&before).map(|(after, before)| short(share(after - before))).collect::<Vec<_>>();

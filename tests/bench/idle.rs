@@ -23,7 +23,7 @@ const MEASURED_FOR: Duration = Duration::from_secs(88);
 /// The pause before that measurement.
 const WARM_UP: Duration = Duration::from_secs(15);
 const GOAL_BYTES: f64 = 200.0;
-/// Goals in percent of a processor.
+/// Goals in percent of a CPU.
 const GOAL_CHECKS: f64 = 0.2;
 const GOAL_MANAGER: f64 = 0.5;
 const ETHERNET_HEADER: u64 = 14;
@@ -34,7 +34,7 @@ struct Usage {
     memory: f64,
     /// The memory of its child processes (containerd), in MB.
     children: f64,
-    /// Its processor time so far, in ms.
+    /// Its CPU time so far, in ms.
     work: f64,
     /// Bytes sent and received on eth0 so far.
     traffic: f64,
@@ -61,7 +61,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// The processor time of three managers: a leader that sends heartbeats, and two followers that answer them.
+/// The CPU time of three managers: a leader that sends heartbeats, and two followers that answer them.
 pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
     let hosts = rig.managers()?;
     let mut shares = manager_shares(&hosts.iter().collect::<Vec<_>>())?;
@@ -77,7 +77,7 @@ pub fn percents(shares: &[f64]) -> String {
     format!("{} %", shown.join(" / "))
 }
 
-/// The share of a processor that each daemon needs, in percent.
+/// The share of a CPU that each daemon needs, in percent.
 pub fn manager_shares(hosts: &[&Host]) -> Result<Vec<f64>> {
     wait(WARM_UP)?;
     let used = || hosts.iter().map(|host| work(host.daemon_pid()?)).collect::<Result<Vec<f64>>>();
@@ -86,8 +86,8 @@ pub fn manager_shares(hosts: &[&Host]) -> Result<Vec<f64>> {
     Ok(before.iter().zip(used()?).map(|(before, after)| share(*before, after, MEASURED_FOR)).collect())
 }
 
-/// Measures the traffic by which a node checks the data path to others, and the processor time that the checks add to a worker.
-/// `without`: its share of a processor while it has no endpoint, and so no data path to check.
+/// Measures the traffic by which a node checks the data path to others, and the CPU time that the checks add to a worker.
+/// `without`: its share of a CPU while it has no endpoint, and so no data path to check.
 fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
     let first = hosts.first().context("a host")?;
     first.ctl("network create --attachable checked")?.ok()?;
@@ -123,7 +123,7 @@ fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
     ])
 }
 
-/// The share of a processor, in percent. `before` and `after`: the processor time so far, in ms.
+/// The share of a CPU, in percent. `before` and `after`: the CPU time so far, in ms.
 fn share(before: f64, after: f64, time: Duration) -> f64 {
     (after - before) / (time.as_secs_f64() * 10.0)
 }

@@ -155,7 +155,7 @@ impl Program {
         serde_json::from_str(&line).with_context(|| format!("{word}: the program said {line:?}"))
     }
 
-    /// Waits until the program uses no more processor time: after a fill it checks the tables again.
+    /// Waits until the program uses no more CPU time: after a fill it checks the tables again.
     fn wait_until_idle(&self) -> Result<()> {
         let mut last = String::new();
         within(Duration::from_secs(60), "the program rests", || {

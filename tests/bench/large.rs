@@ -103,10 +103,11 @@ fn tails(host: &Host) -> Result<Row> {
     Ok(row.beside("no snapshot", otherwise.tail("ms"), ratio).goal("ratio of p99 ≤ 3", ratio <= TAIL_GOAL))
 }
 
-/// Returns the times at which new files appeared in a folder.
-fn watch_new_files(folder: &Path, time: Duration) -> Result<Vec<Instant>> {
+/// Returns the times at which new files appeared in a directory.
+fn watch_new_files(directory: &Path, time: Duration) -> Result<Vec<Instant>> {
     let names = || -> Result<BTreeSet<String>> {
-        let entries = fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+        let entries =
+            fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
         let names = entries.filter_map(|e| e.ok()?.file_name().into_string().ok());
         Ok(names.filter(|name| !name.starts_with('.') && !name.contains("tmp")).collect())
     };

@@ -178,7 +178,7 @@ pub fn wait_for(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<(
     let begun = Instant::now();
     while !is_so()? {
         ensure!(begun.elapsed() < LIMIT, "not within {} s: {what}", LIMIT.as_secs());
-        // Polling takes processor time from the containers. So the pause grows to 1 % of the time so far, which is exact enough.
+        // Polling takes CPU time from the containers. So the pause grows to 1 % of the time so far, which is exact enough.
         interrupt::wait(LOOK_EVERY.max(begun.elapsed() / 100))?;
     }
     Ok(())
@@ -226,9 +226,9 @@ pub fn idle_on_network(rig: &Rig) -> Result<Vec<Row>> {
     )])
 }
 
-/// Measures what a hundred services that run add to the processor time of each idle manager, in percent of a processor.
+/// Measures what a hundred services that run add to the CPU time of each idle manager, in percent of a CPU.
 ///
-/// From one minute to the next, the processor time of the same heartbeats changes by as much as the goal. So a second cluster without
+/// From one minute to the next, the CPU time of the same heartbeats changes by as much as the goal. So a second cluster without
 /// services is measured at the same times, and the earlier figures are scaled by its change.
 fn added_by_idle_services(rig: &Rig, network: Option<&str>) -> Result<Vec<f64>> {
     let (hosts, control) = (rig.managers()?, rig.second_managers()?);

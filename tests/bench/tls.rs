@@ -100,7 +100,7 @@ fn turn(manager: &mut ServerConnection, mut asked: &[u8], answer: &mut Vec<u8>) 
     Ok(())
 }
 
-/// The processor time of this thread so far.
+/// The CPU time of this thread so far.
 fn own_time() -> Result<Duration> {
     Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?))
 }

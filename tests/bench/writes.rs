@@ -66,7 +66,7 @@ fn profile(rig: &Rig, wrapper: &[&str], words: &str) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Measures the processor time of a write. It depends less than the rate on what else runs on the machine's few cores.
+/// Measures the CPU time of a write. It depends less than the rate on what else runs on the machine's few cores.
 pub fn costs(rig: &Rig) -> Result<Vec<Row>> {
     rig.ours().iter().for_each(|host| host.start_under(&[]));
     let hosts = rig.managers()?;
@@ -121,7 +121,7 @@ impl Sides {
         })
     }
 
-    /// Compares the processor time of the managers and of the client with etcd's.
+    /// Compares the CPU time of the managers and of the client with etcd's.
     fn cost(&self, clients: usize, [ours, theirs]: [&[i32]; 2]) -> Result<[Row; 2]> {
         let [mut managers, mut client, mut members, mut etcd_client] =
             std::array::from_fn(|_| Sample::default());
@@ -160,7 +160,7 @@ impl Sides {
     }
 }
 
-/// Adds the processor time of one write, in µs: for the processes `pids`, and for this process.
+/// Adds the CPU time of one write, in µs: for the processes `pids`, and for this process.
 fn add_cost(
     pids: &[i32],
     of_processes: &mut Sample,

@@ -41,8 +41,8 @@ const MEASURE_EVERY: Duration = Duration::from_millis(500);
 /// The hosts whose sandboxes send datagrams all the time.
 const TALKERS: [usize; 3] = [1, 4, 5];
 
-/// The folder for histories that are not linearizable.
-fn history_folder() -> PathBuf {
+/// The directory for histories that are not linearizable.
+fn history_directory() -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("chaos")
 }
 
@@ -218,8 +218,8 @@ fn check_recorded_history(workload: &Workload, seed: u64) -> Result<()> {
             Ok(())
         }
         Err(violations) => {
-            std::fs::create_dir_all(history_folder())?;
-            let file = history_folder().join(format!("history-{seed}.jsonl"));
+            std::fs::create_dir_all(history_directory())?;
+            let file = history_directory().join(format!("history-{seed}.jsonl"));
             history.save(&file)?;
             let texts: Vec<String> = violations.iter().map(Violation::to_string).collect();
             bail!(

@@ -20,7 +20,7 @@ const RECONNECT: &str = "ip link set eth0 up && ip route add default via 10.88.0
 const LASTS: (usize, usize) = (1, 9);
 /// The time for the stack to be whole again.
 const HEALS: Duration = Duration::from_secs(90);
-/// Each check starts a dozen clients, which take processor time from the cluster.
+/// Each check starts a dozen clients, which take CPU time from the cluster.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Without a health check, a container gets connections as soon as it has started, which may be before its program listens.
 const SERVICE: &str = r#"

@@ -15,7 +15,7 @@ const NETWORKS: usize = 100;
 const SANDBOXES: usize = 100;
 const NETWORKS_PER_SANDBOX: usize = 10;
 
-/// Returns the paths of the passphrase and of the backup, in a folder that every host sees.
+/// Returns the paths of the passphrase and of the backup, in a directory that every host sees.
 fn backup_paths(w: &World) -> Result<(PathBuf, PathBuf)> {
     let secret = w.dir().join("passphrase");
     std::fs::write(&secret, "correct horse battery\n")?;

@@ -47,7 +47,7 @@ fn data_path_port_in_use_is_named() {
 }
 
 #[test]
-fn second_daemon_on_the_same_folders_is_refused() {
+fn second_daemon_on_the_same_directories_is_refused() {
     scenario(Setup::hosts(1), |w| {
         w.form(&[])?;
         let h1 = w.host(1);

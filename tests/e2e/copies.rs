@@ -1,11 +1,11 @@
-//! Tests state folders that were copied to another host, and one that lost its Raft log.
+//! Tests state directories that were copied to another host, and one that lost its Raft log.
 
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use swarm_tests::{Host, Setup, create_network, eventually, scenario, view, within};
 
-/// Copies the whole state folder, as cloning a virtual machine's disk would.
+/// Copies the whole state directory, as cloning a virtual machine's disk would.
 fn copy_state(from: &Host, to: &Host) -> Result<()> {
     let mut cp = Command::new("cp");
     cp.arg("-a").arg(from.state_dir()).arg(to.state_dir());

@@ -268,7 +268,7 @@ fn busy_hosts_are_no_finding() {
         let sandboxes = with_sandboxes(w)?;
         let (server, client) = (&sandboxes[2], &sandboxes[0]);
         let seconds = WATCHED.as_secs();
-        // More programs than processors, and as much traffic as the hosts can send.
+        // More programs than CPUs, and as much traffic as the hosts can send.
         for host in w.hosts() {
             let burn = format!(
                 "for i in 1 2; do timeout {seconds} sh -c 'while :; do :; done' & done >/dev/null 2>&1"

@@ -182,7 +182,7 @@ fn rebooted_host_can_use_its_networks_again() {
         all_ping(&[&a, &b])?;
         let child = w.host(2).ctl_command(&["info"])?.stdout(Stdio::null()).status()?;
         ensure!(child.success());
-        // Only the state folder survives a reboot. Sandboxes, namespaces and runtime files are gone.
+        // Only the state directory survives a reboot. Sandboxes, namespaces and runtime files are gone.
         w.host(2).kill()?;
         w.host(2).sh("kill -9 $(pgrep -x sleep); true")?.ok()?;
         w.host(2).clear_run_dir()?;

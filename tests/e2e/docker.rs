@@ -451,7 +451,7 @@ fn stopped_container_starts_on_a_network_created_again() {
 }
 
 /// systemd listens on the socket of a stopped engine and starts the engine for the first connection, so swarmd must not connect.
-/// Although swarmd's unit may write to its own folders only, a started engine must find swarmd's socket.
+/// Although swarmd's unit may write to its own directories only, a started engine must find swarmd's socket.
 #[test]
 fn stopped_engine_is_not_started_by_swarmd() {
     scenario(Setup::hosts(1).booted(), |w| {

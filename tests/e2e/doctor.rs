@@ -168,10 +168,10 @@ fn forms_of(secret: &[u8]) -> Vec<String> {
     String::from_utf8(secret.to_vec()).into_iter().chain([hex, list.join(",")]).collect()
 }
 
-/// The contents of the key files in a folder and below it. Of a PEM file: the first line of the private key.
-fn keys_below(folder: &Path) -> Result<Vec<Vec<u8>>> {
+/// The contents of the key files in a directory and below it. Of a PEM file: the first line of the private key.
+fn keys_below(directory: &Path) -> Result<Vec<Vec<u8>>> {
     let mut keys = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
             keys.extend(keys_below(&path)?);

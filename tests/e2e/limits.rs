@@ -14,7 +14,7 @@ fn open_descriptors(host: &Host) -> Result<usize> {
     Ok(fs::read_dir(format!("/proc/{}/fd", host.daemon_pid()?))?.count())
 }
 
-/// Processor time so far, in clock ticks.
+/// CPU time so far, in clock ticks.
 fn cpu_ticks(host: &Host) -> Result<u64> {
     let stat = fs::read_to_string(format!("/proc/{}/stat", host.daemon_pid()?))?;
     let after_name = stat.rsplit(") ").next().context("no fields")?;

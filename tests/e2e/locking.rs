@@ -301,7 +301,7 @@ fn gossip_keys(host: &Host) -> Result<Vec<Vec<u8>>> {
     Ok(keys.into_iter().map(|key| key.secret).collect())
 }
 
-/// Which of these secrets are in a file of the state folder, in which form.
+/// Which of these secrets are in a file of the state directory, in which form.
 fn readable(host: &Host, secrets: &[(String, Vec<u8>)]) -> Result<Vec<String>> {
     let all = read_files(&host.state_dir())?;
     ensure!(all.len() > 4, "{} files only", all.len());

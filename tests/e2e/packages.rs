@@ -33,7 +33,7 @@ fn sh(script: &str, files: &[&Path]) -> Result<String> {
     run(command, LIMIT)?.ok()
 }
 
-/// Builds the packages below the target folder, once for all tests.
+/// Builds the packages below the target directory, once for all tests.
 fn packages() -> Result<&'static Packages> {
     static MADE: OnceLock<Result<Packages, String>> = OnceLock::new();
     MADE.get_or_init(|| build_packages().map_err(|e| format!("{e:#}")))
@@ -177,7 +177,7 @@ fn check_rpm_in_an_image_build(host: &Host, rpm: &Path) -> Result<()> {
 }
 
 /// The package is checked with small programs instead of the daemon's, because lintian needs a minute for a debug build. lintian
-/// leaves temporary files, so they go to the target folder.
+/// leaves temporary files, so they go to the target directory.
 #[test]
 fn lintian_finds_no_error() {
     let look = || {

@@ -9,21 +9,21 @@ use swarm_tests::{
     Host, Setup, World, create_network, eventually, scenario, view, wait_until_writable, within,
 };
 
-/// Replaces a folder by a copy of another one.
+/// Replaces a directory by a copy of another one.
 fn copy(from: &str, to: &str, host: &Host) -> Result<()> {
     host.sh(&format!("rm -rf {to} && cp -a {from} {to}"))?.ok().map(drop)
 }
 
-/// A copy of the state folder, or of a folder in it.
+/// A copy of the state directory, or of a directory in it.
 struct SavedState<'w> {
     host: &'w Host,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl<'w> SavedState<'w> {
-    /// Copies the folder `part`, or the whole state folder if `part` is empty. The daemon is killed for that, and started again.
+    /// Copies the directory `part`, or the whole state directory if `part` is empty. The daemon is killed for that, and started again.
     fn take(host: &'w Host, part: &str) -> Result<Self> {
-        let saved = Self { host, folder: host.state_dir().join(part) };
+        let saved = Self { host, directory: host.state_dir().join(part) };
         host.kill()?;
         copy(&saved.present(), &saved.saved(), host)?;
         host.start()?;
@@ -31,14 +31,14 @@ impl<'w> SavedState<'w> {
     }
 
     fn present(&self) -> String {
-        self.folder.display().to_string().trim_end_matches('/').to_owned()
+        self.directory.display().to_string().trim_end_matches('/').to_owned()
     }
 
     fn saved(&self) -> String {
         format!("/run/saved-{}", self.host.name)
     }
 
-    /// The daemon must not run. `reboots`: the run folder is emptied, as it is when a host is booted.
+    /// The daemon must not run. `reboots`: the run directory is emptied, as it is when a host is booted.
     fn restore(&self, reboots: bool) -> Result<()> {
         copy(&self.saved(), &self.present(), self.host)?;
         if reboots {

@@ -181,7 +181,7 @@ fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
     });
 }
 
-/// Checks that only the owner can read the keys in this folder and below it. Returns how many there are.
+/// Checks that only the owner can read the keys in this directory and below it. Returns how many there are.
 fn check_keys_below(dir: &Path) -> Result<usize> {
     let mut keys = 0;
     for entry in fs::read_dir(dir)? {
@@ -192,8 +192,8 @@ fn check_keys_below(dir: &Path) -> Result<usize> {
             let mode =
                 |path: &Path| Ok::<_, std::io::Error>(fs::metadata(path)?.permissions().mode() & 0o777);
             ensure!(mode(&path)? == 0o600, "{} is {:o}", path.display(), mode(&path)?);
-            let folder = path.parent().context("a folder")?;
-            ensure!(mode(folder)? == 0o700, "{} is {:o}", folder.display(), mode(folder)?);
+            let directory = path.parent().context("a directory")?;
+            ensure!(mode(directory)? == 0o700, "{} is {:o}", directory.display(), mode(directory)?);
             keys += 1;
         }
     }
@@ -206,7 +206,7 @@ fn only_their_owner_can_read_key_files() {
         w.form(&[])?;
         let h1 = w.host(1);
         let mode = fs::metadata(h1.state_dir())?.permissions().mode() & 0o777;
-        ensure!(mode == 0o700, "the state folder is {mode:o}");
+        ensure!(mode == 0o700, "the state directory is {mode:o}");
         let keys = check_keys_below(&h1.state_dir())?;
         ensure!(keys >= 2, "{keys} keys: the node's and the store's were expected");
         Ok(())

@@ -32,8 +32,8 @@ impl Page {
         get(host, server, path, "")?.read_to_string(&mut opened)?;
         let cookie = opened.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
         let cookie = format!("Cookie: {}\r\n", cookie.with_context(|| format!("no cookie: {opened}"))?);
-        let (folder, _) = path.split_once('/').context("no folder")?;
-        let stream = BufReader::new(get(host, server, &format!("{folder}/live"), &cookie)?);
+        let (directory, _) = path.split_once('/').context("no directory")?;
+        let stream = BufReader::new(get(host, server, &format!("{directory}/live"), &cookie)?);
         Ok(Self { command, stream })
     }
 

@@ -70,7 +70,7 @@ fn networks_outlast_the_systemd_service() {
         use_daemons(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
         let (a, b) = (h1.run("a2", "--network my_net")?, h2.run("b2", "--network my_net")?);
-        // The daemon can write only to its own folders, but commands in sandboxes can write wherever the host can.
+        // The daemon can write only to its own directories, but commands in sandboxes can write wherever the host can.
         let daemon = property(h2, "MainPID")?;
         let writable = |path: &str| h2.sh(&format!("nsenter -t {daemon} -m test -w {path}"));
         writable("/usr")?.fails()?;

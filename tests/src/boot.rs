@@ -32,7 +32,7 @@ echo 0 >"/run/groups/$GROUP/cgroup.procs"
 setsid unshare --pid --fork --kill-child --mount --cgroup --mount-proc sh -c "$INIT" </dev/null >"$LOG" 2>&1 &
 "#;
 
-/// Hides the folders of the machine to which systemd and the daemon would write, and starts systemd.
+/// Hides the directories of the machine to which systemd and the daemon would write, and starts systemd.
 const INIT: &str = r#"
 set -e
 mount --make-rshared /
@@ -63,7 +63,7 @@ mkdir /run/dpkg
 mount --bind /var/lib/dpkg /run/dpkg
 own /usr /usr
 own /etc /etc
-for folder in /var/lib /var/cache /var/log /usr/lib/systemd/system /etc/systemd/system; do mount -t tmpfs tmpfs "$folder"; done
+for directory in /var/lib /var/cache /var/log /usr/lib/systemd/system /etc/systemd/system; do mount -t tmpfs tmpfs "$directory"; done
 mkdir /var/lib/dpkg
 own /run/dpkg /var/lib/dpkg
 rm -f /etc/resolv.conf /usr/sbin/policy-rc.d

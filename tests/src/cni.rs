@@ -5,7 +5,7 @@ use crate::run::Output;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-/// The folder of the standard plugins in Debian's package `containernetworking-plugins`.
+/// The directory of the standard plugins in Debian's package `containernetworking-plugins`.
 const STANDARD_PLUGINS: &str = "/usr/lib/cni";
 
 pub struct Runtime<'h> {

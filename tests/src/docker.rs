@@ -155,8 +155,8 @@ pub fn image(world: &Path) -> Result<PathBuf> {
     if tar.exists() {
         return Ok(tar);
     }
-    for folder in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
-        fs::create_dir_all(root.join(folder))?;
+    for directory in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
+        fs::create_dir_all(root.join(directory))?;
     }
     fs::copy("/bin/busybox", root.join("bin/busybox")).context("no /bin/busybox (package busybox-static)")?;
     for applet in ["sh", "sleep", "ping", "nslookup", "ip", "hostname", "cat", "nc", "httpd", "wget", "true"]
@@ -180,7 +180,7 @@ fn remove_cgroups(name: &str) -> bool {
     })
 }
 
-/// Removes folders only: the files of a cgroup cannot be removed and disappear with it.
+/// Removes directories only: the files of a cgroup cannot be removed and disappear with it.
 fn remove_tree(group: &Path) {
     let entries = fs::read_dir(group).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).filter(|path| path.is_dir()).for_each(|path| remove_tree(&path));

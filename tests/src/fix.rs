@@ -96,6 +96,6 @@ fn names(finding: &Value, command: &str) -> bool {
 /// Runs a line in a shell that finds `swarmctl` and the engine's client.
 pub fn run_as_operator(host: &Host, command: &str) -> Result<Output> {
     let programs = binary("swarmctl")?;
-    let programs = Path::new(&programs).parent().context("swarmctl is in no folder")?;
+    let programs = Path::new(&programs).parent().context("swarmctl is in no directory")?;
     host.sh(&format!("PATH={}:/usr/bin:$PATH; {command}", programs.display()))
 }

@@ -247,7 +247,7 @@ impl Host {
         view::object(&self.ctl(&format!("network inspect -v --format json {reference}"))?.ok()?)
     }
 
-    /// Names of the folders in the state folder that only a member of a cluster has, without empty ones.
+    /// Names of the directories in the state directory that only a member of a cluster has, without empty ones.
     pub fn membership_on_disk(&self) -> Vec<String> {
         let full = |p: &PathBuf| fs::read_dir(p).is_ok_and(|mut entries| entries.next().is_some());
         let names = ["certificates", "raft", "worker"];

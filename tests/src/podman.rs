@@ -14,7 +14,7 @@ const APPLETS: [&str; 6] = ["sh", "sleep", "ping", "ip", "cat", "nslookup"];
 pub struct Podman<'h> {
     host: &'h Host,
     environment: String,
-    /// The folder with the network configurations.
+    /// The directory with the network configurations.
     pub networks: String,
 }
 

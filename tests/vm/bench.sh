@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures encryption between two virtual machines: throughput and the time to the first ping, both compared with an unencrypted
-# network, and pings lost while keys change. PAIRS (5) and ROTATIONS (100) set how often. The processors are emulated, and so are
+# network, and pings lost while keys change. PAIRS (5) and ROTATIONS (100) set how often. The CPUs are emulated, and so are
 # AES instructions: only the ratios mean something, not the speeds.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the worker's kernel tests of ESP and of the guard in a virtual machine, where none of them is skipped. The
 # tests of the fast path run here too, because this kernel is older than that of most machines.
-# TEST_DIR: the folder of the test programs (default: target/debug/deps).
+# TEST_DIR: the directory of the test programs (default: target/debug/deps).
 . "$(dirname "$0")/lib.sh"
 programs=()
 tests=(kernel_esp kernel_guard kernel_slice)

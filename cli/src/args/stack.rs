@@ -129,5 +129,5 @@ pub struct ExportArgs {
     pub force: bool,
     /// Output directory; gets one file per stack and one per config
     #[arg(value_name = "DIR", default_value = ".", value_parser = path())]
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }

@@ -147,19 +147,19 @@ mod tests {
     #[test]
     fn address_works_once_and_its_cookie_opens_the_page() {
         let mut gate = Gate::new();
-        let (path, folder) = (gate.path(), gate.base_path());
+        let (path, directory) = (gate.path(), gate.base_path());
         let cookie = admit(&mut gate);
         assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
-        assert!(cookie.contains(&format!("Path={folder};")), "{cookie}");
+        assert!(cookie.contains(&format!("Path={directory};")), "{cookie}");
         let cookie = cookie.split(';').next().unwrap();
 
         assert_eq!(code(get(&mut gate, &path, &[])), 403, "the address worked twice");
         assert_ne!(gate.path(), path, "there is no address for another browser");
-        assert_eq!(code(get(&mut gate, &folder, &[])), 403);
-        assert_eq!(code(get(&mut gate, &folder, &[("cookie", "swarmctl=0")])), 403);
+        assert_eq!(code(get(&mut gate, &directory, &[])), 403);
+        assert_eq!(code(get(&mut gate, &directory, &[("cookie", "swarmctl=0")])), 403);
         let both = format!("other=1; {cookie}");
-        assert_eq!(get(&mut gate, &folder, &[("cookie", &both)]), Access::Permitted(String::new()));
-        let live = format!("{folder}live");
+        assert_eq!(get(&mut gate, &directory, &[("cookie", &both)]), Access::Permitted(String::new()));
+        let live = format!("{directory}live");
         assert_eq!(get(&mut gate, &live, &[("cookie", cookie)]), Access::Permitted("live".into()));
         let next = gate.path();
         assert_eq!(get(&mut gate, &next, &[("cookie", cookie)]), Access::Known);
@@ -201,13 +201,13 @@ mod tests {
     #[test]
     fn another_page_may_link_to_the_address_but_not_embed_it() {
         let mut gate = Gate::new();
-        let (path, folder) = (gate.path(), gate.base_path());
+        let (path, directory) = (gate.path(), gate.base_path());
         let refused = Access::Refused(StatusCode::FORBIDDEN, FROM_ANOTHER_PAGE);
         let as_a = |dest| [("sec-fetch-site", "cross-site"), ("sec-fetch-dest", dest)];
         assert_eq!(get(&mut gate, &path, &as_a("image")), refused);
         assert_eq!(get(&mut gate, &path, &as_a("iframe")), refused);
         assert!(matches!(get(&mut gate, &path, &as_a("document")), Access::Admitted { .. }));
-        assert_eq!(get(&mut gate, &folder, &as_a("document")), refused);
+        assert_eq!(get(&mut gate, &directory, &as_a("document")), refused);
     }
 
     #[test]

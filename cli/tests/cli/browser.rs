@@ -170,10 +170,10 @@ impl Browser {
 
     /// Saves a screenshot in the directory that the variable `SCREENSHOTS` names. Does nothing if the variable is not set.
     pub async fn picture(&mut self, name: &str) {
-        let Some(folder) = std::env::var_os("SCREENSHOTS") else { return };
+        let Some(directory) = std::env::var_os("SCREENSHOTS") else { return };
         let png = self.call("Page.captureScreenshot", json!({})).await;
         let png = base64::engine::general_purpose::STANDARD.decode(png["data"].as_str().unwrap()).unwrap();
-        std::fs::write(PathBuf::from(folder).join(format!("{name}.png")), png).unwrap();
+        std::fs::write(PathBuf::from(directory).join(format!("{name}.png")), png).unwrap();
     }
 
     /// Errors, violations of the content security policy and dialogs since the start.
@@ -198,7 +198,7 @@ fn program() -> PathBuf {
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path)
-        .flat_map(|folder| NAMES.map(|name| folder.join(name)))
+        .flat_map(|directory| NAMES.map(|name| directory.join(name)))
         .find(|file| file.is_file());
     found.expect("no Chromium: install the package chromium, or name the program in CHROMIUM")
 }

@@ -80,11 +80,11 @@ async fn page_is_served_to_the_browser_that_opened_its_address() {
     let cookie = header(&opened, "set-cookie").split(';').next().unwrap();
     let cookie = format!("Cookie: {cookie}\r\n");
     let site = format!("http://{}", page.address.split('/').nth(2).unwrap());
-    let folder = format!("{site}{}", header(&opened, "location"));
+    let directory = format!("{site}{}", header(&opened, "location"));
 
     assert!(get(&page.address, "").await.starts_with("HTTP/1.1 403"), "the address worked twice");
-    assert!(get(&folder, "").await.starts_with("HTTP/1.1 403"));
-    let html = get(&folder, &cookie).await;
+    assert!(get(&directory, "").await.starts_with("HTTP/1.1 403"));
+    let html = get(&directory, &cookie).await;
     assert!(html.starts_with("HTTP/1.1 200") && html.contains("<!doctype html>"), "{html}");
     for answer in [&opened, &html] {
         let policy = header(answer, "content-security-policy");
@@ -94,7 +94,7 @@ async fn page_is_served_to_the_browser_that_opened_its_address() {
         );
         assert_eq!(header(answer, "cache-control"), "no-store");
     }
-    assert!(get(&format!("{folder}nope"), &cookie).await.starts_with("HTTP/1.1 404"));
+    assert!(get(&format!("{directory}nope"), &cookie).await.starts_with("HTTP/1.1 404"));
 
     let another = get(&page.next_address().await, "").await;
     assert!(another.starts_with("HTTP/1.1 303"), "{another}");
@@ -123,8 +123,8 @@ async fn stream_sends_everything_once_and_then_changes() {
     let page = Page::start(&daemon).await;
     let opened = get(&page.address, "").await;
     let cookie = format!("Cookie: {}\r\n", header(&opened, "set-cookie").split(';').next().unwrap());
-    let (folder, _) = page.address.rsplit_once('/').unwrap();
-    let stream = BufReader::new(send(&format!("{folder}/live"), &cookie).await);
+    let (directory, _) = page.address.rsplit_once('/').unwrap();
+    let stream = BufReader::new(send(&format!("{directory}/live"), &cookie).await);
     let mut messages = Messages(stream.lines());
 
     let whole = messages.next().await;

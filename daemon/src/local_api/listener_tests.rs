@@ -13,7 +13,7 @@ const LONG: Duration = Duration::from_secs(20);
 
 /// A listening socket in its own directory, and the stream of connections it accepts.
 fn open(limits: ConnectionLimits) -> (TempDir, PathBuf, impl Stream<Item = LocalConnection> + Unpin) {
-    let dir = tempfile::tempdir().expect("cannot create a temporary folder");
+    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let path = dir.path().join("socket");
     let inside = accept_connections(UnixListener::bind(&path).expect("cannot bind the socket"), limits)
         .map(|connection| connection.expect("accepting a connection failed"));

@@ -155,7 +155,7 @@ mod tests {
         let _held = lock_readable_file(&run);
         let first = DirectoryLocks::acquire(&state, &run).unwrap();
         assert_eq!([mode(&state.join(FILE)), mode(&run.join(FILE))], [0o600; 2]);
-        assert!(DirectoryLocks::acquire(&other, &run).is_err(), "two daemons share a run-time folder");
+        assert!(DirectoryLocks::acquire(&other, &run).is_err(), "two daemons share a run-time directory");
         drop(first);
         DirectoryLocks::acquire(&other, &run).unwrap();
     }

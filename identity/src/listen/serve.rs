@@ -59,5 +59,5 @@ fn serve_unauthenticated(
         }
         runtime.shutdown_background();
     };
-    std::thread::Builder::new().name("strangers".to_owned()).spawn(work).map(drop)
+    std::thread::Builder::new().name("unauthenticated".to_owned()).spawn(work).map(drop)
 }

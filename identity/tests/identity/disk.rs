@@ -16,7 +16,7 @@ struct State {
 
 impl State {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().expect("a folder") }
+        Self { dir: tempfile::tempdir().expect("a directory") }
     }
 
     fn certificates(&self) -> PathBuf {
@@ -98,7 +98,7 @@ fn interrupted_store_leaves_the_old_identity() {
     let swap = state.dir.path().join(".certificates.swap");
     let files = ["swarm-root-ca.crt", "swarm-node.crt", "swarm-node.key"];
     for written in 0..=files.len() {
-        fs::create_dir(&swap).expect("a folder");
+        fs::create_dir(&swap).expect("a directory");
         for name in &files[..written] {
             fs::write(swap.join(name), "half a fi").expect("written");
         }

@@ -47,9 +47,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Sorted by name, so that the result does not depend on the file system.
-fn protos(folder: &Path) -> Result<Vec<PathBuf>, std::io::Error> {
+fn protos(directory: &Path) -> Result<Vec<PathBuf>, std::io::Error> {
     let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<_, std::io::Error>>()?;
+        std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<Result<_, std::io::Error>>()?;
     files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));
     files.sort();
     Ok(files)

@@ -237,7 +237,7 @@ fn remove_cgroups(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes folders only: the files of a cgroup cannot be removed and disappear with it.
+/// Removes directories only: the files of a cgroup cannot be removed and disappear with it.
 fn remove_tree(group: &Path) {
     let entries = fs::read_dir(group).into_iter().flatten().flatten();
     entries.map(|e| e.path()).filter(|p| p.is_dir()).for_each(|p| remove_tree(&p));

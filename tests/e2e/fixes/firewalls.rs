@@ -96,8 +96,8 @@ fn iptables_rules_let_the_named_nodes_through_only() {
     });
 }
 
-/// Lets a host change a folder of /etc without changing the machine's.
-fn own_folder(host: &Host, name: &str) -> Result<()> {
+/// Lets a host change a directory of /etc without changing the machine's.
+fn own_directory(host: &Host, name: &str) -> Result<()> {
     let script = format!(
         "mkdir -p /run/own/{name} /run/work/{name} && mount -t overlay overlay \
          -o lowerdir=/etc/{name},upperdir=/run/own/{name},workdir=/run/work/{name} /etc/{name}"
@@ -111,7 +111,7 @@ fn ufw_lets_the_named_nodes_through_only() {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
-        own_folder(h2, "ufw")?;
+        own_directory(h2, "ufw")?;
         // The second rule may be what keeps the packets out, so the fix's rule has to come before it.
         h2.sh("ufw --force enable && ufw allow 7946 && ufw deny 4789/udp")?.ok()?;
         Fix::new("data-path-silent", commands::ufw_allow(Direction::In, VXLAN, &addresses(&[1, 3])))
@@ -143,7 +143,7 @@ fn firewalld_lets_the_named_nodes_through_only() {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
-        own_folder(h2, "firewalld")?;
+        own_directory(h2, "firewalld")?;
         let start = "mkdir -p /run/dbus && dbus-daemon --system --fork --nopidfile; \
                      (setsid firewalld --nofork --nopid </dev/null >/dev/null 2>&1 &)";
         h2.sh(start)?.ok()?;

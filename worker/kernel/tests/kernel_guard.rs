@@ -162,7 +162,7 @@ fn changed_elements_of_the_guard_are_repaired() {
     must(ns, &format!("nft delete element inet {GUARD_TABLE} members {{ 4097 . 192.0.2.2 }}"));
     eventually("the member is back", || listed() == before);
     must(ns, &format!("nft add element inet {GUARD_TABLE} members {{ 4097 . 192.0.2.3 }}"));
-    eventually("the stranger is gone", || listed() == before);
+    eventually("the outsider is gone", || listed() == before);
     must(&a, "ping -c 1 -W 1 10.0.1.3");
 }
 

@@ -72,7 +72,7 @@ fn wrong_link_is_replaced_and_foreign_link_is_kept() {
     assert!(link.is_symlink());
     remove(&ours, &plugins);
     assert!(!link.is_symlink());
-    std::fs::write(&others, "no folder").unwrap();
+    std::fs::write(&others, "no directory").unwrap();
     let said = create(&ours, &others.join("plugins")).unwrap_err();
     assert!(said.contains("could not create the plugin link"), "{said}");
 }

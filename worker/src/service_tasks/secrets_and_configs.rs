@@ -145,8 +145,8 @@ mod tests {
         }
         let found = fs::metadata(&path).unwrap();
         assert_eq!((found.uid(), found.gid(), found.mode() & 0o7777), (1000, 50, 0o400));
-        for folder in path.ancestors().skip(1).take(2) {
-            assert_eq!(fs::metadata(folder).unwrap().mode() & 0o7777, 0o700);
+        for directory in path.ancestors().skip(1).take(2) {
+            assert_eq!(fs::metadata(directory).unwrap().mode() & 0o7777, 0o700);
         }
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
     }

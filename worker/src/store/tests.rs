@@ -108,12 +108,12 @@ async fn commands_of_an_earlier_release_are_removed_from_the_disk() {
 #[tokio::test]
 async fn failed_write_is_an_error_and_the_next_one_may_work() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("worker");
-    let (store, _stop, _writer) = started(&folder.join("sandboxes"));
+    let directory = dir.path().join("worker");
+    let (store, _stop, _writer) = started(&directory.join("sandboxes"));
     let ((), change) = store.change(|c| assert!(c.releasing.insert(id(1))));
     let error = store.saved(change).await.unwrap_err();
     assert!(error.to_string().contains("could not write"), "{error}");
-    std::fs::create_dir(&folder).unwrap();
+    std::fs::create_dir(&directory).unwrap();
     let ((), change) = store.change(|c| assert!(c.releasing.insert(id(2))));
     store.saved(change).await.unwrap();
 }

@@ -7,13 +7,13 @@ use crate::{ServicesMode, WorkerConfig};
 #[test]
 fn only_new_members_take_tasks_by_themselves() {
     on_a_host(|host| async move {
-        let config = |folder: &str, services| {
-            let state_dir = host.path().join(folder);
+        let config = |directory: &str, services| {
+            let state_dir = host.path().join(directory);
             WorkerConfig { state_dir, services, ..host.config(&[]) }
         };
         std::fs::create_dir_all(host.path().join("old/worker")).unwrap();
         std::fs::write(host.path().join("old/worker/assignment"), "").unwrap();
-        for (folder, services, expected) in [
+        for (directory, services, expected) in [
             ("new", ServicesMode::Auto, true),
             ("new", ServicesMode::Auto, true),
             ("new", ServicesMode::Off, false),
@@ -21,7 +21,11 @@ fn only_new_members_take_tasks_by_themselves() {
             ("old", ServicesMode::On, true),
             ("old", ServicesMode::Unprivileged, true),
         ] {
-            assert_eq!(takes_tasks(&config(folder, services)).unwrap(), expected, "{folder} {services:?}");
+            assert_eq!(
+                takes_tasks(&config(directory, services)).unwrap(),
+                expected,
+                "{directory} {services:?}"
+            );
         }
     });
 }

@@ -152,8 +152,8 @@ impl Host {
     }
 
     /// The files in a directory of the run directory.
-    pub(super) fn files_in(&self, folder: &str) -> Vec<String> {
-        let entries = std::fs::read_dir(self.dir.join("run").join(folder)).into_iter().flatten().flatten();
+    pub(super) fn files_in(&self, directory: &str) -> Vec<String> {
+        let entries = std::fs::read_dir(self.dir.join("run").join(directory)).into_iter().flatten().flatten();
         entries.map(|entry| entry.file_name().into_string().unwrap()).collect()
     }
 

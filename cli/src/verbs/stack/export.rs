@@ -26,16 +26,17 @@ pub async fn run(args: &ExportArgs) -> Result<(), CliError> {
     if stacks.is_empty() {
         return Err(CliError::NotFound(format!("the swarm at {} has no services", args.from)));
     }
-    let created = std::fs::create_dir_all(&args.folder);
-    created
-        .map_err(|e| CliError::Failed(format!("cannot create directory {}: {e}", args.folder.display())))?;
+    let created = std::fs::create_dir_all(&args.directory);
+    created.map_err(|e| {
+        CliError::Failed(format!("cannot create directory {}: {e}", args.directory.display()))
+    })?;
     for stack in stacks {
         for (name, data) in &stack.files {
             let data = BASE64_STANDARD.decode(data);
             let data = data.map_err(|e| CliError::Failed(format!("cannot decode config \"{name}\": {e}")))?;
-            write(&args.folder.join(name), &data, args.force)?;
+            write(&args.directory.join(name), &data, args.force)?;
         }
-        write(&args.folder.join(format!("{}.yml", stack.stack)), stack.text.as_bytes(), args.force)?;
+        write(&args.directory.join(format!("{}.yml", stack.stack)), stack.text.as_bytes(), args.force)?;
         stack.notes.iter().for_each(|note| say(&format!("{}: {note}", stack.stack)));
     }
     Ok(())

@@ -25,7 +25,7 @@ const NEEDED_FILES: u64 = 64;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Disk {
     /// The state directory.
-    pub folder: String,
+    pub directory: String,
     pub is_manager: bool,
     pub free_bytes: u64,
     pub all_bytes: u64,
@@ -48,24 +48,24 @@ impl DiskCheck {
     /// `disk`: `None` if the file system does not answer.
     pub(super) fn check(&mut self, node: &NodeRef, disk: Option<&Disk>) -> Option<Finding> {
         let disk = disk?;
-        let (host, folder) = (&node.hostname, &disk.folder);
+        let (host, directory) = (&node.hostname, &disk.directory);
         let finding =
-            |code, severity| Finding { object: folder.clone(), ..Finding::on(node, code, severity) };
+            |code, severity| Finding { object: directory.clone(), ..Finding::on(node, code, severity) };
         if disk.is_read_only {
             return Some(Finding {
-                what: format!("The file system under {folder} on {host} is read-only."),
+                what: format!("The file system under {directory} on {host} is read-only."),
                 breaks: disk.breaks(host),
                 fix: format!(
                     "Check the kernel log on {host}. If it shows disk errors, check the file system before anything writes to it, or replace the \
                      disk. If it was mounted read-only by hand, run `{}`",
-                    remount_writable(folder)
+                    remount_writable(directory)
                 ),
                 ..finding("disk-read-only", Severity::Broken)
             });
         }
         if disk.refuses_writes {
             return Some(Finding {
-                what: format!("The file system under {folder} on {host} is read-only after an error."),
+                what: format!("The file system under {directory} on {host} is read-only after an error."),
                 breaks: disk.breaks(host),
                 fix: format!(
                     "Check the kernel log on {host} for the error. Unmount and check the file system, or replace the disk. It cannot be made \
@@ -96,9 +96,9 @@ impl DiskCheck {
         let severity = if is_full { Severity::Broken } else { Severity::Risk };
         let breaks = disk.breaks(host);
         Some(Finding {
-            what: format!("The disk under {folder} on {host} is {state}: {left}."),
+            what: format!("The disk under {directory} on {host} is {state}: {left}."),
             breaks: if is_full { breaks } else { format!("When the disk is full: {breaks}") },
-            fix: format!("Free up space on that disk, or enlarge it. Do not delete anything in {folder}."),
+            fix: format!("Free up space on that disk, or enlarge it. Do not delete anything in {directory}."),
             ..finding(code, severity)
         })
     }
@@ -134,7 +134,13 @@ mod tests {
 
     fn disk(free_mib: u64, all_mib: u64) -> Disk {
         let (free_bytes, all_bytes) = (free_mib * MIB, all_mib * MIB);
-        Disk { folder: "/var/lib/swarmd".into(), is_manager: true, free_bytes, all_bytes, ..Disk::default() }
+        Disk {
+            directory: "/var/lib/swarmd".into(),
+            is_manager: true,
+            free_bytes,
+            all_bytes,
+            ..Disk::default()
+        }
     }
 
     fn severity(check: &mut DiskCheck, disk: &Disk) -> Option<Severity> {

@@ -26,7 +26,7 @@ struct TestMember {
     liveness: Arc<Liveness>,
     /// The file with the number of the member's last run. It exists once the member has begun another run.
     run_file: PathBuf,
-    _folder: Arc<TempDir>,
+    _directory: Arc<TempDir>,
     _stop: DropGuard,
 }
 
@@ -67,13 +67,13 @@ async fn members(count: usize, deaf: usize) -> Vec<TestMember> {
     }
     let roster: Vec<_> =
         bound.iter().enumerate().map(|(member, (.., addr))| (number(member), *addr)).collect();
-    let folder = Arc::new(tempfile::tempdir().unwrap());
+    let directory = Arc::new(tempfile::tempdir().unwrap());
     let given = watch::Sender::new(GossipAssignment { keys: keys(), roster, is_relied_on: false });
     let start = |(member, (datagrams, streams, addr)): (usize, (UdpSocket, TcpListener, SocketAddr))| {
         let (liveness, stop) = (Arc::<Liveness>::default(), CancellationToken::new());
         let me = MemberIdentity { number: number(member), addr, run: 1 };
         let local = LocalMember::new(me, member as u64, liveness.clone());
-        let (run_file, _folder) = (folder.path().join(member.to_string()), folder.clone());
+        let (run_file, _directory) = (directory.path().join(member.to_string()), directory.clone());
         let sockets = Sockets { datagrams, listener: streams };
         let gossiping = gossip(
             local,
@@ -83,7 +83,7 @@ async fn members(count: usize, deaf: usize) -> Vec<TestMember> {
             stop.clone(),
         );
         tokio::spawn(gossiping);
-        TestMember { number: number(member), addr, liveness, run_file, _folder, _stop: stop.drop_guard() }
+        TestMember { number: number(member), addr, liveness, run_file, _directory, _stop: stop.drop_guard() }
     };
     let all = bound.into_iter().enumerate().map(start).collect();
     // Keep these sockets open: from a closed port the sender would get an error, which shows that the host is alive.

@@ -147,7 +147,7 @@ fn disk(config: &WorkerConfig, is_manager: bool) -> Option<Disk> {
     let system = statvfs(state_dir).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(system.fragment_size());
     Some(Disk {
-        folder: state_dir.display().to_string(),
+        directory: state_dir.display().to_string(),
         is_manager,
         free_bytes: bytes(system.blocks_available()),
         all_bytes: bytes(system.blocks()),

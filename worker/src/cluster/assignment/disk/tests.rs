@@ -135,7 +135,7 @@ fn root_key_in_old_file_is_gone_after_one_write() {
 
 /// Both slots of the file, and a record, have keys: as an earlier release leaves them.
 #[tokio::test]
-async fn gossip_keys_move_from_the_disk_to_the_run_time_folder() {
+async fn gossip_keys_move_from_the_disk_to_the_run_time_directory() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("assignment");
     let with_key = |secret: u8| WorkerSettings {
