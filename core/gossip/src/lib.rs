@@ -22,6 +22,7 @@ mod roster;
 mod roster_view;
 mod settings;
 mod suspicion;
+mod timer;
 mod translate;
 mod used_runs;
 

@@ -1,9 +1,9 @@
 //! The suspected members, who accuses them, and the accusations waiting to be sent.
 
 use crate::frame::Number;
-use crate::gossip::TimerKey;
 use crate::message::Accusation;
 use crate::roster::Slot;
+use crate::timer::TimerKey;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 

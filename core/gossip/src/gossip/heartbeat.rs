@@ -9,12 +9,13 @@
 //! heartbeat therefore costs the member some connections for a moment, and nothing more.
 
 use super::contact::OUT_OF_TURN;
-use super::{Gossip, TimerEvent, TimerKey};
+use super::{Gossip, TimerEvent};
 use crate::effect::Effect;
 use crate::foca_codec::MemberId;
 use crate::foca_output::FocaOutput;
 use crate::message::{Kind, Update};
 use crate::roster::{RosterEntry, Slot};
+use crate::timer::TimerKey;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use foca::{Member, State};

@@ -31,6 +31,7 @@ use crate::roster::Slot;
 use crate::roster_view::{ME, RosterView};
 use crate::settings::Settings;
 use crate::suspicion::Suspicions;
+use crate::timer::TimerKey;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -40,14 +41,6 @@ use health::Probe;
 use heartbeat::Heartbeats;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-
-/// Identifies a timer. Timers fire in the order of their keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TimerKey {
-    due: u64,
-    /// Distinguishes timers that are due at the same time.
-    sequence: u64,
-}
 
 enum TimerEvent {
     Foca(Timer<MemberId>),

@@ -1,12 +1,13 @@
 //! Suspicions: who accuses whom, and when a suspect is declared dead.
 
-use super::{Gossip, TimerEvent, TimerKey};
+use super::{Gossip, TimerEvent};
 use crate::effect::Effect;
 use crate::foca_codec::MemberId;
 use crate::foca_output::FocaOutput;
 use crate::message::{Accusation, MemberRun};
 use crate::roster::Slot;
 use crate::roster_view::ME;
+use crate::timer::TimerKey;
 use foca::{Member, State, Timer};
 
 impl Gossip {
