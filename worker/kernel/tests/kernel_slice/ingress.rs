@@ -29,14 +29,24 @@ impl Member {
         mac_for_ip(self.ip.into())
     }
 
+    /// Waits until the port is free. A child that another test has forked holds a copy of the previous socket until it calls exec.
+    fn bind<S: Send>(&self, port: u16, bind: fn(SocketAddr) -> std::io::Result<S>) -> S {
+        let mut socket = None;
+        eventually("the port is free", || {
+            socket = self.ns.run(|| bind(self.at(port))).unwrap().ok();
+            socket.is_some()
+        });
+        socket.unwrap()
+    }
+
     fn connects(&self, to: &Self, port: u16, wait: Duration) -> bool {
-        let _listener = to.ns.run(|| TcpListener::bind(to.at(port))).unwrap().unwrap();
+        let _listener = to.bind(port, TcpListener::bind);
         self.ns.run(|| TcpStream::connect_timeout(&to.at(port), wait)).unwrap().is_ok()
     }
 
     /// True if a datagram arrives, whether or not a reply could return.
     fn delivers(&self, to: &Self, port: u16, bytes: usize, wait: Duration) -> bool {
-        let receiver = to.ns.run(|| UdpSocket::bind(to.at(port))).unwrap().unwrap();
+        let receiver = to.bind(port, UdpSocket::bind);
         receiver.set_read_timeout(Some(wait)).unwrap();
         let sender = self.ns.run(|| UdpSocket::bind(self.at(0))).unwrap().unwrap();
         sender.send_to(&vec![0; bytes], to.at(port)).unwrap();
@@ -45,7 +55,7 @@ impl Member {
 
     /// True if a raw frame from this MAC arrives, with a datagram from 10.0.0.5 to the target port of 10.0.0.2.
     fn delivers_as_first_router(&self, mac: MacAddr, to: &Self, wait: Duration) -> bool {
-        let receiver = to.ns.run(|| UdpSocket::bind(to.at(UDP_TARGET))).unwrap().unwrap();
+        let receiver = to.bind(UDP_TARGET, UdpSocket::bind);
         receiver.set_read_timeout(Some(wait)).unwrap();
         let ip = "4500 001d 0000 0000 4011 66ca 0a000005 0a000002";
         let frame = format!("{} {mac} 0800 {ip} 9c40 {UDP_TARGET:04x} 0009 0000 00", to.mac());
