@@ -157,7 +157,7 @@ text_enum! {
         Active = "active",
         /// No new endpoints, except for sandboxes and containers that start again. Existing ones stay.
         Pause = "pause",
-        /// As `Pause`, and load balancing also avoids the node.
+        /// As `Pause`, but its tasks move to other nodes, and load balancing avoids it.
         Drain = "drain",
     } expected "active, pause or drain"
 }

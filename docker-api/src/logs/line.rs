@@ -25,20 +25,22 @@ impl Shown {
     /// `entry` begins with its time. If details are wanted, the engine's details follow the time.
     pub fn line(&self, channel: Channel, entry: &[u8]) -> Line {
         let (time, rest) = split_word(entry);
-        let (details, message) = match &self.details {
-            Some(task_details) => {
-                let (engine_details, message) = split_word(rest);
-                (Some(join_details(task_details, &String::from_utf8_lossy(engine_details))), message)
-            }
-            None => (None, rest),
+        let (engine_details, message) = match self.details {
+            Some(_) => split_word(rest),
+            None => ("".as_bytes(), rest),
         };
-        let mut text = Vec::with_capacity(entry.len());
+        self.assemble(channel, time, &String::from_utf8_lossy(engine_details), message)
+    }
+
+    /// Puts the time and the details before the message, if they are wanted.
+    fn assemble(&self, channel: Channel, time: &[u8], engine_details: &str, message: &[u8]) -> Line {
+        let mut text = Vec::with_capacity(time.len() + 1 + engine_details.len() + message.len());
         if self.timestamps {
             text.extend_from_slice(time);
             text.push(b' ');
         }
-        if let Some(details) = details {
-            text.extend_from_slice(details.as_bytes());
+        if let Some(task_details) = &self.details {
+            text.extend_from_slice(join_details(task_details, engine_details).as_bytes());
             text.push(b' ');
         }
         text.extend_from_slice(message);
@@ -50,9 +52,7 @@ impl Shown {
         let now = rfc3339(u64::try_from(now_ms()).unwrap_or_default());
         // The engine's times have nine decimals.
         let now = now.replace('Z', "000000Z");
-        // `line` expects the engine's details after the time if details are wanted, so an empty word stands in for them.
-        let no_details = if self.details.is_some() { " " } else { "" };
-        self.line(Channel::Stderr, format!("{now} {no_details}swarmd: {text}\n").as_bytes())
+        self.assemble(Channel::Stderr, now.as_bytes(), "", format!("swarmd: {text}\n").as_bytes())
     }
 }
 

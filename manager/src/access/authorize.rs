@@ -337,7 +337,7 @@ fn node_role(
 
 /// Checks a caller by its certificate alone. Used if the caller is not on record, and there is no leader to ask whether
 /// this manager's records are out of date. Do not trust what such a caller says.
-pub fn authorise_by_certificate(caller: &CallingNode, method: Method) -> Result<(), Denied> {
+pub fn authorize_by_certificate(caller: &CallingNode, method: Method) -> Result<(), Denied> {
     let caller_role = match caller.role {
         Role::Manager => CallerRole::Manager,
         Role::Worker => CallerRole::Worker,

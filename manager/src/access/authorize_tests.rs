@@ -1,7 +1,7 @@
 //! The table covers all methods on the wire, and callers are checked against the record.
 
 use super::authorize::{
-    CallerRecords, CallerRole, Denied, authorise_by_certificate, authorize, permits, permits_question,
+    CallerRecords, CallerRole, Denied, authorize, authorize_by_certificate, permits, permits_question,
     permits_role,
 };
 use super::caller::{Caller, CallingNode, CallingUser};
@@ -229,7 +229,7 @@ fn manager_messages_from_removed_nodes_are_refused() {
     }
     let by_certificate = |role, method| {
         let Caller::Node(identity) = holder(2, role, 1) else { return Ok(()) };
-        authorise_by_certificate(&identity, method)
+        authorize_by_certificate(&identity, method)
     };
     assert_eq!(by_certificate(Role::Manager, Method::Greet), Ok(()));
     assert!(by_certificate(Role::Worker, Method::Greet).is_err());

@@ -8,7 +8,7 @@ mod claims;
 mod method;
 
 pub use authorize::{
-    Authorized, Denied, authorise_by_certificate, authorize, permits_details, permits_question, permits_role,
+    Authorized, Denied, authorize, authorize_by_certificate, permits_details, permits_question, permits_role,
 };
 pub use caller::{ApiListener, CallOrigin, Caller, CallingNode, FORWARDED};
 pub use claims::Claim;

@@ -33,8 +33,9 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
         return;
     }
     let me = ctx.me().node;
-    // The lineage is a placeholder: `next_feature_level` reads this manager's own from the state.
-    let mut reports = vec![ManagerReport { node: me, lineage: Lineage::default(), features: own_level }];
+    // This manager reports only its level. `next_feature_level` reads its lineage from the state.
+    let no_lineage = Lineage::default();
+    let mut reports = vec![ManagerReport { node: me, lineage: no_lineage, features: own_level }];
     // Each manager is asked for its level, because this manager's record may be wrong. It is too low if this manager
     // had an older release until now, which dropped the field. It is too high if the other manager was rolled back.
     let responses = survey::survey_managers(&ctx.peers, |node| node != me && heard.contains(&node)).await;
@@ -89,7 +90,8 @@ pub fn next_feature_level(
 fn latest_lineage(own: Lineage, reports: &[ManagerReport]) -> Lineage {
     let mut latest = own;
     for report in reports {
-        if latest.relation_to(&report.lineage) == LineageRelation::Later {
+        let report_is_later = latest.relation_to(&report.lineage) == LineageRelation::Later;
+        if report_is_later {
             latest = report.lineage.clone();
         }
     }

@@ -1,7 +1,7 @@
 //! Checks whether the caller of a request may make it.
 
 use crate::access::{
-    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorise_by_certificate, authorize,
+    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, authorize_by_certificate,
 };
 use crate::consensus::Linearizer;
 use crate::replica::StateReplica;
@@ -89,7 +89,7 @@ impl AccessControl {
             (Err(Denied::NotMember { .. }), Caller::Node(identity)) => {
                 match timeout(FRESH_RECORDS_DEADLINE, self.linearizer.barrier()).await {
                     Ok(Ok(())) => self.authorise_now(caller, method).map(drop),
-                    Ok(Err(_)) | Err(_) => authorise_by_certificate(identity, method),
+                    Ok(Err(_)) | Err(_) => authorize_by_certificate(identity, method),
                 }
             }
             (Err(denied), _) => Err(denied),

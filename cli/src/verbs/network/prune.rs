@@ -15,7 +15,8 @@ pub async fn run(target: &Target, args: NetworkPruneArgs) -> Result<(), CliError
     let mut names = Vec::new();
     // A worker cannot remove networks of the cluster.
     let mut is_worker = false;
-    if client.manager().is_none() {
+    let is_on_local_socket = client.manager().is_none();
+    if is_on_local_socket {
         let mut local = client.local()?;
         is_worker = call(local.info(v1::InfoRequest {})).await?.role() == v1::Role::Worker;
         names = call(local.prune_local_networks(v1::PruneLocalNetworksRequest {})).await?.names;

@@ -109,21 +109,23 @@ fn add_default_env_file(directory: &Path, variables: &mut EnvVariables) -> Resul
 
 /// Adds the variables that are not set yet. Among the files, a later one takes precedence.
 fn add_env_files(paths: &[PathBuf], variables: &mut EnvVariables) -> Result<(), CliError> {
-    let mut all = EnvVariables { incomplete: variables.incomplete.clone(), ..EnvVariables::default() };
+    // A value that uses an incomplete variable is incomplete too, so `read_env` must know those of earlier files.
+    let mut from_files = EnvVariables { incomplete: variables.incomplete.clone(), ..EnvVariables::default() };
     for path in paths {
         let shown = path.strip_prefix(".").unwrap_or(path).display();
         let show = |EnvProblem { line, text }| format!("{shown}:{line}: {text}");
         let data = read_file(path, MAX_FILE_BYTES)
             .map_err(|e| CliError::Failed(format!("cannot read {shown}: {e}")))?;
-        let notes = read_env(&data, &|name| variables.values.get(name).cloned(), &mut all);
-        for note in notes.map_err(|error| CliError::from_message(CliError::Failed, &show(error)))? {
+        let notes = read_env(&data, &|name| variables.values.get(name).cloned(), &mut from_files)
+            .map_err(|error| CliError::from_message(CliError::Failed, &show(error)))?;
+        for note in notes {
             say(&format!("note: {}", show(note)));
         }
     }
     // `append` overwrites, so the variables that were already set win.
-    all.values.append(&mut variables.values);
-    all.incomplete.append(&mut variables.incomplete);
-    *variables = all;
+    from_files.values.append(&mut variables.values);
+    from_files.incomplete.append(&mut variables.incomplete);
+    *variables = from_files;
     Ok(())
 }
 

@@ -219,8 +219,8 @@ impl DataPath {
         let Some(path) = self.paths.get(&id) else { return Vec::new() };
         let message = Message {
             kind: Kind::Hello,
-            probe: path.number(),
-            turn: turn.number,
+            probe: path.probe_number(),
+            turn: turn.index,
             unanswered: turn.unanswered,
         };
         let (to, from) = (mac_for_node(id), self.mac);
@@ -229,7 +229,7 @@ impl DataPath {
         // Tests that an operator has asked for do not delay the regular ones.
         if !path.is_examined() {
             // A repeated hello counts twice, to cover the gossip probe that is sent with it.
-            let times = if turn.number == 0 { 1 } else { 2 };
+            let times = if turn.index == 0 { 1 } else { 2 };
             for size in turn.sizes.iter().filter(|size| **size > SMALL) {
                 self.rounds.record_sent(now, times * self.here.bytes_on_wire(*size));
             }

@@ -88,7 +88,9 @@ pub enum AddressTest {
 pub(super) struct Turn {
     /// The sizes of the hellos.
     pub sizes: Vec<u16>,
-    pub number: u8,
+    /// The position of this turn in its probe, from 0.
+    pub index: u8,
+    /// How many earlier turns the probe had; 0 once any of them was answered.
     pub unanswered: u8,
     /// Probe the node through gossip.
     pub ask: bool,
@@ -112,7 +114,7 @@ pub(super) struct Path {
     /// When the last frame arrived from the node.
     pub heard_ms: Option<u64>,
     /// The number of the current probe, or of the last one: an answer may be late.
-    number: u32,
+    probe_number: u32,
     probe: Option<Probe>,
     /// A setting of this host that loses packets to or from the node, if the last test found one.
     pub misconfiguration: Option<Misconfiguration>,
@@ -177,8 +179,8 @@ impl Path {
     }
 
     /// The number of the current probe.
-    pub fn number(&self) -> u32 {
-        self.number
+    pub fn probe_number(&self) -> u32 {
+        self.probe_number
     }
 
     /// When `turn` has to be called, or a probe begun.
@@ -191,7 +193,7 @@ impl Path {
     }
 
     pub fn begin_probe(&mut self, now: u64, number: u32, full: Option<u16>) {
-        self.number = number;
+        self.probe_number = number;
         self.loss.stop();
         self.probe = Some(Probe { began_ms: now, full, ..Probe::default() });
     }
@@ -221,8 +223,10 @@ impl Path {
         self.due_ms = self.due_ms.min(earliest_ms);
     }
 
-    /// Takes the next step of the probe. `None` if it is not due or has ended. `can_miss`: unanswered hellos count
-    /// as misses. `overhead`: the bytes that VXLAN adds to each packet.
+    /// Takes the next step of the probe, and returns what to send. `None` means that there is nothing to send: no probe
+    /// runs, its next turn is not due, or this call has ended it. Only if the turn is not due is `is_probing` still true.
+    ///
+    /// `can_miss`: unanswered hellos count as misses. `overhead`: the bytes that VXLAN adds to each packet.
     pub fn turn(&mut self, now: u64, life: &Life, can_miss: bool, overhead: u16) -> Option<Turn> {
         let mut probe = self.probe.take()?;
         if now < probe.next_ms() {
@@ -246,7 +250,7 @@ impl Path {
         let has_just_reached = |misses: u8| probe.misses == misses && misses_before < misses;
         let turn = Turn {
             sizes: probe.next_sizes(overhead),
-            number: probe.turns as u8,
+            index: probe.turns as u8,
             unanswered: if probe.is_answered { 0 } else { u8::try_from(probe.turns).unwrap_or(u8::MAX) },
             // One lost packet does not justify a gossip probe.
             ask: probe.turns > 1 && !probe.is_answered,
@@ -322,7 +326,7 @@ impl Path {
     /// Records the answer to a hello of `arrived` bytes from this turn of the probe `number`. Returns true if the answer
     /// ends the probe.
     pub fn answered(&mut self, number: u32, turn: u8, arrived: u16) -> bool {
-        if number != self.number {
+        if number != self.probe_number {
             return false;
         }
         self.fault = None;

@@ -39,8 +39,10 @@ impl ClusterFinding {
     fn continues(&self, earlier: &Self) -> bool {
         let is_one_kind =
             self.finding.code == earlier.finding.code && self.finding.object == earlier.finding.object;
+        // Also true if neither has a node, in which case there may be no node to share.
+        let has_same_node_or_none = self.finding.node == earlier.finding.node;
         let shares_node = || self.nodes().any(|node| earlier.nodes().any(|other| other.id == node.id));
-        is_one_kind && (self.finding.node == earlier.finding.node || shares_node())
+        is_one_kind && (has_same_node_or_none || shares_node())
     }
 }
 

@@ -46,13 +46,13 @@ impl Search<'_> {
             if words.contains(&"vmap") {
                 let is_accepting =
                     |word: &&str| ["accept", "jump", "goto"].contains(&word.trim_end_matches(','));
-                if self.can_match(&words) && words.iter().any(is_accepting) {
+                if self.covers_sandboxes(&words) && words.iter().any(is_accepting) {
                     return true;
                 }
                 continue;
             }
             let (conditions, verdict) = split(&words);
-            if !self.can_match(conditions) {
+            if !self.covers_sandboxes(conditions) {
                 continue;
             }
             match verdict {
@@ -66,14 +66,16 @@ impl Search<'_> {
         false
     }
 
-    /// False if the conditions say that the rule is about other packets, or only about some of these.
-    fn can_match(&self, conditions: &[&str]) -> bool {
+    /// True if the rule is assumed to apply to the sandboxes' packets in this direction. False if its conditions select
+    /// other packets, or only a part of the sandboxes' packets, such as one protocol.
+    fn covers_sandboxes(&self, conditions: &[&str]) -> bool {
         // A condition may begin at any word.
-        (0..conditions.len()).all(|at| self.can_match_first(conditions.get(at..).unwrap_or_default()))
+        (0..conditions.len())
+            .all(|at| self.first_condition_covers_sandboxes(conditions.get(at..).unwrap_or_default()))
     }
 
-    /// Like [`Self::can_match`], for the one condition that begins with the first of these words.
-    fn can_match_first(&self, words: &[&str]) -> bool {
+    /// Like [`Self::covers_sandboxes`], for the one condition that begins with the first of these words.
+    fn first_condition_covers_sandboxes(&self, words: &[&str]) -> bool {
         match words {
             ["iif" | "iifname", value @ ..] => self.matches_interface(value, Direction::Out),
             ["oif" | "oifname", value @ ..] => self.matches_interface(value, Direction::In),
@@ -81,17 +83,17 @@ impl Search<'_> {
                 let is_listed =
                     |state: &str| value.iter().any(|word| word.split(',').any(|listed| listed == state));
                 let is_reply = self.direction == Direction::In && is_listed("established");
-                value.first() == Some(&"!=") || is_listed("new") || is_reply
+                is_negated(value) || is_listed("new") || is_reply
             }
             // Only connections to published ports have their destination translated.
             ["ct", "status", ..] => self.direction == Direction::In,
             // An address is assumed to be that of the sandboxes: the source on the way out, the destination on the way in.
-            ["saddr", value @ ..] => self.direction == Direction::Out || value.first() == Some(&"!="),
-            ["daddr", value @ ..] => self.direction == Direction::In || value.first() == Some(&"!="),
+            ["saddr", value @ ..] => self.direction == Direction::Out || is_negated(value),
+            ["daddr", value @ ..] => self.direction == Direction::In || is_negated(value),
             // A single protocol covers only some of the packets. A set or an exception may cover all that matter.
             ["l4proto" | "protocol" | "nexthdr", value @ ..] => matches!(value.first(), Some(&("{" | "!="))),
             // Before a field, as in `tcp dport`, the word selects one protocol. In a list of protocols it does not.
-            ["tcp" | "udp" | "icmp" | "icmpv6" | "th", field, ..] => field.starts_with(['}', ',']),
+            ["tcp" | "udp" | "icmp" | "icmpv6" | "th", next, ..] => is_list_punctuation(next),
             _ => true,
         }
     }
@@ -106,9 +108,19 @@ impl Search<'_> {
     }
 }
 
+/// True if a condition excludes its value. `value`: the words after its key.
+fn is_negated(value: &[&str]) -> bool {
+    value.first() == Some(&"!=")
+}
+
+/// True if the word continues or closes a list in braces.
+fn is_list_punctuation(word: &str) -> bool {
+    word.starts_with(['}', ','])
+}
+
 /// True if a condition on an interface holds for this one. `value`: the words after its key.
 fn holds_for_interface(value: &[&str], interface: &str) -> bool {
-    let (is_negated, value) = match value {
+    let (negated, value) = match value {
         ["!=", rest @ ..] => (true, rest),
         all => (false, all),
     };
@@ -124,5 +136,5 @@ fn holds_for_interface(value: &[&str], interface: &str) -> bool {
         [name, ..] => is_named(name),
         [] => true,
     };
-    holds != is_negated
+    holds != negated
 }

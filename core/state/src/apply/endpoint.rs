@@ -155,7 +155,7 @@ fn check_existing(
 
 fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal> {
     let Placement { step, network, node, .. } = *placement;
-    if placement.discovery.is_none() {
+    if !placement.is_for_task() {
         ports::check_network(network, new)?;
     }
     size::check_object("the endpoint", size::of_endpoint(new))?;
@@ -163,7 +163,7 @@ fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal
     placement.check_encryption()?;
     names::check_endpoint(step.state, new)?;
     placement.check_free(new)?;
-    ports::check(step.state, new, placement.discovery.is_some(), placement.planned())?;
+    ports::check(step.state, new, placement.is_for_task(), placement.planned())?;
     let (addresses, mut found) = placement.addresses(new)?;
     let virtuals = placement.virtuals(&new.aliases, &new.virtuals, &addresses, &mut found)?;
     let mac = placement.mac(new, &addresses)?;
@@ -195,6 +195,10 @@ pub struct Placement<'a> {
 }
 
 impl Placement<'_> {
+    fn is_for_task(&self) -> bool {
+        self.discovery.is_some()
+    }
+
     /// The endpoints that this command has already planned on this network.
     pub fn planned(&self) -> impl Iterator<Item = &Endpoint> + Clone {
         self.before.iter().filter_map(Planned::as_new).filter(|planned| planned.network == self.network.id)
@@ -323,14 +327,15 @@ impl Placement<'_> {
                 || self.holder(ip).is_some()
                 || (with_mac && self.mac_holder(mac_for_ip(ip)).is_some())
         };
-        let mut now_ms = tables.clock.ms;
-        let mut found = find_address(self.network, leases, ipv4, now_ms, &taken);
+        let mut as_of_ms = tables.clock.ms;
+        let mut found = find_address(self.network, leases, ipv4, as_of_ms, &taken);
         // A released address rests for `REST_MS` before it is reused. Reusing it early is better than leaving a task unplaced, so
-        // the second search moves the clock forward until `SHORT_REST_MS` is enough.
-        let may_reuse_early = self.discovery.is_some() && self.step.state.has_slots();
+        // the second search is made as of a later time, at which addresses that have rested for `SHORT_REST_MS` are free. The
+        // state's clock does not change. The rule applies only from `SLOTS_LEVEL`, the feature level that `has_slots` tests.
+        let may_reuse_early = self.is_for_task() && self.step.state.has_slots();
         if found.is_err() && may_reuse_early {
-            now_ms = now_ms.saturating_add(REST_MS - SHORT_REST_MS);
-            found = find_address(self.network, leases, ipv4, now_ms, &taken);
+            as_of_ms = as_of_ms.saturating_add(REST_MS - SHORT_REST_MS);
+            found = find_address(self.network, leases, ipv4, as_of_ms, &taken);
         }
         found.map_err(|full| {
             let network = self.network.name().clone();
@@ -338,7 +343,7 @@ impl Placement<'_> {
                 0 if self.network.predefined => Refusal::IngressFull { network, subnets: self.cidrs() },
                 0 => Refusal::AddressesExhausted { network, subnets: self.cidrs() },
                 resting => {
-                    let wait_ms = full.first_free_ms.saturating_sub(now_ms);
+                    let wait_ms = full.first_free_ms.saturating_sub(as_of_ms);
                     Refusal::AddressesResting { network, resting, wait_ms }
                 }
             }

@@ -41,7 +41,9 @@ pub fn retype(
         }
     }
     let mut effective = stored.clone();
-    // Each of these flags determines the advertised address. Without any, the node keeps the current one.
+    // `choose` can derive the advertised address from each of these flags. Without any, the node keeps the current one.
+    // `advertised_data_path` counts only if it was typed just now: `choose` would advertise a stored outer address too,
+    // in place of the current address.
     let has_deciding_flag =
         [effective.advertise.as_str(), effective.listen.as_str(), requested.advertised_data_path]
             .iter()

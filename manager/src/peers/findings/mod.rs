@@ -30,7 +30,7 @@ type ByNode = BTreeMap<NodeId, Vec<Finding>>;
 
 pub struct FindingReports {
     reports: Mutex<Reports>,
-    /// Changes with the reports of this manager's own sessions. Starts at the wall-clock time, so that another manager notices
+    /// Changes with `Reports::own`. Starts at the wall-clock time, so that another manager notices
     /// a restart.
     own_version: watch::Sender<u64>,
     /// Changes with each new report, also a forwarded one.
@@ -39,13 +39,13 @@ pub struct FindingReports {
 
 #[derive(Default)]
 struct Reports {
-    /// Findings of nodes that have a session with this manager.
-    own_sessions: ByNode,
+    /// Findings that this manager has at first hand: of nodes that have a session with it, and of nodes in `refused`.
+    own: ByNode,
     /// Findings of nodes that have a session with another manager, by that manager.
     forwarded: BTreeMap<NodeId, ByNode>,
     /// Findings of nodes whose session has ended, or whose manager does not respond, and since when.
     orphaned: BTreeMap<NodeId, (Instant, Vec<Finding>)>,
-    /// Nodes in `own_sessions` that have no session, because this manager has rejected them, and when it last did.
+    /// Nodes that this manager has rejected, and when it last did. Their entry in `own` is the reason.
     refused: BTreeMap<NodeId, Instant>,
 }
 
@@ -71,8 +71,8 @@ impl FindingReports {
             reports.orphaned.remove(&node);
             reports.refused.remove(&node);
             match findings.is_empty() {
-                true => reports.own_sessions.remove(&node),
-                false => reports.own_sessions.insert(node, findings),
+                true => reports.own.remove(&node),
+                false => reports.own.insert(node, findings),
             };
         }
         self.own_version.send_modify(|version| *version += 1);
@@ -88,7 +88,7 @@ impl FindingReports {
     /// Notes that this node's session with this manager has ended.
     pub fn session_ended(&self, node: NodeId, now: Instant) {
         let mut reports = self.reports.lock();
-        if let Some(findings) = reports.own_sessions.remove(&node) {
+        if let Some(findings) = reports.own.remove(&node) {
             reports.orphan([(node, findings)].into(), now);
             self.own_version.send_modify(|version| *version += 1);
         }
@@ -112,23 +112,28 @@ impl FindingReports {
         }
     }
 
-    /// All findings, by node. A node that has just moved to another manager is listed once.
+    /// All findings, by node. A node that has just moved to another manager is listed once. Drops expired findings first.
     pub fn all(&self, now: Instant) -> BTreeMap<NodeId, Vec<Finding>> {
         let mut reports = self.reports.lock();
+        self.expire(&mut reports, now);
+        let orphaned = reports.orphaned.iter().map(|(node, (_, findings))| (*node, findings.clone()));
+        let mut all: ByNode = orphaned.collect();
+        all.extend(reports.forwarded.values().flat_map(Clone::clone));
+        all.extend(reports.own.clone());
+        all
+    }
+
+    /// Drops the orphaned findings and the reasons for rejections that have been kept long enough.
+    fn expire(&self, reports: &mut Reports, now: Instant) {
         reports.orphaned.retain(|_, (since, _)| now.saturating_duration_since(*since) < ORPHAN_TTL);
         let is_expired = |at: Instant| now.saturating_duration_since(at) >= REFUSAL_TTL;
         let expired: Vec<NodeId> =
             reports.refused.iter().filter(|(_, at)| is_expired(**at)).map(|(node, _)| *node).collect();
         for node in expired {
             reports.refused.remove(&node);
-            reports.own_sessions.remove(&node);
+            reports.own.remove(&node);
             self.own_version.send_modify(|version| *version += 1);
         }
-        let orphaned = reports.orphaned.iter().map(|(node, (_, findings))| (*node, findings.clone()));
-        let mut all: ByNode = orphaned.collect();
-        all.extend(reports.forwarded.values().flat_map(Clone::clone));
-        all.extend(reports.own_sessions.clone());
-        all
     }
 
     /// Changes when there are new reports.
@@ -148,7 +153,7 @@ impl FindingReports {
         let reports = self.reports.lock();
         let mut room = MAX_FORWARDED;
         let mut nodes = Vec::new();
-        for findings in reports.own_sessions.values() {
+        for findings in reports.own.values() {
             let sent = findings.get(..room).unwrap_or(findings.as_slice());
             room -= sent.len();
             nodes.push(v1::Findings::new(sent));
