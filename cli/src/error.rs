@@ -29,6 +29,9 @@ pub mod list_help {
     pub const JOIN_TOKENS: &str = "`swarmctl join-token ls` lists the tokens";
 }
 
+/// The next step after a request that got no response.
+pub const OUTCOME_UNKNOWN_HELP: &str = "the request may have been applied, so check before you retry";
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CliError {
     #[error("{0}")]
@@ -115,7 +118,7 @@ impl From<Status> for CliError {
         if std::error::Error::source(&status).is_some() {
             // A status with a source comes from this side of the connection, not from the daemon.
             return Self::Unavailable("lost the connection to swarmd before it responded".into())
-                .with_help("the request may have been applied, so check before you retry");
+                .with_help(OUTCOME_UNKNOWN_HELP);
         }
         let kind = match status.code() {
             Code::NotFound => Self::NotFound,

@@ -4,7 +4,7 @@ mod identity;
 mod lists;
 
 use crate::args::values::Host;
-use crate::error::CliError;
+use crate::error::{CliError, OUTCOME_UNKNOWN_HELP};
 use crate::stdio::say;
 use hyper_util::rt::TokioIo;
 use std::future::Future;
@@ -192,7 +192,7 @@ pub async fn call_if_known<T>(
 
 fn timed_out(deadline: Duration) -> CliError {
     CliError::Unavailable(format!("swarmd did not respond within {} s", deadline.as_secs()))
-        .with_help("the request may have been applied, so check before you retry")
+        .with_help(OUTCOME_UNKNOWN_HELP)
 }
 
 /// A new request ID, which makes retries of a change idempotent.

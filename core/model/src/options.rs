@@ -1,5 +1,6 @@
 //! Reads `--opt` of `network create`. Every option is stored as text. `encrypted`, `mtu` and `vni` also set a field of the spec.
 
+use crate::plain::shorten;
 use crate::typed::{number, yes_or_no};
 use crate::{Driver, NetworkSpec, SpecError, Vni};
 use alloc::string::{String, ToString};
@@ -76,10 +77,6 @@ fn parse_number<T: FromStr>(option: &str, value: &str, expected: &'static str) -
 
 fn bad_option(option: &str, value: &str, expected: &'static str) -> SpecError {
     SpecError::BadOption { option: option.to_string(), value: shorten(value), expected }
-}
-
-fn shorten(text: &str) -> String {
-    text.chars().take(80).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! On which nodes the tasks of a service can run.
 
 use crate::node::text_enum;
+use crate::plain::shorten;
 use crate::platform::Platform;
 use crate::platform::common_name;
 use crate::{Node, UnknownValue};
@@ -188,10 +189,6 @@ impl Constraint {
 
 fn subnet(value: &str) -> Option<IpNet> {
     value.parse().ok().or_else(|| value.parse::<IpAddr>().ok().map(IpNet::from))
-}
-
-fn shorten(text: &str) -> String {
-    text.chars().take(80).collect()
 }
 
 #[cfg(test)]

@@ -117,8 +117,11 @@ async fn restart_manager(daemon: &Arc<Daemon>, running: &RunningNode) -> Result<
     if let Some(identity) = identity {
         running.credentials.replace(identity).map_err(|e| internal(e.to_string()))?;
     }
-    let start =
-        Start { member: running.member(), credentials: running.credentials.clone(), data_path_port: 0 };
+    let start = Start {
+        member: running.member(),
+        credentials: running.credentials.clone(),
+        data_path_port: Start::UNKNOWN_PORT,
+    };
     let server = Arc::new(daemon.launcher.continue_manager(&start).await?);
     running.set_manager_server(Some(server.clone()));
     Ok(server)
