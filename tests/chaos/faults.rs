@@ -200,7 +200,7 @@ impl<'w> Injector<'w> {
         target: Target,
         what: &str,
         lasts: Duration,
-        (harm, mend): (impl Fn(&Host) -> Result<()>, impl Fn(&Host) -> Result<()>),
+        (harm, repair): (impl Fn(&Host) -> Result<()>, impl Fn(&Host) -> Result<()>),
     ) -> Result<()> {
         self.on_host(target, |host| {
             if !self.busy.lock().insert(host.number) {
@@ -210,7 +210,7 @@ impl<'w> Injector<'w> {
             let done = harm(host).and_then(|()| {
                 pause(lasts);
                 self.log(&format!("{}: over: {what}", host.name));
-                mend(host)
+                repair(host)
             });
             let end = if done.is_ok() { "runs again" } else { "error" };
             self.log(&format!("{}: {end}", host.name));

@@ -309,6 +309,6 @@ fn worker_is_told_to_join_again_after_the_grace_period() {
         ensure!(found.iter().all(|one| one["Code"] != "node-down"), "{found:#?}");
         leave.run(h1, h2)?;
         h2.ctl(&format!("join --token {} 10.88.0.1:2377", h1.token("worker")?))?.ok()?;
-        Fix::new("certificate-too-old", commands::remove_node(&old.id)).mends(h1, h1)
+        Fix::new("certificate-too-old", commands::remove_node(&old.id)).clears_finding(h1, h1)
     });
 }

@@ -59,12 +59,12 @@ fn run_scripts(w: &World, scripts: &[(usize, &str)]) -> Result<()> {
     })
 }
 
-/// Does the damage, and checks that the first host soon reports it with this code and these facts, and `doctor` too. Then mends it, and
+/// Does the damage, and checks that the first host soon reports it with this code and these facts, and `doctor` too. Then repairs it, and
 /// checks that nothing is reported any more.
 fn check_fault(
     w: &World,
     damage: &[(usize, &str)],
-    mend: &[(usize, &str)],
+    repair: &[(usize, &str)],
     (code, facts): (&str, &[&str]),
 ) -> Result<()> {
     let manager = w.host(1);
@@ -74,13 +74,13 @@ fn check_fault(
     eprintln!("{code} was known after {} ms", after.as_millis());
     let doctor = manager.ctl("doctor --format json")?;
     ensure_only_finding(view::lines(&doctor.stdout)?, code, facts).with_context(|| doctor.to_string())?;
-    run_scripts(w, mend)?;
-    let mended = manager.ctl("doctor h1 h2")?;
-    ensure!(mended.code == 0, "{code} is still reported: {mended}");
+    run_scripts(w, repair)?;
+    let repaired = manager.ctl("doctor h1 h2")?;
+    ensure!(repaired.code == 0, "{code} is still reported: {repaired}");
     eventually(&format!("{code} is gone"), || ensure_healthy(manager))
 }
 
-/// Like [`check_fault`], for a setting on one host that one command mends. `trace` and `doctor` must both name this command.
+/// Like [`check_fault`], for a setting on one host that one command repairs. `trace` and `doctor` must both name this command.
 fn check_setting(
     w: &World,
     (host, damage, fix): (usize, &str, &str),
@@ -128,8 +128,8 @@ fn lost_vxlan_packets_are_named_with_their_direction() {
         check_fault(w, &[(2, &from(1))], &[(2, LET_IN)], ("data-path-silent", &one_way))?;
         let other_way = ["from h2 do not reach h1", "on h1"];
         check_fault(w, &[(1, &from(2))], &[(1, LET_IN)], ("data-path-silent", &other_way))?;
-        let (damage, mend) = ([(1, &*from(3)), (3, &*from(1))], [(1, LET_IN), (3, LET_IN)]);
-        check_fault(w, &damage, &mend, ("data-path-silent", &["h1", "h3", "both directions"]))?;
+        let (damage, repair) = ([(1, &*from(3)), (3, &*from(1))], [(1, LET_IN), (3, LET_IN)]);
+        check_fault(w, &damage, &repair, ("data-path-silent", &["h1", "h3", "both directions"]))?;
         let all = drop_arriving("udp dport 4789");
         check_fault(
             w,

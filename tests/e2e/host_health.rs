@@ -12,14 +12,14 @@ use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Setup, World, eventually, scenario, shim};
 
-/// Does the damage, and checks that `doctor` reports it with this code and these facts. Then mends it, and checks that nothing is
+/// Does the damage, and checks that `doctor` reports it with this code and these facts. Then repairs it, and checks that nothing is
 /// reported any more.
-fn check_fault(host: &Host, damage: &str, (code, facts): (&str, &[&str]), mend: &str) -> Result<()> {
+fn check_fault(host: &Host, damage: &str, (code, facts): (&str, &[&str]), repair: &str) -> Result<()> {
     host.sh(damage)?.ok()?;
     let found = only_finding(host, code)?;
     let all = found.to_string();
     ensure!(facts.iter().all(|fact| all.contains(fact)), "{facts:?} are not all in {found:#}");
-    host.sh(mend)?.ok()?;
+    host.sh(repair)?.ok()?;
     eventually(&format!("{code} is gone"), || ensure_healthy(host))
 }
 
@@ -113,7 +113,7 @@ fn full_disk_is_named_before_and_after_writes_fail() {
 }
 
 #[test]
-fn faults_in_a_sandbox_are_named_and_gone_when_mended() {
+fn faults_in_a_sandbox_are_named_and_gone_when_repaired() {
     scenario(Setup::hosts(1), |w| {
         w.form(&[])?;
         let (h1, _outside) = (w.host(1), with_sandboxes(w)?);
@@ -182,6 +182,7 @@ fn healthy_host_with_docker_firewalld_and_ipv6_is_silent() {
         let overwrite = "echo nameserver 192.0.2.53 > /etc/resolv.conf";
         engine.docker_args(&["exec", "db", "sh", "-c", overwrite])?.ok()?;
         let db = Workload::Container("db");
-        Fix::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into())).mends(h1, h1)
+        Fix::new("resolv-conf", commands::restore_resolv_conf(db, [127, 0, 0, 11].into()))
+            .clears_finding(h1, h1)
     });
 }

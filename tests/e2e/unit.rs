@@ -107,7 +107,7 @@ fn doctor_says_if_the_service_does_not_see_new_mounts() {
         let doctor = || h1.ctl("doctor --format json");
         eventually("the host is healthy", || doctor()?.ok().map(drop))?;
         h1.sh("mount --make-rprivate / && systemctl restart swarmd")?.ok()?;
-        Fix::new("mounts-hidden", commands::share_mounts()).mends(h1, h1)
+        Fix::new("mounts-hidden", commands::share_mounts()).clears_finding(h1, h1)
     });
 }
 

@@ -59,12 +59,12 @@ impl<'a> Fix<'a> {
     }
 
     /// Waits until a finding of `asked` names exactly this command, runs it on a host, and waits until nothing is wrong any more.
-    pub fn mends(self, asked: &Host, host: &Host) -> Result<()> {
+    pub fn clears_finding(self, asked: &Host, host: &Host) -> Result<()> {
         self.run(asked, host)?;
         eventually(&format!("{} is gone", self.code), || ensure_healthy(asked))
     }
 
-    /// Like [`Fix::mends`], if something else is still wrong afterwards. Returns the finding.
+    /// Like [`Fix::clears_finding`], if something else is still wrong afterwards. Returns the finding.
     pub fn run(&self, asked: &Host, host: &Host) -> Result<Value> {
         let found = self.find(asked)?;
         let mut command = self.command.clone();

@@ -297,7 +297,7 @@ pub fn short(number: u64) -> String {
 }
 
 impl EndpointEntry {
-    /// Its details, as key-value lines.
+    /// Formats the details as key-value lines.
     pub fn details(&self) -> String {
         let mut lines = Lines::default();
         lines.put("Endpoint", &self.name).put("ID", &self.id).put("Node", &self.node);

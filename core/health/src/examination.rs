@@ -24,7 +24,7 @@ const ALIVE_MS: u64 = 6_000;
 /// The facts about a node that did not answer an attempt.
 #[derive(Debug, Clone, Copy)]
 pub struct Unanswered {
-    /// Its recorded state; `None` if it has been removed.
+    /// The node's recorded state; `None` if the node has been removed.
     pub state: Option<NodeState>,
     pub is_manager: bool,
     /// It was already found to be dead before it was asked.

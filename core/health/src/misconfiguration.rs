@@ -11,7 +11,7 @@ use swarm_model::MacAddr;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Misconfiguration {
     pub kind: MisconfigurationKind,
-    /// What the setting does to the packets, as a clause. The caller names the host or sandbox.
+    /// The setting's effect on packets, as a clause. The caller names the host or sandbox.
     pub text: String,
     /// The command that fixes it, on the host or inside the sandbox that has the setting.
     pub command: String,

@@ -278,9 +278,9 @@ text_enum! {
         Starting = "starting",
         /// Its container runs, and is healthy if it has a health check.
         Running = "running",
-        /// Its container has exited with 0 and will not be restarted.
+        /// The container has exited with 0 and will not be restarted.
         Complete = "complete",
-        /// Its container has failed and will not be restarted.
+        /// The container has failed and will not be restarted.
         Failed = "failed",
         /// It has stopped because it was told to.
         Shutdown = "shutdown",

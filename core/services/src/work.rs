@@ -168,7 +168,7 @@ impl TaskHistory {
             self.last_attempt.as_ref().map(|attempt| attempt.container.clone()).unwrap_or_default();
         self.end_attempt(Some(failure), message, container);
         if task.is_held {
-            // Its predecessor still holds the slot, so this uses up none of the slot's attempts.
+            // The previous task still holds the slot, so this uses up none of the slot's attempts.
             self.next_start = Some(now + pause(policy, self.failures).max(Duration::from_secs(1)));
         } else {
             self.apply_policy(task, policy, now);

@@ -21,9 +21,9 @@ fn nodes_that_are_gone_are_removed() {
             ensure!(nodes.iter().any(|node| node.hostname == "h4" && node.status == "Down"), "{nodes:?}");
             Ok(())
         })?;
-        Fix::new("node-down", commands::remove_node("h4")).mends(h1, h1)?;
+        Fix::new("node-down", commands::remove_node("h4")).clears_finding(h1, h1)?;
         h3.kill()?;
-        Fix::new("node-down", commands::remove_manager("h3")).mends(h1, h1)?;
+        Fix::new("node-down", commands::remove_manager("h3")).clears_finding(h1, h1)?;
         ensure!(h1.nodes()?.len() == 2, "{:?}", h1.nodes()?);
         h1.ctl("network create still_decides")?.ok().map(drop)
     });
@@ -61,16 +61,16 @@ fn nodes_with_one_name_are_removed_by_their_ids() {
 }
 
 #[test]
-fn stopped_service_and_shared_name_are_mended_on_the_host() {
+fn stopped_service_and_shared_name_are_repaired_on_the_host() {
     scenario(Setup::hosts(2).booted(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h2.stop()?;
-        Fix::new("node-down", commands::restart_daemon()).mends(h1, h2)?;
+        Fix::new("node-down", commands::restart_daemon()).clears_finding(h1, h2)?;
         h2.sh("hostname h1 && systemctl restart swarmd")?.ok()?;
         let renamed =
             Fix { words: &[("NAME", "h2")], ..Fix::new("duplicate-hostname", commands::rename_host()) };
-        renamed.mends(h1, h2)?;
+        renamed.clears_finding(h1, h2)?;
         ensure!(h1.nodes()?.iter().any(|node| node.hostname == "h2"));
         ensure!(h2.sh("cat /etc/hostname")?.ok()? == "h2");
         Ok(())
@@ -105,7 +105,7 @@ fn node_that_never_connected_is_removed() {
             ensure!(findings(h1)?.iter().any(|one| text(one, "Code") == "node-pending"));
             Ok(())
         })?;
-        Fix::new("node-pending", commands::remove_pending_node("h2")).mends(h1, h1)
+        Fix::new("node-pending", commands::remove_pending_node("h2")).clears_finding(h1, h1)
     });
 }
 
@@ -146,7 +146,7 @@ fn nodes_find_a_manager_at_its_new_address() {
         })?;
         h2.start()?;
         Fix { words: &[("MANAGER", ip.as_str())], ..Fix::new("no-session", commands::rejoin()) }
-            .mends(h2, h2)?;
+            .clears_finding(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(h1))
     });
 }
@@ -169,7 +169,7 @@ fn manager_with_a_new_address_is_found_there() {
         // The node can call the others, but they cannot call it. So it counts as up at times, and as down at others.
         let fix = Fix::new("manager-silent", commands::rejoin_with_address());
         let fix = Fix { words: &words, other_code: Some("node-down"), ..fix };
-        fix.mends(h1, h2)
+        fix.clears_finding(h1, h2)
     });
 }
 
@@ -187,6 +187,6 @@ fn expiring_root_ca_is_replaced() {
         // No root CA may end before the certificates that it issues.
         h1.ctl("update --cert-expiry 24h")?.ok()?;
         h1.ctl(&format!("ca --rotate --ca-cert {0} --ca-key {0}", file.display()))?.ok()?;
-        Fix::new("root-ca-expires", commands::replace_root_ca()).mends(h1, h1)
+        Fix::new("root-ca-expires", commands::replace_root_ca()).clears_finding(h1, h1)
     });
 }

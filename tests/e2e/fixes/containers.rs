@@ -20,11 +20,12 @@ fn changes_in_sandboxes_are_undone() {
         web.sh(&format!("ip address add {foreign} dev lo"))?.ok()?;
         let place = Workload::Sandbox("web");
         Fix::new("foreign-address", commands::remove_foreign_address(place, foreign.parse()?, "lo"))
-            .mends(h1, h1)?;
+            .clears_finding(h1, h1)?;
         web.pings_name("on-h1")?;
         h1.ctl_args(&["exec", "web", "--", "sh", "-c", "echo nameserver 192.0.2.53 > /etc/resolv.conf"])?
             .ok()?;
-        Fix::new("resolv-conf", commands::restore_resolv_conf(place, [127, 0, 0, 11].into())).mends(h1, h1)
+        Fix::new("resolv-conf", commands::restore_resolv_conf(place, [127, 0, 0, 11].into()))
+            .clears_finding(h1, h1)
     });
 }
 
@@ -69,7 +70,7 @@ fn containers_keep_their_network_when_docker_leaves_its_swarm() {
             engine.docker_args(&["inspect", "-f", format, name])?.ok()
         };
         let before = address("on-new")?;
-        Fix::new("docker-swarm-mode", commands::leave_docker_swarm(true)).mends(h2, h2)?;
+        Fix::new("docker-swarm-mode", commands::leave_docker_swarm(true)).clears_finding(h2, h2)?;
         ensure!(address("on-new")? == before, "the container was disconnected for a moment");
         for name in ["on-new", "on-old"] {
             wait_for_name(&engine, name)?;
@@ -106,7 +107,7 @@ fn worker_of_dockers_swarm_leaves_without_force() {
         engine
             .docker(&format!("swarm join --token {token} --listen-addr 10.88.0.2:12377 10.88.0.3:2377"))?
             .ok()?;
-        Fix::new("docker-swarm-mode", commands::leave_docker_swarm(false)).mends(h2, h2)
+        Fix::new("docker-swarm-mode", commands::leave_docker_swarm(false)).clears_finding(h2, h2)
     });
 }
 
@@ -116,14 +117,14 @@ fn docker_network_with_the_name_of_a_cluster_network_is_removed() {
         let (h2, engine) = with_engine(w)?;
         engine.docker("network create my_net")?.ok()?;
         w.host(1).ctl("network create my_net")?.ok()?;
-        Fix::new("docker-network-name", commands::remove_docker_network("my_net")).mends(h2, h2)?;
+        Fix::new("docker-network-name", commands::remove_docker_network("my_net")).clears_finding(h2, h2)?;
         engine.run("web", "--network my_net")?;
         let on_h1 = w.host(1).run("on-h1", "--network my_net")?;
         let foreign = format!("{}/32", on_h1.ip()?);
         let pid = engine.docker_args(&["inspect", "-f", "{{.State.Pid}}", "web"])?.ok()?;
         h2.sh(&format!("nsenter -t {pid} -n ip address add {foreign} dev lo"))?.ok()?;
         let command = commands::remove_foreign_address(Workload::Container("web"), foreign.parse()?, "lo");
-        Fix::new("foreign-address", command).mends(h2, h2)?;
+        Fix::new("foreign-address", command).clears_finding(h2, h2)?;
         eventually("the cluster is healthy", || ensure_healthy(w.host(1)))
     });
 }

@@ -48,7 +48,7 @@ fn nftables_rules_let_the_named_nodes_through_only() {
             commands::nft_accept(&FirewallRule { direction, traffic, addresses: &addresses(numbers) })
         };
         load_filter(h2, "udp dport 4789 counter drop;", "")?;
-        Fix::new("data-path-silent", accept(Direction::In, VXLAN, &[1, 3])).mends(h1, h2)?;
+        Fix::new("data-path-silent", accept(Direction::In, VXLAN, &[1, 3])).clears_finding(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         ensure_closed_to_others(
             w,
@@ -57,10 +57,10 @@ fn nftables_rules_let_the_named_nodes_through_only() {
         )?;
 
         load_filter(h2, "", "udp dport 4789 drop;")?;
-        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN, &[1, 3])).mends(h1, h2)?;
+        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN, &[1, 3])).clears_finding(h1, h2)?;
 
         load_filter(h2, "th dport 7946 drop;", "")?;
-        Fix::new("gossip-silent", accept(Direction::In, GOSSIP, &[1, 3])).mends(h1, h2)?;
+        Fix::new("gossip-silent", accept(Direction::In, GOSSIP, &[1, 3])).clears_finding(h1, h2)?;
         load_filter(h2, "", "")?;
 
         load_filter(h1, "ip saddr 10.88.0.3 tcp dport 2377 drop;", "")?;
@@ -68,7 +68,7 @@ fn nftables_rules_let_the_named_nodes_through_only() {
         Fix::new("no-session", commands::examine()).find(h1)?;
         let told = run_as_operator(h3, &commands::examine())?;
         ensure!(told.stdout.contains("Accept TCP 2377 on h1 from h3"), "{told}");
-        Fix::new("manager-port", accept(Direction::In, Traffic::Tcp(2377), &[3])).mends(h3, h1)?;
+        Fix::new("manager-port", accept(Direction::In, Traffic::Tcp(2377), &[3])).clears_finding(h3, h1)?;
         eventually("everything is healthy", || ensure_healthy(h1))
     });
 }
@@ -83,16 +83,16 @@ fn iptables_rules_let_the_named_nodes_through_only() {
             commands::iptables_accept(&FirewallRule { direction, traffic, addresses: &addresses(&[1, 3]) })
         };
         h2.sh("iptables -A INPUT -p udp --dport 4789 -j DROP")?.ok()?;
-        Fix::new("data-path-silent", accept(Direction::In, VXLAN)).mends(h1, h2)?;
+        Fix::new("data-path-silent", accept(Direction::In, VXLAN)).clears_finding(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         let dropped = "iptables -xnvL INPUT | awk '/DROP.*dpt:4789/ {print $1}'";
         ensure_closed_to_others(w, h2, dropped)?;
         h2.sh("iptables -A OUTPUT -p udp --dport 4789 -j DROP")?.ok()?;
-        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN)).mends(h1, h2)?;
+        Fix::new("data-path-dropped", accept(Direction::Out, VXLAN)).clears_finding(h1, h2)?;
         for port in ["udp --dport", "tcp --dport"] {
             h2.sh(&format!("iptables -A INPUT -p {port} 7946 -j DROP"))?.ok()?;
         }
-        Fix::new("gossip-silent", accept(Direction::In, GOSSIP)).mends(h1, h2)
+        Fix::new("gossip-silent", accept(Direction::In, GOSSIP)).clears_finding(h1, h2)
     });
 }
 
@@ -115,7 +115,7 @@ fn ufw_lets_the_named_nodes_through_only() {
         // The second rule may be what keeps the packets out, so the fix's rule has to come before it.
         h2.sh("ufw --force enable && ufw allow 7946 && ufw deny 4789/udp")?.ok()?;
         Fix::new("data-path-silent", commands::ufw_allow(Direction::In, VXLAN, &addresses(&[1, 3])))
-            .mends(h1, h2)?;
+            .clears_finding(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
         let dropped = "iptables -xnvL ufw-user-input | awk '/DROP.*dpt:4789/ {print $1}'";
         ensure_closed_to_others(w, h2, dropped)?;
@@ -124,7 +124,7 @@ fn ufw_lets_the_named_nodes_through_only() {
 
         h2.sh("ufw deny out 4789/udp")?.ok()?;
         Fix::new("data-path-dropped", commands::ufw_allow(Direction::Out, VXLAN, &addresses(&[1, 3])))
-            .mends(h1, h2)?;
+            .clears_finding(h1, h2)?;
         // No finding can be caused for these two, so their commands are only run. ufw lets gossip pass, because both sides send it.
         // ESP is tested only in virtual machines, whose kernel supports it.
         for traffic in [GOSSIP, Traffic::Esp] {
@@ -149,7 +149,8 @@ fn firewalld_lets_the_named_nodes_through_only() {
         h2.sh(start)?.ok()?;
         eventually("firewalld runs", || h2.sh("firewall-cmd --state")?.ok())?;
         h2.sh("firewall-cmd --add-port=7946/udp --add-port=7946/tcp")?.ok()?;
-        Fix::new("data-path-silent", commands::firewalld_accept(VXLAN, &addresses(&[1, 3]))).mends(h1, h2)?;
+        Fix::new("data-path-silent", commands::firewalld_accept(VXLAN, &addresses(&[1, 3])))
+            .clears_finding(h1, h2)?;
         all_ping(&sandboxes.iter().collect::<Vec<_>>())?;
 
         // No finding can be caused for these two, so their commands are only run. firewalld lets gossip pass, because both sides send

@@ -8,7 +8,7 @@ use swarm_tests::fix::{Fix, ensure_healthy, finding, text};
 use swarm_tests::{Setup, eventually, scenario};
 
 #[test]
-fn services_that_do_not_run_are_named_and_mended() {
+fn services_that_do_not_run_are_named_and_repaired() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
@@ -24,11 +24,11 @@ fn services_that_do_not_run_are_named_and_mended() {
         ensure!(text(&found, "What").ends_with("on h1: non-zero exit (3)."), "{found:#}");
         ensure!(text(&found, "Details") == "no licence", "{found:#}");
         ensure!(h1.ctl("service logs app")?.ok()?.contains("app.1@h1 | no licence"));
-        Fix::new("service-fails", commands::roll_service_back("app")).mends(h1, h1)?;
+        Fix::new("service-fails", commands::roll_service_back("app")).clears_finding(h1, h1)?;
 
         h1.ctl("node update --availability drain h1")?.ok()?;
         let activate = Fix::new("service-unplaced", commands::activate_node());
-        Fix { words: &[("NODE", "h1")], ..activate }.mends(h1, h1)?;
+        Fix { words: &[("NODE", "h1")], ..activate }.clears_finding(h1, h1)?;
 
         swarm(h1, &format!("{create} --name lost no-such-image:1"))?.ok()?;
         let found = finding(h1, "service-image")?;
@@ -40,7 +40,7 @@ fn services_that_do_not_run_are_named_and_mended() {
 
         h1.ctl("update --scheduling pause")?.ok()?;
         swarm(h1, &format!("{create} --name db --mount src=data,dst=/data {IMAGE} sleep 1000"))?.ok()?;
-        Fix::new("scheduling-paused", commands::resume_scheduling()).mends(h1, h1)?;
+        Fix::new("scheduling-paused", commands::resume_scheduling()).clears_finding(h1, h1)?;
         all_run(h1, "db", 1)?;
         h1.ctl("node update --availability drain h1")?.ok()?;
         Fix::new("service-unplaced", commands::list_volumes()).run(h1, h1)?;

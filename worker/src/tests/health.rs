@@ -114,7 +114,7 @@ fn examination_right_after_a_change_is_up_to_date() {
             let found = examine(&worker).await;
             assert_eq!(found.iter().map(|one| one.code.as_str()).collect::<Vec<_>>(), [code], "{found:?}");
             shell(fix);
-            assert_eq!(examine(&worker).await, [], "{code} is mended");
+            assert_eq!(examine(&worker).await, [], "{code} is repaired");
         }
         worker.leave().await.unwrap();
     });

@@ -23,7 +23,7 @@ const HINT: &str =
 struct Examination {
     findings: Vec<v1::Finding>,
     notes: Vec<String>,
-    /// What was examined, for the message "No problems found on …": "3 nodes", or a host name.
+    /// The hosts that were examined, for the message "No problems found on …": "3 nodes", or a host name.
     scope: String,
 }
 

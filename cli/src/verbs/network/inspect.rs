@@ -59,7 +59,7 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
     Ok(NetworkObject::of_cluster(network?, only_on_node.as_deref()).with_tunnels(&tunnels))
 }
 
-/// What this host knows while no manager is reachable: the network from its last assignment, and its own endpoints.
+/// Reads the network from this host's last assignment, with the local endpoints. Used while no manager is reachable.
 async fn last_known_network(
     client: &Client,
     known: v1::LocalNetwork,

@@ -46,7 +46,7 @@ impl Count {
     }
 
     /// True if chance cannot explain the loss: a sequential probability ratio test of a loss of 25 % against one of 10 %.
-    /// Its bound is `lost >= 14.7 + sent / 6`, here multiplied by 6 to avoid fractions.
+    /// The test's bound is `lost >= 14.7 + sent / 6`, here multiplied by 6 to avoid fractions.
     fn is_certain(self) -> bool {
         6 * self.lost >= 88 + self.sent
     }

@@ -100,7 +100,7 @@ pub struct Received {
     pub answer: Option<Vec<u8>>,
 }
 
-/// What another node reports about a hello of this one.
+/// Another node's report about a hello from this node.
 struct Answer {
     probe: u32,
     turn: u8,

@@ -46,7 +46,7 @@ pub struct Host {
 #[derive(Debug, Clone)]
 pub struct ContainerNetwork {
     pub id: NetworkId,
-    /// Its ID or name in the engine.
+    /// The network's ID or name in the engine.
     pub network: String,
     pub ipv4: Option<Ipv4Addr>,
     pub ipv6: Option<Ipv6Addr>,

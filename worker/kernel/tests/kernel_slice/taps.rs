@@ -108,9 +108,9 @@ fn taps_survive_a_restart_and_are_repaired_and_removed() {
     drop(tap);
     for damage in ["ip link set vm0 down", "ip link set vm0 mtu 1200", "ip link delete vm0"] {
         must(&world.hosts[0].ns, damage);
-        let mended =
+        let repaired =
             || run(&world.hosts[0].ns, "ip link show dev vm0 up").is_ok_and(|said| said.contains("mtu 1450"));
-        eventually(damage, mended);
+        eventually(damage, repaired);
     }
     world.hosts[0].sandboxes[0].interfaces.clear();
     world.apply(0).unwrap();

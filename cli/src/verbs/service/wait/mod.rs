@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// What a wait is for.
+/// The state that a wait requires of a service.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
     /// One container of the current version runs.
