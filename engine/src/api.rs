@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Default + Deserialize<'de>,
@@ -33,41 +33,6 @@ pub struct EngineVolume {
     pub driver: String,
     #[serde(deserialize_with = "null_as_default")]
     pub options: HashMap<String, String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct EngineInfo {
-    #[serde(deserialize_with = "null_as_default")]
-    pub swarm: SwarmInfo,
-    pub server_version: String,
-    #[serde(rename = "OSType")]
-    pub os: String,
-    pub architecture: String,
-    #[serde(rename = "NCPU")]
-    pub cpus: u64,
-    #[serde(rename = "MemTotal")]
-    pub memory_bytes: u64,
-    /// `KEY=VALUE`, from the engine's configuration.
-    #[serde(deserialize_with = "null_as_default")]
-    pub labels: Vec<String>,
-    /// True if containers keep running while the engine is stopped.
-    pub live_restore_enabled: bool,
-}
-
-impl EngineInfo {
-    /// True also while the engine is joining a swarm, or fails to.
-    pub fn is_in_swarm_mode(&self) -> bool {
-        !matches!(self.swarm.local_node_state.as_str(), "" | "inactive")
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct SwarmInfo {
-    pub local_node_state: String,
-    /// The engine is a manager of its swarm.
-    pub control_available: bool,
 }
 
 /// An image on the host.

@@ -3,9 +3,9 @@
 use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
-    DisconnectContainer, EngineInfo, EngineNetwork, EngineVersion, EngineVolume, Event, ImageDetails,
-    PullProgress,
+    DisconnectContainer, EngineNetwork, EngineVersion, EngineVolume, Event, ImageDetails, PullProgress,
 };
+use crate::info::EngineInfo;
 use crate::process::EngineProcess;
 use crate::registry::{RegistryImage, resolve_image};
 use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse, request_without_body};

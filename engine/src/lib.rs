@@ -5,6 +5,7 @@
 pub mod api;
 pub mod client;
 pub mod failure;
+pub mod info;
 pub mod log;
 pub mod outline;
 pub mod process;

@@ -5,11 +5,13 @@
 //! engine runs. The network plugin gives a task's container the endpoints that the managers have made for the task (`sandbox::container`).
 
 mod consent;
+mod containers;
 mod log;
 mod networks;
 mod registry;
 mod runner;
 mod secrets_and_configs;
+mod start;
 mod supervisor;
 mod teardown;
 mod volumes;

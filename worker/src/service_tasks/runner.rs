@@ -1,26 +1,22 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
-use super::supervisor::TASK_LABEL;
-use super::{networks, secrets_and_configs};
-use crate::WorkerError;
-use crate::cluster::task_board::EngineOffer;
-use crate::concurrency::turns::in_turn;
+use super::containers::{inspect, last_container};
+use super::networks;
+use super::start::{StartError, prepare, start};
 use crate::context::WorkerContext;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_engine::api::{ContainerDetails, ContainerSummary};
+use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
-use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, PublishedPort, TaskId, TaskState, TaskStatus,
-};
+use swarm_model::{AssignedTask, FailureReason, PublishedPort, TaskId, TaskState, TaskStatus};
 use swarm_services::{
-    Action, Container, ContainerRequest, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, Host,
-    RestartPolicy, TaskTemplate, check_login, container_request, last_lines, refuse_task,
+    Action, Container, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, RestartPolicy, TaskTemplate,
+    last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -30,10 +26,6 @@ const UNTIL_CHANGED: Duration = Duration::MAX;
 const RETRY: Duration = Duration::from_secs(1);
 /// How often a task reports that it is still starting, for example while a large image is pulled.
 const PROGRESS: Duration = Duration::from_secs(60);
-/// After this time a starting container returns its permit, so that the next one can start.
-const LONGEST_TURN: Duration = Duration::from_secs(5);
-/// The suffix of the name of a task's previous container, which is kept for its output.
-const PREVIOUS: &str = ".previous";
 /// After a container has failed, reading its output stops at this many bytes.
 const MAX_OUTPUT: usize = 64 * 1024;
 
@@ -51,44 +43,6 @@ enum Achieved {
     Prepared,
     /// With the container's id.
     Started(String),
-}
-
-/// Why a container could not be started.
-enum StartError {
-    /// The engine did not answer.
-    Engine(DockerError),
-    /// Something that the task needs is not there yet.
-    NotYet(String),
-    /// The start was refused. The text is shown to operators.
-    Refused(FailureReason, String),
-}
-
-impl StartError {
-    fn refused(message: impl ToString) -> Self {
-        Self::Refused(FailureReason::StartError, message.to_string())
-    }
-}
-
-impl From<DockerError> for StartError {
-    fn from(error: DockerError) -> Self {
-        match error {
-            // The engine lacks a network. `crate::docker` creates it again soon.
-            DockerError::Refused { ref message, .. } if error.is_missing_network() => {
-                Self::NotYet(message.clone())
-            }
-            DockerError::Refused { message, .. } => Self::refused(start_failure_cause(&message)),
-            other => Self::Engine(other),
-        }
-    }
-}
-
-impl From<WorkerError> for StartError {
-    fn from(error: WorkerError) -> Self {
-        match error.is_temporary() {
-            true => Self::NotYet(error.to_string()),
-            false => Self::refused(error),
-        }
-    }
 }
 
 impl Runner {
@@ -264,11 +218,6 @@ fn restart_policy(task: &AssignedTask) -> RestartPolicy {
     TaskTemplate::parse(&task.template).map(|template| template.restart_policy).unwrap_or_default()
 }
 
-fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
-    let Some(fields) = host.task_board.rejected_host_access(&task.template) else { return Ok(()) };
-    Err(StartError::refused(format!("this node does not allow tasks that need host access: {fields}")))
-}
-
 /// A container that runs already is left alone, so that an upgrade with a stricter allow-list stops nothing.
 fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
     if task.status.state == TaskState::Running
@@ -279,164 +228,6 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
             "a running task of service \"{service}\" needs host access and will not restart on this node, which runs \
              only unprivileged tasks: {fields}"
         );
-    }
-}
-
-/// Does the work that need not wait until the task's predecessor has stopped.
-async fn prepare(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask) -> Result<(), StartError> {
-    check_host_access(host, task)?;
-    fetch_image(host, docker, task).await
-}
-
-async fn fetch_image(
-    host: &WorkerContext,
-    docker: &DockerClient,
-    task: &AssignedTask,
-) -> Result<(), StartError> {
-    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
-    let image = template.container.image.as_str();
-    let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
-    // A login is never sent to a registry that it is not meant for.
-    let login = if other_registry.is_some() { None } else { task.login.as_deref() };
-    host.task_board.images.fetch(docker, (image, template.force_update), login).await.map_err(|e| {
-        let failure =
-            if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
-        let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
-        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({}){hint}", e.reason()))
-    })
-}
-
-/// Makes a new container, starts it and returns its id. The one before it is kept for its output.
-async fn start(
-    host: &Arc<WorkerContext>,
-    docker: &DockerClient,
-    task: &AssignedTask,
-) -> Result<String, StartError> {
-    check_host_access(host, task)?;
-    let mut networks = networks::find(host, docker, task).await?;
-    if networks.is_err() {
-        // The engine may lack a network only because its networks have not been synced yet.
-        host.engine.check_now().await;
-        networks = networks::find(host, docker, task).await?;
-    }
-    let networks = networks.map_err(StartError::NotYet)?;
-    let node = this_host(host, docker);
-    let files = secrets_and_configs::provide(host, task, &node).await?;
-    let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
-    fetch_image(host, docker, task).await?;
-    in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
-}
-
-async fn start_container(
-    host: &WorkerContext,
-    docker: &DockerClient,
-    task: &AssignedTask,
-    request: &ContainerRequest,
-) -> Result<String, StartError> {
-    free_container_name(docker, task.id, &request.name).await?;
-    let container = docker.create_container(&request.name, &request.body).await?;
-    let starting = async {
-        for (network, endpoint) in &request.more_networks {
-            docker.connect_with(network, &container, endpoint).await?;
-        }
-        let _starting = Starting::new(host, &container, &task.endpoints);
-        docker.start_container(&container).await
-    };
-    if let Err(e) = starting.await {
-        // Otherwise the next attempt would find its name taken.
-        docker.remove_container(&container).await?;
-        return Err(e.into());
-    }
-    Ok(container)
-}
-
-fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
-    let platform = match &*host.task_board.engine.borrow() {
-        EngineOffer::Offered(engine) => engine.platform.clone(),
-        EngineOffer::Unknown | EngineOffer::NoEngine => {
-            Platform { os: "linux".into(), architecture: String::new() }
-        }
-    };
-    Host {
-        id: host.config.node,
-        hostname: host.config.hostname.clone(),
-        platform,
-        docker_socket: host
-            .config
-            .docker_api_socket
-            .as_ref()
-            .map(|socket| socket.display().to_string())
-            .unwrap_or_default(),
-        engine_run: host.task_board.engine_run(docker),
-        api_version: docker.version(),
-    }
-}
-
-/// While this exists, the network plugin gives the task's endpoints to the task's container.
-struct Starting<'h> {
-    host: &'h WorkerContext,
-    container: &'h str,
-}
-
-impl<'h> Starting<'h> {
-    fn new(host: &'h WorkerContext, container: &'h str, endpoints: &[EndpointId]) -> Self {
-        host.task_board.starting.lock().insert(container.to_owned(), endpoints.to_vec());
-        Self { host, container }
-    }
-}
-
-impl Drop for Starting<'_> {
-    fn drop(&mut self) {
-        self.host.task_board.starting.lock().remove(self.container);
-    }
-}
-
-/// The newest first.
-async fn containers_of(docker: &DockerClient, task: TaskId) -> Result<Vec<ContainerSummary>, DockerError> {
-    let mut found = docker.all_containers("label", &[&format!("{TASK_LABEL}={task}")]).await?;
-    found.sort_by_key(|container| std::cmp::Reverse(container.created));
-    Ok(found)
-}
-
-fn is_previous(container: &ContainerSummary) -> bool {
-    container.names.iter().any(|name| name.ends_with(PREVIOUS))
-}
-
-/// Frees `name` for a new container: renames the task's last container, and removes older ones.
-async fn free_container_name(docker: &DockerClient, task: TaskId, name: &str) -> Result<(), DockerError> {
-    let (unstarted, started): (Vec<_>, Vec<_>) =
-        containers_of(docker, task).await?.into_iter().partition(|container| container.state == "created");
-    // The engine may still be starting such a container, which would then run beside the new one.
-    for container in unstarted {
-        docker.remove_container(&container.id).await?;
-    }
-    let (previous, not_renamed): (Vec<_>, Vec<_>) = started.into_iter().partition(is_previous);
-    if let Some((kept, older)) = not_renamed.split_first() {
-        for old in previous.iter().chain(older) {
-            docker.remove_container(&old.id).await?;
-        }
-        docker.rename_container(&kept.id, &format!("{name}{PREVIOUS}")).await?;
-    }
-    Ok(())
-}
-
-async fn last_container(
-    docker: &DockerClient,
-    task: TaskId,
-) -> Result<Option<ContainerDetails>, DockerError> {
-    let Some(last) = containers_of(docker, task).await?.into_iter().find(|container| !is_previous(container))
-    else {
-        return Ok(None);
-    };
-    inspect(docker, &last.id).await
-}
-
-/// `None` for a container that is gone, or is being removed.
-async fn inspect(docker: &DockerClient, id: &str) -> Result<Option<ContainerDetails>, DockerError> {
-    match docker.inspect_container(id).await {
-        Ok(found) => Ok((found.state.status != "removing").then_some(found)),
-        Err(DockerError::Refused { status: 404, .. }) => Ok(None),
-        Err(e) => Err(e),
     }
 }
 

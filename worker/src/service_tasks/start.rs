@@ -1,0 +1,174 @@
+//! Prepares, creates and starts the container of a task.
+
+use super::containers::free_container_name;
+use super::{networks, secrets_and_configs};
+use crate::WorkerError;
+use crate::cluster::task_board::EngineOffer;
+use crate::concurrency::turns::in_turn;
+use crate::context::WorkerContext;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_engine::client::DockerClient;
+use swarm_engine::failure::start_failure_cause;
+use swarm_engine::transport::DockerError;
+use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform};
+use swarm_services::{ContainerRequest, Host, TaskTemplate, check_login, container_request};
+
+/// After this time a starting container returns its permit, so that the next one can start.
+const LONGEST_TURN: Duration = Duration::from_secs(5);
+
+/// Why a container could not be started.
+pub(super) enum StartError {
+    /// The engine did not answer.
+    Engine(DockerError),
+    /// Something that the task needs is not there yet.
+    NotYet(String),
+    /// The start was refused. The text is shown to operators.
+    Refused(FailureReason, String),
+}
+
+impl StartError {
+    fn refused(message: impl ToString) -> Self {
+        Self::Refused(FailureReason::StartError, message.to_string())
+    }
+}
+
+impl From<DockerError> for StartError {
+    fn from(error: DockerError) -> Self {
+        match error {
+            // The engine lacks a network. `crate::docker` creates it again soon.
+            DockerError::Refused { ref message, .. } if error.is_missing_network() => {
+                Self::NotYet(message.clone())
+            }
+            DockerError::Refused { message, .. } => Self::refused(start_failure_cause(&message)),
+            other => Self::Engine(other),
+        }
+    }
+}
+
+impl From<WorkerError> for StartError {
+    fn from(error: WorkerError) -> Self {
+        match error.is_temporary() {
+            true => Self::NotYet(error.to_string()),
+            false => Self::refused(error),
+        }
+    }
+}
+
+fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
+    let Some(fields) = host.task_board.rejected_host_access(&task.template) else { return Ok(()) };
+    Err(StartError::refused(format!("this node does not allow tasks that need host access: {fields}")))
+}
+
+/// Does the work that need not wait until the task's predecessor has stopped.
+pub(super) async fn prepare(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<(), StartError> {
+    check_host_access(host, task)?;
+    fetch_image(host, docker, task).await
+}
+
+async fn fetch_image(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<(), StartError> {
+    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
+    let image = template.container.image.as_str();
+    let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
+    // A login is never sent to a registry that it is not meant for.
+    let login = if other_registry.is_some() { None } else { task.login.as_deref() };
+    host.task_board.images.fetch(docker, (image, template.force_update), login).await.map_err(|e| {
+        let failure =
+            if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
+        let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
+        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({}){hint}", e.reason()))
+    })
+}
+
+/// Makes a new container, starts it and returns its id. The one before it is kept for its output.
+pub(super) async fn start(
+    host: &Arc<WorkerContext>,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<String, StartError> {
+    check_host_access(host, task)?;
+    let mut networks = networks::find(host, docker, task).await?;
+    if networks.is_err() {
+        // The engine may lack a network only because its networks have not been synced yet.
+        host.engine.check_now().await;
+        networks = networks::find(host, docker, task).await?;
+    }
+    let networks = networks.map_err(StartError::NotYet)?;
+    let node = this_host(host, docker);
+    let files = secrets_and_configs::provide(host, task, &node).await?;
+    let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
+    fetch_image(host, docker, task).await?;
+    in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
+}
+
+async fn start_container(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+    request: &ContainerRequest,
+) -> Result<String, StartError> {
+    free_container_name(docker, task.id, &request.name).await?;
+    let container = docker.create_container(&request.name, &request.body).await?;
+    let starting = async {
+        for (network, endpoint) in &request.more_networks {
+            docker.connect_with(network, &container, endpoint).await?;
+        }
+        let _starting = Starting::new(host, &container, &task.endpoints);
+        docker.start_container(&container).await
+    };
+    if let Err(e) = starting.await {
+        // Otherwise the next attempt would find its name taken.
+        docker.remove_container(&container).await?;
+        return Err(e.into());
+    }
+    Ok(container)
+}
+
+fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
+    let platform = match &*host.task_board.engine.borrow() {
+        EngineOffer::Offered(engine) => engine.platform.clone(),
+        EngineOffer::Unknown | EngineOffer::NoEngine => {
+            Platform { os: "linux".into(), architecture: String::new() }
+        }
+    };
+    Host {
+        id: host.config.node,
+        hostname: host.config.hostname.clone(),
+        platform,
+        docker_socket: host
+            .config
+            .docker_api_socket
+            .as_ref()
+            .map(|socket| socket.display().to_string())
+            .unwrap_or_default(),
+        engine_run: host.task_board.engine_run(docker),
+        api_version: docker.version(),
+    }
+}
+
+/// While this exists, the network plugin gives the task's endpoints to the task's container.
+struct Starting<'h> {
+    host: &'h WorkerContext,
+    container: &'h str,
+}
+
+impl<'h> Starting<'h> {
+    fn new(host: &'h WorkerContext, container: &'h str, endpoints: &[EndpointId]) -> Self {
+        host.task_board.starting.lock().insert(container.to_owned(), endpoints.to_vec());
+        Self { host, container }
+    }
+}
+
+impl Drop for Starting<'_> {
+    fn drop(&mut self) {
+        self.host.task_board.starting.lock().remove(self.container);
+    }
+}
