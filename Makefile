@@ -7,8 +7,10 @@ PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils busy
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace
-# Debian's newest Docker, unpacked on first use. Delete the directory to get a newer one.
-BENCH_DOCKER := target/tools/docker
+# Debian's newest Docker is unpacked on first use. Delete target/tools/docker-testing to get a newer one.
+WITH_DOCKER := scripts/with-docker.sh newest containerd
+# Four tests per core, because most tests wait for daemons more than they compute, and some for their turn (`Setup::alone`).
+TEST_THREADS := RUST_TEST_THREADS=$$((4 * $$(nproc)))
 DENY_VERSION := 0.20.2
 # An installed cargo-deny is used if it has this version.
 DENY := $(if $(filter $(DENY_VERSION),$(shell cargo-deny --version 2>/dev/null)),$(shell command -v cargo-deny),target/tools/bin/cargo-deny)
@@ -19,10 +21,10 @@ FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_f
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-stack
 
-.PHONY: help proto bpf build package demo quick lint check advisories test test-vm bench bench-vm chaos crash fuzz sim planted fmt packages bench-packages clean
+.PHONY: help proto bpf build package demo quick lint check advisories test test-engines test-vm bench bench-vm chaos crash fuzz sim planted fmt packages bench-packages clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 proto: ## generate the Rust code of the .proto files again
 	cargo run --locked --manifest-path proto/generate/Cargo.toml --target-dir target/proto
@@ -66,14 +68,17 @@ check: lint ## lint, and run the unit and property tests of core/
 advisories: $(DENY) ## list known vulnerabilities of dependencies, except those that deny.toml explains (needs the network)
 	$(DENY) --locked --all-features check --hide-inclusion-graph advisories
 
-# Four tests per core, because most tests wait for daemons more than they compute, and some for their turn (`Setup::alone`).
-test: packages quick ## run all tests but test-vm: also kernel, storage crashes, real daemons and the demo (root)
+test: packages quick ## run all tests but test-vm and test-engines: also kernel, storage crashes, real daemons and the demo (root)
 	scripts/unit.sh
 	scripts/bpf.sh --build
 	scripts/monitoring.sh
 	scripts/clippy.sh cargo build --locked --workspace --all-targets
-	RUST_TEST_THREADS=$$((4 * $$(nproc))) scripts/failures.sh scripts/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
-	SWARM_BIN_DIR=$(CURDIR)/target/debug deploy/demo.sh
+	$(TEST_THREADS) $(WITH_DOCKER) scripts/failures.sh scripts/clippy.sh cargo test --locked --workspace --tests --no-fail-fast
+	SWARM_BIN_DIR=$(CURDIR)/target/debug $(WITH_DOCKER) deploy/demo.sh
+
+test-engines: packages ## run the container tests on Docker 20.10, 26 and 28 with both image stores, and on Podman 5 (root)
+	cargo build --locked --workspace --all-targets
+	$(TEST_THREADS) scripts/failures.sh scripts/test-engines.sh
 
 # Works with the pinned compiler: coverage comes from LLVM, and safe code needs no sanitizer.
 fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_TARGETS="token csr" (default: all targets)
@@ -105,13 +110,10 @@ chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SEC
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
 	scripts/planted.sh $(BUGS)
 
-bench: packages bench-packages $(BENCH_DOCKER)/bin/dockerd ## compare with Docker and etcd, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
+bench: packages bench-packages ## compare with Docker and etcd, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
 	cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
 	cargo build --profile dist --locked -p swarm-kernel --example kernel_tables
-	PATH="$(abspath $(BENCH_DOCKER))/bin:$$PATH" cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)
-
-$(BENCH_DOCKER)/bin/dockerd:
-	scripts/unpack-docker.sh $(BENCH_DOCKER)
+	scripts/with-docker.sh testing classic cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)
 
 packages:
 	@deploy/packages.sh $(PACKAGES)

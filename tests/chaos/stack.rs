@@ -100,7 +100,7 @@ fn stack_file() -> String {
 fn kill_host(engine: &Engine<'_>) -> Result<()> {
     let host = engine.host;
     let processes =
-        host.sh("PATH=/usr/bin; docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
+        host.sh("docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
     host.sh(CUT_OFF)?.ok()?;
     host.kill()?;
     engine.kill()?;
@@ -187,5 +187,5 @@ fn containers(engine: &Engine<'_>, service: &str) -> Result<String> {
 }
 
 fn swarm(host: &Host, words: &str) -> Result<String> {
-    host.sh(&format!("export DOCKER_HOST={SOCKET} PATH=/usr/bin:$PATH\n{words}"))?.ok()
+    host.sh(&format!("export DOCKER_HOST={SOCKET}\n{words}"))?.ok()
 }

@@ -16,7 +16,7 @@ pub fn through(host: &Host, words: &str) -> Result<Output> {
 
 /// Runs a shell script on a host whose `docker` talks to swarmd.
 pub fn script(host: &Host, text: &str) -> Result<Output> {
-    host.sh(&format!("export DOCKER_HOST={SOCKET} PATH=/usr/bin:$PATH\n{text}"))
+    host.sh(&format!("export DOCKER_HOST={SOCKET}\n{text}"))
 }
 
 /// A field of an answer, as in `info .Swarm`.

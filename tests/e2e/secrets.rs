@@ -164,13 +164,12 @@ fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
         ensure!(on_disk()?.is_empty(), "{:?}", on_disk());
         // The specs are still in memory, so containers restart while the manager is locked.
         host.restart()?;
-        let steady = || {
-            host.sh("/usr/bin/docker ps -q --filter name=s_steady --filter status=running --no-trunc")?.ok()
-        };
+        let steady =
+            || host.sh("docker ps -q --filter name=s_steady --filter status=running --no-trunc")?.ok();
         let running = steady()?;
-        host.sh(&format!("/usr/bin/docker kill {}", running.replace('\n', " ")))?;
+        host.sh(&format!("docker kill {}", running.replace('\n', " ")))?;
         eventually("the container starts again", || {
-            let commands = host.sh("/usr/bin/docker ps --no-trunc --format '{{.ID}} {{.Command}}'")?.ok()?;
+            let commands = host.sh("docker ps --no-trunc --format '{{.ID}} {{.Command}}'")?.ok()?;
             let restarted =
                 commands.lines().find(|line| line.contains("canary-argument")).context("no container")?;
             ensure!(!running.lines().any(|id| restarted.starts_with(id)), "it was not killed");

@@ -56,8 +56,7 @@ fn container_that_stops_with_its_engine_has_not_completed() {
         }
         let shown = h1.ctl("service ps web")?.ok()?;
         ensure!(shown.contains("restarted after a failure"), "{shown}");
-        h1.sh("/usr/bin/docker exec -d $(/usr/bin/docker ps -q -f name=job) sh -c 'mkdir -p /tmp/done'")?
-            .ok()?;
+        h1.sh("docker exec -d $(docker ps -q -f name=job) sh -c 'mkdir -p /tmp/done'")?.ok()?;
         wait_for_tasks(h1, "job", &["h1:complete"], STOP_NOTICED)
     });
 }
@@ -109,7 +108,7 @@ fn node_stops_its_tasks_when_services_are_off_or_it_is_removed() {
         h2.stop()?;
         h2.start_with(&["--services", "off"])?;
         wait_for_tasks(h1, "web", &[":pending", "h2:shutdown"], STOP_NOTICED)?;
-        let running = h2.sh("/usr/bin/docker ps -q")?.ok()?;
+        let running = h2.sh("docker ps -q")?.ok()?;
         ensure!(running.is_empty(), "{running}");
 
         h2.stop()?;
@@ -119,7 +118,7 @@ fn node_stops_its_tasks_when_services_are_off_or_it_is_removed() {
         h1.ctl("node rm --force h2")?.ok()?;
         h2.start()?;
         eventually("the removed node has no containers", || {
-            let left = h2.sh("/usr/bin/docker ps -aq")?.ok()?;
+            let left = h2.sh("docker ps -aq")?.ok()?;
             ensure!(left.is_empty(), "{left}");
             Ok(())
         })

@@ -11,8 +11,8 @@ const SECRET: &str = "correct-horse-battery-staple";
 
 /// Runs a shell script in the only container that runs on a host.
 fn in_container(host: &Host, script: &str) -> Result<String> {
-    let container = host.sh("/usr/bin/docker ps -q")?.ok()?;
-    host.sh(&format!("/usr/bin/docker exec {} sh -c '{script}'", container.trim()))?.ok()
+    let container = host.sh("docker ps -q")?.ok()?;
+    host.sh(&format!("docker exec {} sh -c '{script}'", container.trim()))?.ok()
 }
 
 fn secret_is_on_no_disk(w: &World) -> Result<()> {
@@ -51,16 +51,16 @@ fn secrets_and_configs_reach_only_their_containers() {
         let in_use = "secret 'tls_key' is in use by the following service: mail";
         ensure!(refused.stderr.contains(in_use), "{refused}");
         secret_is_on_no_disk(w)?;
-        let shown = h2.sh("/usr/bin/docker inspect $(/usr/bin/docker ps -q)")?.ok()?;
+        let shown = h2.sh("docker inspect $(docker ps -q)")?.ok()?;
         ensure!(!shown.contains(SECRET));
         ensure!(w.host(3).sh("ls /run/swarmd/task-files")?.code != 0, "h3 has no task");
 
         // The container starts again without managers, with the files that its host has.
-        let first = h2.sh("/usr/bin/docker ps -q")?.ok()?;
+        let first = h2.sh("docker ps -q")?.ok()?;
         h1.stop()?;
-        h2.sh(&format!("/usr/bin/docker kill {first}"))?.ok()?;
+        h2.sh(&format!("docker kill {first}"))?.ok()?;
         eventually("the container starts again", || {
-            ensure!(h2.sh("/usr/bin/docker ps -q")?.ok()?.trim().len() == first.trim().len());
+            ensure!(h2.sh("docker ps -q")?.ok()?.trim().len() == first.trim().len());
             let found = in_container(h2, &show_files)?;
             ensure!(found.trim() == expected, "{found}");
             Ok(())
@@ -69,7 +69,7 @@ fn secrets_and_configs_reach_only_their_containers() {
 
         eventually("the manager answers", || swarm(h1, "docker service rm mail")?.ok())?;
         eventually("nothing is left", || {
-            let left = h2.sh("/usr/bin/docker ps -aq; ls /run/swarmd/task-files")?.ok()?;
+            let left = h2.sh("docker ps -aq; ls /run/swarmd/task-files")?.ok()?;
             ensure!(left.trim().is_empty(), "{left}");
             Ok(())
         })?;
@@ -159,7 +159,7 @@ fn stack_with_secrets_and_configs_is_deployed_and_removed() {
             })?;
         }
         let containers = || -> Result<Vec<String>> {
-            w.hosts().iter().map(|host| host.sh("/usr/bin/docker ps -aq")?.ok()).collect()
+            w.hosts().iter().map(|host| host.sh("docker ps -aq")?.ok()).collect()
         };
         let before = containers()?;
         swarm(h1, &deploy)?.ok()?;
@@ -168,9 +168,8 @@ fn stack_with_secrets_and_configs_is_deployed_and_removed() {
         fs::write(dir.join("articles.txt"), "4 articles\n")?;
         swarm(h1, &deploy)?.ok()?;
         eventually("the database has the new secret", || {
-            let database = "/usr/bin/docker ps -q -f label=com.docker.swarm.service.name=shop_db";
-            let found =
-                w.host(2).sh(&format!("/usr/bin/docker exec $({database}) cat /run/secrets/articles"))?;
+            let database = "docker ps -q -f label=com.docker.swarm.service.name=shop_db";
+            let found = w.host(2).sh(&format!("docker exec $({database}) cat /run/secrets/articles"))?;
             ensure!(found.ok()? == "4 articles");
             Ok(())
         })?;

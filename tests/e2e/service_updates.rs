@@ -25,7 +25,7 @@ fn update_status(host: &Host, service: &str) -> Result<Value> {
 }
 
 fn containers(host: &Host) -> Result<Vec<String>> {
-    let mut ids: Vec<String> = host.sh("/usr/bin/docker ps -q")?.ok()?.lines().map(str::to_owned).collect();
+    let mut ids: Vec<String> = host.sh("docker ps -q")?.ok()?.lines().map(str::to_owned).collect();
     ids.sort();
     Ok(ids)
 }
@@ -51,7 +51,7 @@ fn update_loses_no_request() {
                    sleep 0.02; done > answers 2>&1 & echo";
         h3.sh(ask)?.ok()?;
         let proxy = container_of(h3, "proxy", "")?;
-        let in_proxy = |script: &str| h3.sh(&format!("/usr/bin/docker exec {proxy} sh -c '{script}'"))?.ok();
+        let in_proxy = |script: &str| h3.sh(&format!("docker exec {proxy} sh -c '{script}'"))?.ok();
         in_proxy(PROXY)?;
         let events = Watch::start(w, h1, "--format {{.Action}}/{{.ID}}/{{.Name}}")?;
         swarm(h1, "docker service update -q --env-add RELEASE=2 api")?.ok()?;
@@ -148,7 +148,7 @@ fn changed_config_reaches_the_containers_and_a_rollback_takes_it_back() {
             eventually("the container has the text", || {
                 let container = containers(h1)?;
                 ensure!(container.len() == 1, "{container:?}");
-                let found = h1.sh(&format!("/usr/bin/docker exec {} cat /motd", container[0]))?.ok()?;
+                let found = h1.sh(&format!("docker exec {} cat /motd", container[0]))?.ok()?;
                 ensure!(found == text, "{found}");
                 Ok(())
             })

@@ -9,7 +9,7 @@ const SOCKET: &str = "unix:///run/swarmd/docker.sock";
 
 /// Runs a shell script on a host whose `docker` talks to the cluster.
 pub fn swarm(host: &Host, text: &str) -> Result<Output> {
-    host.sh(&format!("export DOCKER_HOST={SOCKET} PATH=/usr/bin:$PATH\n{text}"))
+    host.sh(&format!("export DOCKER_HOST={SOCKET}\n{text}"))
 }
 
 /// Forms a cluster in which each host has an engine, and waits until all nodes take tasks.
@@ -72,7 +72,7 @@ fn docker_service_runs_on_all_nodes() {
         swarm(h1, "docker service rm web")?.ok()?;
         eventually("no container is left", || {
             for host in w.hosts() {
-                let left = host.sh("/usr/bin/docker ps -aq")?.ok()?;
+                let left = host.sh("docker ps -aq")?.ok()?;
                 ensure!(left.trim().is_empty(), "{}: {left}", host.name);
             }
             Ok(())
@@ -83,7 +83,7 @@ fn docker_service_runs_on_all_nodes() {
 
 /// Waits until the service has a container on this host whose id is not `other_than`, and returns the id.
 pub fn container_of(host: &Host, service: &str, other_than: &str) -> Result<String> {
-    let words = format!("/usr/bin/docker ps -q --no-trunc -f label=com.docker.swarm.service.name={service}");
+    let words = format!("docker ps -q --no-trunc -f label=com.docker.swarm.service.name={service}");
     eventually("the service has a new container", || {
         let found = host.sh(&words)?.ok()?;
         ensure!(!found.is_empty() && found != other_than, "{found:?}");
@@ -94,7 +94,7 @@ pub fn container_of(host: &Host, service: &str, other_than: &str) -> Result<Stri
 /// The addresses of a container, by network.
 fn addresses(host: &Host, container: &str) -> Result<String> {
     let format = "{{range $n, $e := .NetworkSettings.Networks}}{{$e.IPAddress}} {{end}}";
-    host.sh(&format!("/usr/bin/docker inspect --format '{format}' {container}"))?.ok()
+    host.sh(&format!("docker inspect --format '{format}' {container}"))?.ok()
 }
 
 #[test]
@@ -113,12 +113,12 @@ fn tasks_start_again_while_no_manager_answers() {
         h1.kill()?;
         let first = container_of(h2, "db", "")?;
         let before = addresses(h2, &first)?;
-        h2.sh(&format!("/usr/bin/docker kill {first}"))?.ok()?;
+        h2.sh(&format!("docker kill {first}"))?.ok()?;
         let second = container_of(h2, "db", &first)?;
         ensure!(addresses(h2, &second)? == before, "the task has another address");
         h2.kill()?;
         h2.start()?;
-        h2.sh(&format!("/usr/bin/docker kill {second}"))?.ok()?;
+        h2.sh(&format!("docker kill {second}"))?.ok()?;
         let third = container_of(h2, "db", &second)?;
         engines[1].kill()?;
         engines[1].start(&[])?;
@@ -126,7 +126,7 @@ fn tasks_start_again_while_no_manager_answers() {
         ensure!(addresses(h2, &fourth)? == before, "the task has another address");
         let web = container_of(h2, "web", "")?;
         eventually("the other service finds it by name", || {
-            h2.sh(&format!("/usr/bin/docker exec {web} wget -O- http://db/bin/nothing 2>&1 | grep 404"))?.ok()
+            h2.sh(&format!("docker exec {web} wget -O- http://db/bin/nothing 2>&1 | grep 404"))?.ok()
         })?;
         h1.start()?;
         all_run(h1, "db", 1).map(drop)
@@ -148,8 +148,7 @@ fn disconnected_container_of_a_task_is_replaced() {
         let second = container_of(h1, "web", &first)?;
         ensure!(addresses(h1, &second)? == before, "the task has other addresses");
         eventually("the service answers to its name", || {
-            h1.sh(&format!("/usr/bin/docker exec {second} wget -O- http://web/bin/nothing 2>&1 | grep 404"))?
-                .ok()
+            h1.sh(&format!("docker exec {second} wget -O- http://web/bin/nothing 2>&1 | grep 404"))?.ok()
         })?;
         all_run(h1, "web", 1).map(drop)
     });
@@ -165,7 +164,7 @@ fn docker_waits_for_all_nodes_of_a_global_update() {
         swarm(h1, &format!("docker service create --name agent {flags} {IMAGE} sleep 10000"))?.ok()?;
         swarm(h1, "docker service update --container-label-add version=2 agent")?.ok()?;
         for host in w.hosts() {
-            let updated = host.sh("/usr/bin/docker ps -q -f label=version=2")?.ok()?;
+            let updated = host.sh("docker ps -q -f label=version=2")?.ok()?;
             ensure!(updated.lines().count() == 1, "{}: {updated:?}", host.name);
         }
         Ok(())
@@ -193,11 +192,10 @@ fn tasks_of_a_lost_host_run_elsewhere_and_end_at_its_return() {
             ensure!(tasks.iter().all(|task| task.contains(" Running ")), "{tasks:#?}");
             Ok(())
         })?;
-        h3.sh(&format!("/usr/bin/docker inspect --format '{{{{.State.Running}}}}' {left} | grep true"))?
-            .ok()?;
+        h3.sh(&format!("docker inspect --format '{{{{.State.Running}}}}' {left} | grep true"))?.ok()?;
         h3.start()?;
         eventually("the duplicate ends", || {
-            let running = h3.sh("/usr/bin/docker ps -q")?.ok()?;
+            let running = h3.sh("docker ps -q")?.ok()?;
             ensure!(running.is_empty(), "{running}");
             Ok(())
         })
@@ -257,14 +255,18 @@ volumes: {data: }
             })
         };
         w.hosts().iter().try_for_each(answers)?;
-        let containers = |host: &Host| host.sh("/usr/bin/docker ps -q --no-trunc | sort")?.ok();
+        let containers = |host: &Host| host.sh("docker ps -q --no-trunc | sort")?.ok();
         let before = (containers(h1)?, containers(h2)?);
         swarm(h1, &deploy)?.ok()?;
         let db = container_of(h2, "shop_db", "")?;
-        let limits = h2.sh(&format!("/usr/bin/docker inspect --format '{{{{.HostConfig.NanoCpus}}}} {{{{.HostConfig.Memory}}}}' {db}"))?.ok()?;
+        let limits = h2
+            .sh(&format!(
+                "docker inspect --format '{{{{.HostConfig.NanoCpus}}}} {{{{.HostConfig.Memory}}}}' {db}"
+            ))?
+            .ok()?;
         ensure!(limits == "500000000 67108864", "{limits}");
         ensure!(
-            h2.sh(&format!("/usr/bin/docker exec {db} ping -c 1 -W 1 {}", h1.ip))?.ok().is_err(),
+            h2.sh(&format!("docker exec {db} ping -c 1 -W 1 {}", h1.ip))?.ok().is_err(),
             "the network is not internal"
         );
         ensure!((containers(h1)?, containers(h2)?) == before, "the same file changed something");

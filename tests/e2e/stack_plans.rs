@@ -93,7 +93,7 @@ fn ports_are_swapped_in_one_deploy_and_scaling_waits_for_the_exit() {
             })?;
         }
         h1.ctl("service scale shop_a=0 shop_b=0")?.ok()?;
-        let running = h1.sh("/usr/bin/docker ps -q")?.ok()?;
+        let running = h1.sh("docker ps -q")?.ok()?;
         ensure!(running.is_empty(), "still running: {running}");
         Ok(())
     });

@@ -13,7 +13,7 @@ use swarm_tests::traffic::accept;
 use swarm_tests::{Host, Setup, eventually, scenario};
 
 fn containers(host: &Host) -> Result<String> {
-    host.sh("/usr/bin/docker ps -q | sort")?.ok()
+    host.sh("docker ps -q | sort")?.ok()
 }
 
 #[test]
@@ -56,9 +56,7 @@ fn published_port_gives_an_internal_task_no_other_address_or_route() {
         )?
         .ok()?;
         eventually("the port answers", || h1.sh(&format!("wget -qO- -T 2 http://{}:8080", h1.ip))?.ok())?;
-        let inside = |command: &str| {
-            h1.sh(&format!("/usr/bin/docker exec $(/usr/bin/docker ps -q) busybox {command}"))?.ok()
-        };
+        let inside = |command: &str| h1.sh(&format!("docker exec $(docker ps -q) busybox {command}"))?.ok();
         let (hosts, routes) = (inside("cat /etc/hosts")?, inside("ip route")?);
         ensure!(hosts.contains("10.9.0.") && !hosts.contains("10.0.0."), "{hosts}");
         ensure!(!routes.contains("default"), "{routes}");
@@ -92,7 +90,8 @@ fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
         let before = containers(h1)?;
         ensure!(before.lines().count() == 3, "{before}");
         // No peer can reach a task's address on `ingress`, so its hostname must have only the other one.
-        let listed = "for c in $(/usr/bin/docker ps -q); do /usr/bin/docker exec $c sh -c 'grep -c $(hostname) /etc/hosts'; done";
+        let listed =
+            "for c in $(docker ps -q); do docker exec $c sh -c 'grep -c $(hostname) /etc/hosts'; done";
         let counts = h1.sh(listed)?.ok()?;
         ensure!(counts == "1\n1\n1", "{counts}");
         let traced = h1.ctl("trace shop_web.2 db")?.ok()?;

@@ -1,4 +1,6 @@
 //! Runs a Docker engine beside the daemon of a test host.
+//!
+//! The engine and its client are the first ones in `PATH`. `scripts/with-docker.sh` selects them, and the image store.
 
 use crate::host::Host;
 use crate::run::{Output, resume, run, wait, wait_gone};
@@ -14,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The client of Debian's package, even if the machine has another one.
-const CLIENT: &str = "/usr/bin/docker";
+/// If this variable is `containerd`, engines use containerd's image store.
+const STORE_VARIABLE: &str = "DOCKER_IMAGE_STORE";
 const START_LIMIT: Duration = Duration::from_secs(60);
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 /// The tests import this image, because they have no registry to pull from.
@@ -24,6 +26,7 @@ pub const IMAGE: &str = "busybox:test";
 pub struct Engine<'h> {
     pub host: &'h Host,
     dir: PathBuf,
+    image_file: PathBuf,
     group: String,
     /// The `nsenter` process, and the process id of `dockerd` below it.
     daemon: Mutex<Option<(Child, i32)>>,
@@ -35,16 +38,34 @@ impl<'h> Engine<'h> {
         let dir = world.join(format!("docker-{}", host.name));
         fs::create_dir_all(&dir)?;
         let group = format!("swarm-test-{}-{}", std::process::id(), dir_name(world));
-        let engine = Self { host, dir, group: format!("{group}-{}", host.name), daemon: Mutex::default() };
+        let group = format!("{group}-{}", host.name);
+        let engine = Self { host, dir, image_file: image(world)?, group, daemon: Mutex::default() };
         engine.start(&[])?;
-        engine.docker(&format!("import {} {IMAGE}", image(world)?.display()))?.ok()?;
+        engine.import_image()?;
         Ok(engine)
+    }
+
+    /// Imports [`IMAGE`].
+    pub fn import_image(&self) -> Result<()> {
+        self.docker(&format!("import {} {IMAGE}", self.image_file.display()))?.ok().map(drop)
+    }
+
+    pub fn major_version(&self) -> Result<u32> {
+        let version = self.docker("version --format {{.Server.Version}}")?.ok()?;
+        let (major, _) = version.split_once('.').with_context(|| format!("invalid version {version:?}"))?;
+        Ok(major.parse()?)
+    }
+
+    pub fn has_containerd_store(&self) -> Result<bool> {
+        Ok(self.docker("info --format {{.DriverStatus}}")?.ok()?.contains("io.containerd.snapshotter"))
     }
 
     pub fn start(&self, flags: &[&str]) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.dir.join("log"))?;
+        let config = self.dir.join("daemon.json");
+        fs::write(&config, store_config())?;
         let mut command = self.host.space.command("dockerd");
-        command.arg("--data-root").arg(self.dir.join("data")).args(["--storage-driver", "overlay2"]);
+        command.arg("--data-root").arg(self.dir.join("data")).arg("--config-file").arg(config);
         command
             .args(["--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent"])
             .arg(format!("/{}", self.group));
@@ -115,7 +136,7 @@ impl<'h> Engine<'h> {
 
 /// Runs `docker` on a host with these arguments.
 pub fn docker(host: &Host, args: &[&str]) -> Result<Output> {
-    let mut command = host.space.limited(COMMAND_LIMIT, CLIENT);
+    let mut command = host.space.limited(COMMAND_LIMIT, "docker");
     command.args(args);
     let mut output = run(command, COMMAND_LIMIT + Duration::from_secs(5))?;
     output.line = format!("{}# docker {}", host.name, args.join(" "));
@@ -142,6 +163,14 @@ impl Drop for Engine<'_> {
         if let Err(e) = eventually("no cgroup is left", gone) {
             eprintln!("{e:#}");
         }
+    }
+}
+
+/// Only Docker 28 and later can select the store with a flag.
+fn store_config() -> &'static str {
+    match std::env::var(STORE_VARIABLE).as_deref() {
+        Ok("containerd") => r#"{"features": {"containerd-snapshotter": true}}"#,
+        _ => r#"{"storage-driver": "overlay2"}"#,
     }
 }
 

@@ -97,5 +97,5 @@ fn names(finding: &Value, command: &str) -> bool {
 pub fn run_as_operator(host: &Host, command: &str) -> Result<Output> {
     let programs = binary("swarmctl")?;
     let programs = Path::new(&programs).parent().context("swarmctl is in no directory")?;
-    host.sh(&format!("PATH={}:/usr/bin:$PATH; {command}", programs.display()))
+    host.sh(&format!("PATH={}:$PATH; {command}", programs.display()))
 }
