@@ -99,8 +99,7 @@ fn stack_file() -> String {
 
 fn kill_host(engine: &Engine<'_>) -> Result<()> {
     let host = engine.host;
-    let processes =
-        host.sh("docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
+    let processes = host.sh("docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
     host.sh(CUT_OFF)?.ok()?;
     host.kill()?;
     engine.kill()?;

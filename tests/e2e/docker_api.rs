@@ -75,7 +75,7 @@ fn docker_swarm_and_docker_node_manage_the_cluster() {
         let log = std::fs::read_to_string(h1.state_dir().join("audit/local.log"))?;
         ensure!(log.contains("Local/Init") && log.contains("local uid 0"), "{log}");
         through(h1, "service ls")?.ok()?;
-        fails_with(through(h1, "secret inspect token")?, "No such secret: token")?;
+        fails_with(through(h1, "secret rm token")?, "secret token not found")?;
         let is_manager = "is a cluster manager and is a member of the raft cluster";
         fails_with(through(h1, "node rm h1")?, is_manager)?;
         let past = script(h1, "docker events --since 0 --until $(date +%s.%N) --filter node=h2")?.ok()?;
@@ -207,7 +207,7 @@ fn other_commands_of_docker_pass_through_unchanged() {
         eventually("the daemon follows the engine", only_own_connection)?;
         script(
             host,
-            "timeout 1 docker events; timeout 1 docker logs -f talker; timeout 1 docker stats talker; true",
+            "for command in events 'logs -f talker' 'stats talker'; do timeout -s KILL 1 docker $command; done; true",
         )?
         .ok()?;
         eventually("no client's connection to the engine is left", only_own_connection)?;

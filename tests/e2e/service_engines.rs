@@ -64,6 +64,14 @@ fn container_that_stops_with_its_engine_has_not_completed() {
 #[test]
 fn job_that_ends_while_its_engine_is_lost_does_not_run_again() {
     scenario(Setup::hosts(1), |w| {
+        // Docker's packages run containerd as a service of its own. One that restarts with the engine loses the exit code.
+        w.host(1)
+            .sh(&format!(
+                "containerd --root {}/containerd >/dev/null 2>&1 &
+             until test -S /run/containerd/containerd.sock; do sleep 0.1; done",
+                w.dir().display()
+            ))?
+            .ok()?;
         let (engines, h1) = (form(w, 1)?, w.host(1));
         engines[0].stop()?;
         engines[0].start(&["--live-restore"])?;
