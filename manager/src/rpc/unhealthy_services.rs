@@ -84,11 +84,7 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
     let task = failing_task(state, service, now_ms)?;
     let host = state.hostname(task.node);
     let status = &task.status.without_details();
-    // Docker's prefix would not fit into the sentence of the finding.
-    let why = match status.failure_message().trim_start_matches("task: ") {
-        "" => "no reason was reported".to_owned(),
-        message => message.to_owned(),
-    };
+    let why = failure_reason(status);
     Some(match status.failure() {
         Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
         Some(FailureReason::ImagePull) => {
@@ -102,6 +98,16 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
             has_earlier_version: service.previous.is_some(),
         },
     })
+}
+
+/// Never empty. An older release keeps only the exit code once the task runs again.
+fn failure_reason(status: &TaskStatus) -> String {
+    // Docker's prefix would not fit into the sentence of the finding.
+    match (status.failure_message().trim_start_matches("task: "), status.exit_code) {
+        ("", Some(code)) => format!("exit code {code}"),
+        ("", None) => "no reason was reported".to_owned(),
+        (message, _) => message.to_owned(),
+    }
 }
 
 /// The failures of a task. `earlier`: the failures of the task that it replaced, which count only once this task has failed too.
@@ -162,6 +168,12 @@ mod tests {
         assert!(!keeps_failing(&status(TaskState::Running, 1), 0, 0));
         assert!(!keeps_failing(&status(TaskState::Running, 0), 5, 0));
         assert!(keeps_failing(&status(TaskState::Running, 1), 5, 0));
+    }
+
+    #[test]
+    fn failure_without_a_message_has_a_reason() {
+        let reason = |exit_code| failure_reason(&TaskStatus { exit_code, ..status(TaskState::Running, 3) });
+        assert_eq!([Some(143), None].map(reason), ["exit code 143", "no reason was reported"]);
     }
 
     #[test]

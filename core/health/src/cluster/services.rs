@@ -151,8 +151,11 @@ fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> St
         Some(FailureReason::OutOfMemory) => {
             format!("Raise the service's memory limit, or check its logs with `{logs}`.")
         }
-        Some(FailureReason::ContainerRemoved | FailureReason::NetworkLost | FailureReason::EngineStopped) => {
-            format!("Find out what stops, removes or disconnects containers on {host}.")
+        Some(FailureReason::EngineStopped) => format!(
+            "Find out what restarts the Docker engine on {host}. With the engine's live-restore setting, containers survive a restart."
+        ),
+        Some(FailureReason::ContainerRemoved | FailureReason::NetworkLost) => {
+            format!("Find out what removes or disconnects containers on {host}.")
         }
         Some(FailureReason::ExitCode | FailureReason::ImagePull | FailureReason::RegistryLogin) | None => {
             format!("Check its logs with `{logs}`.")
