@@ -9,12 +9,16 @@ extern crate alloc;
 mod compare;
 mod container;
 mod document;
+mod engine_errors;
 mod engine_run;
 mod expand;
+mod health;
 mod local_image;
 mod login;
+mod manual_start;
 mod mesh_endpoint;
 mod output;
+mod ownership;
 mod placeholders;
 mod redact;
 mod restart;
@@ -32,16 +36,23 @@ pub use container::{
 pub use document::{
     AcceptedService, DocumentError, FoundNetwork, read_service, whole_document, with_host_ips,
 };
+pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
+pub use health::{Health, HealthFacts};
 pub use local_image::LocalImage;
 pub use login::{OtherRegistry, check_login, inherit_login, login_for};
+pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
+pub use ownership::{
+    ContainerRole, LabeledContainer, NODE_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
+    free_container_name, previous_container_name, role_by_name,
+};
 pub use redact::redacted_document;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
 pub use unprivileged::describe_host_access;
 pub use work::{
-    Action, Container, ContainerState, ExitCause, Health, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
+    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
 };

@@ -1,5 +1,6 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
+use crate::health::Health;
 use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_periodic, is_used_up, pause};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -31,13 +32,13 @@ pub struct Container {
 
 impl Container {
     /// Why this running container has to be replaced.
-    fn fault(&self) -> Option<(FailureReason, String)> {
+    fn fault(&self, is_in_start_period: bool) -> Option<(FailureReason, String)> {
         match (&self.lost_network, &self.state) {
             (Some(network), _) => Some((
                 FailureReason::NetworkLost,
                 format!("container was disconnected from network {network}"),
             )),
-            (None, ContainerState::Running(Health::Unhealthy)) => {
+            (None, ContainerState::Running(Health::Unhealthy)) if !is_in_start_period => {
                 Some((FailureReason::Unhealthy, "unhealthy container".to_string()))
             }
             (None, _) => None,
@@ -66,15 +67,6 @@ pub enum ExitCause {
     EngineStopped,
     /// The engine could not run it, for this reason.
     Error(String),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Health {
-    /// A container without a health check counts as healthy too.
-    Healthy,
-    /// It has not passed a health check yet.
-    Starting,
-    Unhealthy,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,6 +98,8 @@ pub struct TaskHistory {
     broken: Option<(String, FailureReason)>,
     /// When the current container was started, or first seen running.
     started: Option<Duration>,
+    /// The end of the start period of a container that was paused before it was healthy.
+    start_period_end: Option<Duration>,
     next_start: Option<Duration>,
     /// The login of the last attempt that could not start.
     refused_login: Option<Arc<RegistryLogin>>,
@@ -150,7 +144,9 @@ impl TaskHistory {
     /// True if `next` will count this container's exit.
     pub fn is_new_end(&self, container: &Container) -> bool {
         let is_counted = self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == container.id);
-        matches!(container.state, ContainerState::Ended { .. }) && !is_counted
+        // A user can start an exited container again.
+        let has_run_again = self.started.is_some();
+        matches!(container.state, ContainerState::Ended { .. }) && (!is_counted || has_run_again)
     }
 
     /// Call this when the image could not be pulled, or a container could not be created or started.
@@ -188,7 +184,7 @@ impl TaskHistory {
             return (stop_if_running(container), task.status.clone());
         }
         if let Some(end) = &self.end {
-            return (Action::Wait, end.clone());
+            return (stop_if_running(container), end.clone());
         }
         self.continue_from_record(task, policy, now);
         let next_expiry = self.attempts.expire(policy, now);
@@ -332,6 +328,7 @@ impl TaskHistory {
         let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
         self.failures = self.failures.saturating_add(failure.is_some().into());
         self.started = None;
+        self.start_period_end = None;
         self.reason.clone_from(&message);
         self.last_attempt = Some(AttemptEnd { number, failure, message, container, is_periodic: false });
     }
@@ -399,21 +396,32 @@ impl TaskHistory {
     ) -> (Action, TaskState, String) {
         self.started.get_or_insert(now);
         self.broken = None;
-        if let Some((failure, reason)) = container.fault() {
+        let start_period_end = self.repeat_start_period(&container.state, now);
+        if let Some((failure, reason)) = container.fault(start_period_end.is_some()) {
             self.broken = Some((container.id.clone(), failure));
             self.reason.clone_from(&reason);
             self.output.clone_from(&container.output);
             return (Action::Stop, TaskState::Starting, reason);
         }
         let next_reset = self.forgive_after_long_run(now);
-        let wake_at = next_reset.into_iter().chain(next_expiry).min();
+        let wake_at = next_reset.into_iter().chain(next_expiry).chain(start_period_end).min();
         let wait = wake_at.map_or(Action::Wait, Action::WaitUntil);
         match container.state {
-            ContainerState::Running(Health::Starting) => {
-                (wait, TaskState::Starting, "waiting for the first health check to pass".to_string())
-            }
-            _ => (wait, TaskState::Running, String::new()),
+            ContainerState::Running(Health::Healthy) => (wait, TaskState::Running, String::new()),
+            _ => (wait, TaskState::Starting, "waiting for the first health check to pass".to_string()),
         }
+    }
+
+    /// The engine ignores the start period after a pause, so it begins again here. Returns its end if it excuses an unhealthy container.
+    fn repeat_start_period(&mut self, state: &ContainerState, now: Duration) -> Option<Duration> {
+        self.start_period_end = match state {
+            ContainerState::Running(Health::Unhealthy) => {
+                return self.start_period_end.filter(|end| *end > now);
+            }
+            ContainerState::Running(Health::Interrupted { start_period }) => Some(now + *start_period),
+            _ => None,
+        };
+        None
     }
 
     fn start(

@@ -289,3 +289,40 @@ fn successful_run_of_a_periodic_program_clears_its_failures() {
         assert_eq!((status.is_periodic(), status.failures), expected, "{delay:?}");
     }
 }
+
+#[test]
+fn container_that_was_paused_while_starting_gets_its_start_period_again() {
+    let interrupted = Health::Interrupted { start_period: SECOND * 60 };
+    let last_step = |observations: &[(Health, u32)]| {
+        let mut history = TaskHistory::default();
+        let mut last = None;
+        for (health, second) in observations {
+            let running = container("a", ContainerState::Running(*health));
+            let (action, status) =
+                history.next(&task(), &RestartPolicy::default(), Some(&running), SECOND * *second);
+            last = Some((action, status.state));
+        }
+        last.unwrap()
+    };
+    assert_eq!(last_step(&[(interrupted, 1)]), (Action::Wait, TaskState::Starting));
+    assert_eq!(
+        last_step(&[(interrupted, 1), (interrupted, 100), (Health::Unhealthy, 103)]),
+        (Action::WaitUntil(SECOND * 160), TaskState::Starting)
+    );
+    assert_eq!(last_step(&[(interrupted, 100), (Health::Unhealthy, 160)]).0, Action::Stop);
+    assert_eq!(last_step(&[(interrupted, 1), (Health::Healthy, 2), (Health::Unhealthy, 9)]).0, Action::Stop);
+}
+
+#[test]
+fn container_that_a_user_starts_again_follows_the_restart_policy() {
+    let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::OnFailure));
+    let running = container("a", ContainerState::Running(Health::Healthy));
+    let mut next = |container: &Container| {
+        let (action, status) = history.next(&task(), &policy, Some(container), SECOND);
+        (action == Action::Stop, status.state)
+    };
+    assert_eq!(next(&ended("a", 143)), (false, TaskState::Starting));
+    assert_eq!(next(&running), (false, TaskState::Running));
+    assert_eq!(next(&ended("a", 0)), (false, TaskState::Complete));
+    assert_eq!(next(&running), (true, TaskState::Complete));
+}
