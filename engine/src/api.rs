@@ -64,6 +64,14 @@ pub struct ContainerSummary {
     pub network_settings: NetworkSettings,
 }
 
+impl ContainerSummary {
+    /// Its own name, without the slash. The other names are those of links, such as `/web/db`.
+    pub fn name(&self) -> &str {
+        let mut names = self.names.iter().map(|name| name.trim_start_matches('/'));
+        names.find(|name| !name.contains('/')).unwrap_or_default()
+    }
+}
+
 /// A container that was inspected.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -109,6 +117,8 @@ pub struct ContainerState {
 #[serde(default, rename_all = "PascalCase")]
 pub struct HealthState {
     pub status: String,
+    /// How many checks have failed in a row.
+    pub failing_streak: u32,
     /// The last checks, the newest last.
     #[serde(deserialize_with = "null_as_default")]
     pub log: Vec<HealthCheck>,
@@ -117,7 +127,16 @@ pub struct HealthState {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct HealthCheck {
+    pub exit_code: i64,
     pub output: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct HealthConfig {
+    pub retries: i64,
+    /// In nanoseconds.
+    pub start_period: i64,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -125,6 +144,9 @@ pub struct HealthCheck {
 pub struct ContainerConfig {
     #[serde(deserialize_with = "null_as_default")]
     pub labels: HashMap<String, String>,
+    /// Includes the settings from the image.
+    #[serde(deserialize_with = "null_as_default")]
+    pub healthcheck: HealthConfig,
     /// Empty: SIGTERM.
     #[serde(deserialize_with = "null_as_default")]
     pub stop_signal: String,

@@ -34,10 +34,6 @@ impl ContainerOutline {
             .then(|| Self::new(&found.id, &state.status, &state.health.status, &found.network_settings))
     }
 
-    pub fn id(&self) -> &str {
-        &self.id
-    }
-
     fn new(id: &str, state: &str, health: &str, settings: &NetworkSettings) -> Self {
         Self {
             id: id.to_owned(),

@@ -133,6 +133,11 @@ impl WorkerConfig {
         self.state_dir.join("worker/pulled-images")
     }
 
+    /// The containers that this node has created for tasks.
+    pub(crate) fn task_containers_file(&self) -> PathBuf {
+        self.state_dir.join("worker/task-containers")
+    }
+
     /// The directory with the secrets and configs of tasks.
     pub(crate) fn task_files_dir(&self) -> PathBuf {
         self.run_dir.join("task-files")

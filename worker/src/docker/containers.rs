@@ -14,7 +14,7 @@ use crate::context::engine_status::ContainerFiles;
 use crate::dns::{ContainerNetworks, SearchedNetwork};
 use crate::files::bounded::read_beginning;
 use crate::sandbox::{self, EndpointRef};
-use crate::service_tasks::TASK_LABEL;
+use crate::service_tasks::kill_if_replaced;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use swarm_engine::failure::is_plugin_unavailable;
 use swarm_engine::outline::ContainerOutline;
 use swarm_model::{NetworkId, SandboxId};
 use swarm_overlay::resolv_conf::ResolvConf;
+use swarm_services::ContainerRole;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -71,17 +72,40 @@ impl Containers {
         self.health.keep(|id| ids.contains(id));
         self.host.names.engine_names.keep(|id| ids.contains(id));
         self.named.lock().retain(|id, _| ids.contains(id.as_str()));
-        let of_task = |listed: &ContainerSummary| {
-            Some((listed.labels.get(TASK_LABEL)?.parse().ok()?, ContainerOutline::of_listed(listed)))
-        };
-        self.host.task_board.note_running(&running.iter().filter_map(of_task).collect());
+        self.check_tasks(&running);
         let has_unnamed = sandbox::has_unnamed_containers(&self.host);
         for listed in running {
-            if has_unnamed || needs_naming(&listed, self.named.lock().get(&listed.id)) {
+            let is_of_task = self.host.task_board.containers.task_of(&listed.id).is_some();
+            if has_unnamed || needs_naming(&listed, is_of_task, self.named.lock().get(&listed.id)) {
                 self.spawn_naming(listed.id, None);
             }
         }
         Ok(removed.is_ok() && !has_unnamed)
+    }
+
+    /// Catches up on events about the containers of tasks that the engine has dropped, or sent while the daemon was stopped.
+    fn check_tasks(&self, running: &[ContainerSummary]) {
+        let mut current = BTreeMap::new();
+        for listed in running {
+            kill_if_replaced(&self.host, &self.docker, &listed.id);
+            if let Some((task, ContainerRole::Current)) = self.host.task_board.containers.find(&listed.id) {
+                current.insert(task, ContainerOutline::of_listed(listed));
+            }
+        }
+        self.host.task_board.note_running(&current);
+    }
+
+    /// Handles an event of the engine about a container.
+    pub(super) fn note_event(&self, container: &str, action: &str) {
+        self.host.task_board.note_container_event(container);
+        match action {
+            "start" => kill_if_replaced(&self.host, &self.docker, container),
+            // A health check may have ended.
+            "exec_die" if self.health.lacks_events(container) => {
+                self.spawn_naming(container.to_owned(), None)
+            }
+            _ => {}
+        }
     }
 
     /// Starts containers with a restart policy that could not start because the daemon or the managers were
@@ -170,16 +194,14 @@ async fn apply_inspection(
 }
 
 /// Whether a regular check inspects this container. `named`: its outline when it was last named.
-fn needs_naming(listed: &ContainerSummary, named: Option<&ContainerOutline>) -> bool {
+fn needs_naming(listed: &ContainerSummary, is_of_task: bool, named: Option<&ContainerOutline>) -> bool {
     // Publishing may have failed.
     if listed.labels.contains_key(ports::LABEL) {
         return true;
     }
     match named {
         // A task keeps its names. Other containers can be renamed without a change of their outline.
-        Some(named) => {
-            !listed.labels.contains_key(TASK_LABEL) || *named != ContainerOutline::of_listed(listed)
-        }
+        Some(named) => !is_of_task || *named != ContainerOutline::of_listed(listed),
         // Containers have no names on the default network.
         None => listed.network_settings.networks.keys().any(|network| network != DEFAULT_NETWORK),
     }
@@ -287,13 +309,13 @@ mod tests {
             let networks = json!({ "Networks": { network: { "EndpointID": network } } });
             serde_json::from_value(json!({ "Labels": { label: "" }, "NetworkSettings": networks })).unwrap()
         };
-        assert!(!needs_naming(&listed(TASK_LABEL, DEFAULT_NETWORK), None));
-        assert!(!needs_naming(&listed("other", DEFAULT_NETWORK), None));
-        assert!(needs_naming(&listed(ports::LABEL, DEFAULT_NETWORK), None));
-        assert!(needs_naming(&listed(TASK_LABEL, "shop"), None));
-        let named = ContainerOutline::of_listed(&listed(TASK_LABEL, "shop"));
-        assert!(!needs_naming(&listed(TASK_LABEL, "shop"), Some(&named)));
-        assert!(needs_naming(&listed(TASK_LABEL, DEFAULT_NETWORK), Some(&named)));
-        assert!(needs_naming(&listed("other", "shop"), Some(&named)));
+        assert!(!needs_naming(&listed("other", DEFAULT_NETWORK), true, None));
+        assert!(!needs_naming(&listed("other", DEFAULT_NETWORK), false, None));
+        assert!(needs_naming(&listed(ports::LABEL, DEFAULT_NETWORK), false, None));
+        assert!(needs_naming(&listed("other", "shop"), true, None));
+        let named = ContainerOutline::of_listed(&listed("other", "shop"));
+        assert!(!needs_naming(&listed("other", "shop"), true, Some(&named)));
+        assert!(needs_naming(&listed("other", DEFAULT_NETWORK), true, Some(&named)));
+        assert!(needs_naming(&listed("other", "shop"), false, Some(&named)));
     }
 }

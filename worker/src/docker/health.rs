@@ -5,12 +5,14 @@
 
 use super::api::ContainerDetails;
 use crate::context::WorkerContext;
+use crate::service_tasks::container_health;
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Readiness, SandboxId};
+use swarm_services::Health;
 
 /// A container that still runs this long after it was told to stop gets connections again: its program has probably ignored the signal.
 pub(super) const LONGEST_STOP: Duration = Duration::from_secs(600);
@@ -37,6 +39,8 @@ struct Container {
     since: u64,
     health: Readiness,
     is_paused: bool,
+    /// Since a pause the engine shows the container as unhealthy, so it sends no event if the container becomes unhealthy.
+    lacks_events: bool,
     /// The logical time at which the container was told to stop.
     stopping: Option<u64>,
     stop_signal: Option<i32>,
@@ -105,6 +109,11 @@ impl ContainerHealth {
         }
     }
 
+    /// True if only an inspection shows that this container has become unhealthy.
+    pub(super) fn lacks_events(&self, id: &str) -> bool {
+        self.known.lock().containers.get(id).is_some_and(|container| container.lacks_events)
+    }
+
     /// Forgets containers that are gone.
     pub(super) fn keep(&self, is_running: impl Fn(&str) -> bool) {
         let mut known = self.known.lock();
@@ -151,8 +160,8 @@ impl Container {
     fn update(&mut self, now: u64, event: HealthEvent) {
         self.since = now;
         match event {
-            HealthEvent::Health(health) => self.health = health,
-            HealthEvent::Paused(is_paused) => self.is_paused = is_paused,
+            HealthEvent::Health(health) => (self.health, self.lacks_events) = (health, false),
+            HealthEvent::Paused(is_paused) => (self.is_paused, self.lacks_events) = (is_paused, true),
             HealthEvent::Signal(signal)
                 if signal == Signal::SIGKILL as i32 || Some(signal) == self.stop_signal =>
             {
@@ -165,17 +174,23 @@ impl Container {
 }
 
 fn container(sandbox: SandboxId, since: u64, found: &ContainerDetails) -> Container {
+    let readiness = match container_health(found) {
+        Health::Healthy => Readiness::Ready,
+        Health::Starting | Health::Interrupted { .. } => Readiness::Starting,
+        Health::Unhealthy => Readiness::Unhealthy,
+    };
     Container {
         sandbox,
         since,
-        health: health(&found.state.health.status),
+        health: readiness,
         is_paused: found.state.paused,
+        lacks_events: readiness != health(&found.state.health.status),
         stopping: None,
         stop_signal: signal_number(&found.config.stop_signal),
     }
 }
 
-/// Containers without a health check have no status, or `none`.
+/// The readiness for a status that a health check has caused. Containers without a health check have no status, or `none`.
 fn health(status: &str) -> Readiness {
     match status {
         "starting" => Readiness::Starting,
@@ -243,11 +258,27 @@ mod tests {
         assert_eq!(after(&new, "health_status: healthy", ""), Readiness::Ready);
         assert_eq!(after(&new, "health_status: unhealthy", ""), Readiness::Unhealthy);
         assert_eq!(after(&new, "pause", ""), Readiness::Paused);
-        let paused = inspected(r#"{ "State": { "Paused": true, "Health": { "Status": "healthy" } } }"#);
+    }
+
+    #[test]
+    fn paused_container_is_ready_again_before_its_next_check() {
+        let shown = |is_paused: bool, failing_streak: u32| {
+            let health = serde_json::json!({
+                "Status": "unhealthy", "FailingStreak": failing_streak, "Log": [{ "ExitCode": 0 }]
+            });
+            let found = serde_json::json!({
+                "State": { "Paused": is_paused, "Health": health }, "Config": { "Healthcheck": { "Retries": 2 } }
+            });
+            inspected(&found.to_string())
+        };
+        let paused = shown(true, 0);
         assert_eq!(
             (paused.readiness(), after(&paused, "unpause", "")),
             (Readiness::Paused, Readiness::Ready)
         );
+        let unpaused =
+            [1, 2].map(|streak| shown(false, streak)).map(|found| (found.readiness(), found.lacks_events));
+        assert_eq!(unpaused, [(Readiness::Ready, true), (Readiness::Unhealthy, false)]);
     }
 
     #[test]

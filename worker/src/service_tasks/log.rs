@@ -1,6 +1,5 @@
 //! Reads the output of tasks for clients of other nodes.
 
-use super::supervisor::NODE_LABEL;
 use crate::context::WorkerContext;
 use std::time::Duration;
 use swarm_engine::transport::DockerError;
@@ -25,7 +24,7 @@ pub(crate) async fn read_log(
     };
     let found = docker.inspect_container(&request.container).await.map_err(to_status)?;
     // The cluster may read only the output of this node's tasks, not that of other containers on the host.
-    if found.config.labels.get(NODE_LABEL).map(String::as_str) != Some(host.config.node.as_str()) {
+    if host.task_board.containers.task_of(&found.id).is_none() {
         return Err(Status::not_found(format!(
             "no task of this node has the container {}",
             request.container
@@ -33,7 +32,7 @@ pub(crate) async fn read_log(
     }
     let mut piece = v1::LogPiece { is_running: found.state.running, ..v1::LogPiece::default() };
     let reading = async {
-        let mut stream = docker.read_log(&request.container, &request.query).await?;
+        let mut stream = docker.read_log(&found.id, &request.query).await?;
         while let Some(chunk) = stream.next().await? {
             piece.data.extend_from_slice(&chunk);
             if piece.data.len() >= MAX_BYTES {

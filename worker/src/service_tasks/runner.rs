@@ -1,22 +1,20 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
-use super::containers::{inspect, last_container};
+use super::containers::inspect_current;
+use super::inspection::{ports, state};
 use super::networks;
 use super::start::{StartError, prepare, start};
 use crate::context::WorkerContext;
-use std::collections::BTreeSet;
-use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
-use swarm_engine::failure::start_failure_cause;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, FailureReason, PublishedPort, TaskId, TaskState, TaskStatus};
+use swarm_model::{AssignedTask, FailureReason, TaskId, TaskState, TaskStatus};
 use swarm_services::{
-    Action, Container, ContainerState, ENGINE_RUN_LABEL, ExitCause, Health, RestartPolicy, TaskTemplate,
-    last_lines, refuse_task,
+    Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy,
+    TaskTemplate, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -34,15 +32,13 @@ pub(super) struct Runner {
     pub(super) docker: DockerClient,
     pub(super) task: watch::Receiver<AssignedTask>,
     pub(super) container_changed: Arc<Notify>,
-    /// The id of the task's last container, if it is known.
-    pub(super) last: Option<String>,
+    pub(super) engine_errors: EngineErrors,
 }
 
 /// What a successful step has achieved.
 enum Achieved {
     Prepared,
-    /// With the container's id.
-    Started(String),
+    Started,
 }
 
 impl Runner {
@@ -51,13 +47,13 @@ impl Runner {
         loop {
             let task = self.task.borrow_and_update().clone();
             let pause = match self.advance(&task).await {
-                Ok(pause) => pause,
+                Ok(pause) => {
+                    // The next step reports the status without the error.
+                    let errors = std::mem::take(&mut self.engine_errors);
+                    if errors.are_shown() { Duration::ZERO } else { pause }
+                }
                 Err(e) => {
-                    tracing::debug!(
-                        "task {} of service \"{}\" is waiting: {e}",
-                        task.id.short(),
-                        task.service_name
-                    );
+                    self.note_engine_error(&task, &e);
                     RETRY
                 }
             };
@@ -66,6 +62,16 @@ impl Runner {
                 () = self.container_changed.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
+        }
+    }
+
+    fn note_engine_error(&mut self, task: &AssignedTask, error: &DockerError) {
+        tracing::debug!("task {} of service \"{}\" is waiting: {error}", task.id.short(), task.service_name);
+        self.engine_errors.note(&error.to_string(), matches!(error, DockerError::Timeout(_)));
+        let board = &self.host.task_board;
+        if self.engine_errors.are_shown() {
+            let status = board.status(task.id).unwrap_or_else(|| task.status.clone());
+            board.set_status(task.id, self.engine_errors.show_in(status));
         }
     }
 
@@ -81,6 +87,7 @@ impl Runner {
         } else {
             refuse_task(task, found.as_ref())
         };
+        let status = self.engine_errors.show_in(status);
         board.set_status(task.id, status.clone());
         match (action, found) {
             (Action::WaitUntil(at), _) => Ok(at.saturating_sub(now)),
@@ -90,25 +97,44 @@ impl Runner {
             }
             (Action::Wait | Action::Stop, _) => Ok(UNTIL_CHANGED),
             (action @ (Action::Prepare | Action::Start), _) => {
-                self.last = None;
-                let work = async {
-                    match action {
-                        Action::Prepare => prepare(&host, &docker, task).await.map(|()| Achieved::Prepared),
-                        _ => start(&host, &docker, task).await.map(Achieved::Started),
-                    }
-                };
+                let mut changes = self.task.clone();
                 let result = tokio::select! {
-                    result = work => result,
-                    () = self.wait_until_unwanted() => return Ok(Duration::ZERO),
-                    never = report_progress(&host, task.id, status) => match never {},
+                    result = self.launch(task, action, &status) => result,
+                    () = wait_until_unwanted(&mut changes) => return Ok(Duration::ZERO),
                 };
                 self.note_result(task, &policy, result).map(|()| Duration::ZERO)
             }
         }
     }
 
+    /// Pulls the image, and for [`Action::Start`] starts a container.
+    async fn launch(
+        &self,
+        task: &AssignedTask,
+        action: Action,
+        status: &TaskStatus,
+    ) -> Result<Achieved, StartError> {
+        let (host, docker) = (&self.host, &self.docker);
+        let progress = |what: &str, minutes: u64| TaskStatus {
+            message: format!("still {what} after {minutes} min"),
+            ..status.clone()
+        };
+        let pulling = |minutes| progress("pulling the image", minutes);
+        with_progress(host, task.id, pulling, prepare(host, docker, task)).await?;
+        if action == Action::Prepare {
+            return Ok(Achieved::Prepared);
+        }
+        host.task_board.set_status(task.id, status.clone());
+        // A start that keeps timing out must not look like progress, or its rollout would wait forever.
+        let starting = |minutes| {
+            self.engine_errors
+                .show_in(progress("waiting for the Docker engine to start the container", minutes))
+        };
+        with_progress(host, task.id, starting, start(host, docker, task)).await.map(|_| Achieved::Started)
+    }
+
     fn note_result(
-        &mut self,
+        &self,
         task: &AssignedTask,
         policy: &RestartPolicy,
         result: Result<Achieved, StartError>,
@@ -116,10 +142,7 @@ impl Runner {
         let board = &self.host.task_board;
         let now = board.now();
         match result {
-            Ok(Achieved::Started(container)) => {
-                self.last = Some(container);
-                board.with(task.id, |known| known.history.note_start(now));
-            }
+            Ok(Achieved::Started) => board.with(task.id, |known| known.history.note_start(now)),
             Ok(Achieved::Prepared) => board.with(task.id, |known| known.history.note_prepared()),
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
@@ -139,17 +162,9 @@ impl Runner {
     }
 
     /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
-    async fn current_container(&mut self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
-        let by_id = match &self.last {
-            Some(id) => inspect(&self.docker, id).await?,
-            None => None,
-        };
-        let last = match by_id {
-            Some(details) => Some(details),
-            None => last_container(&self.docker, task.id).await?,
-        };
-        self.last = last.as_ref().map(|details| details.id.clone());
+    async fn current_container(&self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
         let board = &self.host.task_board;
+        let last = inspect_current(&self.docker, &board.containers, task.id).await?;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
         board.with(task.id, |known| known.inspected = outline);
         let Some(details) = last else { return Ok(None) };
@@ -168,8 +183,9 @@ impl Runner {
         let is_new_end = board.with(task.id, |known| known.history.is_new_end(&found));
         // A container may exit with 0 only because its engine was stopped, which does not mean that the task is complete.
         let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
-        if let ContainerState::Ended { exit_code: 0, cause } = &mut found.state
-            && started_by.is_some_and(|label| board.engine_run(&self.docker).has_outlived(label))
+        if let ContainerState::Ended { exit_code, cause } = &mut found.state
+            && started_by
+                .is_some_and(|label| board.engine_run(&self.docker).explains_exit(label, *exit_code, cause))
         {
             *cause = ExitCause::EngineStopped;
         }
@@ -180,23 +196,31 @@ impl Runner {
         }
         Ok(Some(found))
     }
+}
 
-    /// Returns once the task has to stop.
-    async fn wait_until_unwanted(&mut self) {
-        if self.task.wait_for(|task| !task.wanted).await.is_err() {
-            std::future::pending::<()>().await;
-        }
+/// Returns once the task has to stop.
+async fn wait_until_unwanted(task: &mut watch::Receiver<AssignedTask>) {
+    if task.wait_for(|task| !task.wanted).await.is_err() {
+        std::future::pending::<()>().await;
     }
 }
 
-/// Updates the task's status every [`PROGRESS`], so that the managers see that it is still starting.
-async fn report_progress(host: &WorkerContext, task: TaskId, status: TaskStatus) -> Infallible {
-    for minutes in 1_u64.. {
-        tokio::time::sleep(PROGRESS).await;
-        let message = format!("still preparing after {minutes} min (pulling a large image?)");
-        host.task_board.set_status(task, TaskStatus { message, ..status.clone() });
+/// Runs `work`, and sets the task's status every [`PROGRESS`], so that the managers see that it is still starting. `status` gets the minutes.
+async fn with_progress<T>(
+    host: &WorkerContext,
+    task: TaskId,
+    status: impl Fn(u64) -> TaskStatus,
+    work: impl Future<Output = T>,
+) -> T {
+    let mut work = pin!(work);
+    let mut minutes = 0;
+    loop {
+        if let Ok(done) = tokio::time::timeout(PROGRESS, &mut work).await {
+            return done;
+        }
+        minutes += 1;
+        host.task_board.set_status(task, status(minutes));
     }
-    std::future::pending().await
 }
 
 async fn read_output_tail(
@@ -227,62 +251,6 @@ fn warn_of_host_access(host: &WorkerContext, task: &AssignedTask) {
         tracing::warn!(
             "a running task of service \"{service}\" needs host access and will not restart on this node, which runs \
              only unprivileged tasks: {fields}"
-        );
-    }
-}
-
-/// An engine may list each port twice, for IPv4 and IPv6.
-fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
-    let ports = found.network_settings.ports.iter().flat_map(|(inside, bindings)| {
-        let (target, protocol) = inside.split_once('/').unwrap_or((inside, "tcp"));
-        bindings.iter().flatten().filter_map(move |binding| {
-            Some(PublishedPort {
-                protocol: protocol.parse().ok()?,
-                published: binding.host_port.parse().ok()?,
-                target: target.parse().ok()?,
-            })
-        })
-    });
-    ports.collect::<BTreeSet<_>>().into_iter().collect()
-}
-
-fn state(found: &ContainerDetails) -> ContainerState {
-    let state = &found.state;
-    match state.status.as_str() {
-        // A start that fails removes its container. So this start was interrupted, and its error says nothing about the task.
-        "created" => ContainerState::Created,
-        "running" | "paused" | "restarting" => ContainerState::Running(match state.health.status.as_str() {
-            "starting" => Health::Starting,
-            "unhealthy" => Health::Unhealthy,
-            _ => Health::Healthy,
-        }),
-        _ => {
-            let cause = match state.error.as_str() {
-                "" if state.oom_killed => ExitCause::OutOfMemory,
-                "" => ExitCause::Process,
-                error => ExitCause::Error(start_failure_cause(error).to_owned()),
-            };
-            ContainerState::Ended { exit_code: state.exit_code, cause }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{from_value, json};
-
-    /// Regression: the plugin refuses a start that no runner waits for, and that refusal paused healthy updates.
-    #[test]
-    fn interrupted_start_is_no_failure() {
-        let state_of = |status: &str| {
-            let shown = json!({ "State": { "Status": status, "ExitCode": 128, "Error": "not attachable" } });
-            state(&from_value(shown).unwrap())
-        };
-        assert_eq!(state_of("created"), ContainerState::Created);
-        assert_eq!(
-            state_of("exited"),
-            ContainerState::Ended { exit_code: 128, cause: ExitCause::Error("not attachable".into()) }
         );
     }
 }

@@ -1,21 +1,18 @@
 //! Keeps a runner for each task of this node, and removes the containers of tasks that are gone.
 
+use super::containers::{find_surplus, recover};
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_engine::api::ContainerSummary;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, NodeId, TaskId};
-use swarm_services::TaskTemplate;
+use swarm_model::{AssignedTask, TaskId};
+use swarm_services::{EngineErrors, TaskTemplate};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The labels by which a task's containers are found, as in Docker Swarm.
-pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task.id";
-pub(super) const NODE_LABEL: &str = "com.docker.swarm.node.id";
 /// The pause after a request to the engine has failed, and while the engine is in swarm mode.
 pub(super) const RETRY: Duration = Duration::from_secs(3);
 /// How often the supervisor looks for images that no task needs anymore.
@@ -34,6 +31,7 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     let (mut revisions, mut engine) = (host.cluster.assignments.watch(), host.task_board.engine.subscribe());
     // `cleaned_up_for`: the tasks that were assigned when surplus containers were last removed. `None` if that must still be done.
     let (mut running, mut cleaned_up_for) = (Running::new(), None);
+    let mut is_recovered = false;
     host.task_board.set_engine_client(&docker);
     revisions.mark_changed();
     let mut images_check = tokio::time::interval(IMAGES_CHECK);
@@ -49,6 +47,11 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
         if !host.cluster.assignments.may_change_kernel() || !host.engine.is_served() {
             continue;
         }
+        // A runner would start a duplicate of a container that the record lacks.
+        is_recovered = is_recovered || recover_record(&host, &docker).await;
+        if !is_recovered {
+            continue;
+        }
         let ids = update_runners(&host, &docker, &mut running);
         // An assignment read from disk may lack running tasks, so remove nothing until a manager has sent one.
         if !host.cluster.assignments.is_from_manager() {
@@ -59,6 +62,20 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
             cleaned_up_for = removed.is_ok().then_some(ids);
         }
     }
+}
+
+/// False if this has to be repeated.
+async fn recover_record(host: &WorkerContext, docker: &DockerClient) -> bool {
+    let reported: BTreeSet<String> = host
+        .cluster
+        .assignments
+        .read(|assigned| assigned.tasks.values().map(|task| task.status.container.clone()).collect());
+    if let Err(e) = recover(docker, &host.task_board.containers, &reported).await {
+        tracing::warn!("cannot list the containers of tasks yet: {e}");
+        return false;
+    }
+    host.task_board.containers.save().await;
+    true
 }
 
 /// Starts runners for new tasks, ends those of removed tasks, and passes changed tasks to their runners. Returns the ids of all assigned
@@ -97,7 +114,7 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         docker: docker.clone(),
         task: task.subscribe(),
         container_changed,
-        last: None,
+        engine_errors: EngineErrors::default(),
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
 }
@@ -112,27 +129,15 @@ async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {
     host.task_board.images.remove_unneeded(docker, &needed).await;
 }
 
-pub(super) async fn containers_of(
-    docker: &DockerClient,
-    node: NodeId,
-) -> Result<Vec<ContainerSummary>, DockerError> {
-    docker.all_containers("label", &[&format!("{NODE_LABEL}={node}")]).await
-}
-
 /// Stops and removes the containers of tasks that are no longer assigned to this node.
 async fn remove_surplus(
     host: &Arc<WorkerContext>,
     docker: &DockerClient,
     assigned: &BTreeSet<TaskId>,
 ) -> Result<(), DockerError> {
-    let found = containers_of(docker, host.config.node).await?;
-    let is_assigned = |container: &ContainerSummary| {
-        let task = container.labels.get(TASK_LABEL).and_then(|id| id.parse().ok());
-        task.is_some_and(|task| assigned.contains(&task))
-    };
-    for container in found.into_iter().filter(|container| !is_assigned(container)) {
+    for container in find_surplus(docker, &host.task_board.containers, assigned).await? {
         let docker = docker.clone();
-        host.tasks.spawn(async move { remove(&docker, &container.id).await });
+        host.tasks.spawn(async move { remove(&docker, &container).await });
     }
     Ok(())
 }

@@ -1,14 +1,16 @@
 //! Stops and removes the containers of all tasks when the node leaves the cluster or was removed from it.
 
-use super::supervisor::{self, RETRY, containers_of};
+use super::containers::recover;
+use super::supervisor::{self, RETRY};
 use crate::cluster::departure::Departure;
+use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
 use futures::{StreamExt, stream};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::NodeId;
 
 /// Stopping mostly waits for the grace period, so the limit only protects the file descriptors.
 const MAX_STOPPING: usize = 256;
@@ -43,17 +45,17 @@ pub(crate) async fn run_while_member(host: Arc<WorkerContext>, docker: DockerCli
 }
 
 async fn remove_after_removal(host: &WorkerContext, docker: &DockerClient) {
-    while let Err(e) = remove_all(docker, host.config.node).await {
+    while let Err(e) = remove_all(docker, &host.task_board.containers).await {
         tracing::warn!("cannot stop the tasks of this removed node yet: {e}");
         tokio::time::sleep(RETRY).await;
     }
 }
 
 /// Returns when the node's containers are gone. All of them get their whole grace period, at the same time.
-pub(crate) async fn remove_all(docker: &DockerClient, node: NodeId) -> Result<(), DockerError> {
+pub(crate) async fn remove_all(docker: &DockerClient, record: &ContainerRecord) -> Result<(), DockerError> {
     let mut result = Ok(());
     for _ in 0..MAX_PASSES {
-        let ids: Vec<String> = containers_of(docker, node).await?.into_iter().map(|found| found.id).collect();
+        let ids = recover(docker, record, &BTreeSet::new()).await?;
         if ids.is_empty() {
             return Ok(());
         }
@@ -82,22 +84,32 @@ async fn stop(docker: &DockerClient, container: &str) -> Result<(), DockerError>
 
 #[cfg(test)]
 mod tests {
+    use super::super::containers::tests::{changes, listed, missing_record, task};
     use super::*;
+    use serde_json::json;
     use swarm_engine_mock::{DEADLINE, MockEngine, whole};
 
     #[tokio::test]
-    async fn container_that_is_created_during_the_teardown_is_removed_too() {
-        let pass = |id: &str, stop_status: &str| {
-            let listed = whole("200 OK", &format!(r#"[{{"Id":"{id}"}}]"#));
-            [listed, whole("200 OK", "{}"), whole(stop_status, ""), whole("204 No Content", "")]
+    async fn teardown_removes_a_late_container_and_keeps_that_of_a_user() {
+        let record = missing_record();
+        record.change(|containers| {
+            containers.recover(&[], &BTreeSet::new());
+            containers.note_created(task(), "first");
+            containers.note_creating(task(), "web.1.t");
+        });
+        let users = listed("committed", "mine");
+        let pass = |id: &str, name: &str, stop_status: &str| {
+            let list = whole("200 OK", &json!([listed(id, name), users]).to_string());
+            [list, whole("200 OK", "{}"), whole(stop_status, ""), whole("204 No Content", "")]
         };
-        let passes = [pass("first", "500 Internal Server Error"), pass("late", "204 No Content")];
-        let engine = MockEngine::start(passes.into_iter().flatten().chain([whole("200 OK", "[]")]).collect());
-        remove_all(&engine.client(DEADLINE).await, NodeId::from_random([1; 16])).await.unwrap();
-        let requests = engine.requests.lock().clone();
-        let changes = requests.iter().filter(|request| !request.starts_with("GET"));
-        let changes: Vec<_> = changes.map(|request| request.split(' ').nth(1).unwrap()).collect();
+        let passes = [
+            pass("first", "renamed", "500 Internal Server Error"),
+            pass("late", "web.1.t", "204 No Content"),
+        ];
+        let last_list = whole("200 OK", &json!([users]).to_string());
+        let engine = MockEngine::start(passes.into_iter().flatten().chain([last_list]).collect());
+        remove_all(&engine.client(DEADLINE).await, &record).await.unwrap();
         let expected = ["first/stop", "first?force=true&v=true", "late/stop", "late?force=true&v=true"];
-        assert_eq!(changes, expected.map(|rest| format!("/v1.41/containers/{rest}")));
+        assert_eq!(changes(&engine), expected);
     }
 }

@@ -1,9 +1,11 @@
 //! Holds the state of this node's service tasks and of the engine that runs them. `service_tasks` and `docker` write it, and `session`
 //! reports it.
 
+mod containers;
 mod images;
 mod report;
 
+pub(crate) use containers::ContainerRecord;
 pub(crate) use report::Outdated;
 
 use crate::{ServicesMode, WorkerConfig};
@@ -45,6 +47,7 @@ pub(crate) struct TaskBoard {
     pub(crate) starting: Mutex<BTreeMap<String, Vec<EndpointId>>>,
     /// Limits how many containers start at a time. If all started at once, none would run soon, and together they would take longer.
     pub(crate) turns: Semaphore,
+    pub(crate) containers: Arc<ContainerRecord>,
     pub(crate) images: Images,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
@@ -70,6 +73,8 @@ pub(crate) struct KnownTask {
     pub(crate) container_changed: Arc<Notify>,
     /// The task's container when its runner last inspected it; `None` if the container was not running.
     pub(crate) inspected: Option<ContainerOutline>,
+    /// The name with which the task's last container was created. Empty if that was before this daemon started.
+    pub(crate) container_name: String,
 }
 
 impl TaskBoard {
@@ -87,6 +92,7 @@ impl TaskBoard {
             outdated: watch::Sender::default(),
             starting: Mutex::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
+            containers: ContainerRecord::load(config.task_containers_file(), config.node),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),
         }
@@ -108,26 +114,21 @@ impl TaskBoard {
         }
     }
 
-    /// Handles an event of the engine about a container of this task.
-    pub(crate) fn note_event(&self, task: &str) {
-        let Ok(id) = task.parse::<TaskId>() else { return };
-        let container_changed = self.tasks.lock().get(&id).map(|known| known.container_changed.clone());
-        if let Some(container_changed) = container_changed {
-            container_changed.notify_one();
-        }
+    /// The status that was set last.
+    pub(crate) fn status(&self, task: TaskId) -> Option<TaskStatus> {
+        self.tasks.lock().get(&task)?.status.clone()
     }
 
-    /// Handles an event that names only a container. Events about networks have no labels that would name its task.
+    /// Handles an event of the engine about any container.
     pub(crate) fn note_container_event(&self, container: &str) {
-        let has_container =
-            |known: &&KnownTask| known.inspected.as_ref().is_some_and(|last| last.id() == container);
-        if let Some(known) = self.tasks.lock().values().find(has_container) {
+        let Some(task) = self.containers.task_of(container) else { return };
+        if let Some(known) = self.tasks.lock().get(&task) {
             known.container_changed.notify_one();
         }
     }
 
-    /// Wakes the runners that have missed a change of their containers, as when the engine drops an event. `running` has all running
-    /// containers of tasks.
+    /// Wakes the runners that have missed a change of their containers, as when the engine drops an event. `running` has the current
+    /// containers of tasks that run.
     pub(crate) fn note_running(&self, running: &BTreeMap<TaskId, ContainerOutline>) {
         for (task, known) in self.tasks.lock().iter() {
             if known.inspected.as_ref() != running.get(task) {

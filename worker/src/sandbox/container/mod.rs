@@ -19,7 +19,7 @@ pub(crate) use dns_rules::renew_dns_rules;
 pub(crate) use naming::{ContainerNames, is_task_address, name_container, shares_name};
 pub(crate) use publish::publish_container;
 pub(crate) use release::{EndpointRef, release_endpoint, release_interface};
-pub(crate) use task::{hand_out, starting_endpoint};
+pub(crate) use task::{hand_out, reserved_for_task, task_address, task_endpoint};
 
 use super::end::remove_without_waiting;
 use super::links::{allocate, await_revision};
