@@ -24,7 +24,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::{self, Write};
-use core::net::IpAddr;
+use core::net::{IpAddr, Ipv4Addr};
 use ipnet::Ipv4Net;
 use swarm_model::{MacAddr, mac_for_ip};
 
@@ -49,6 +49,15 @@ pub struct GatewaySettings {
     pub data_path_port: u16,
 }
 
+/// How rules change an address or a port of a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Translation {
+    /// The rule writes into the header. Recent kernels reject that in a network namespace that a user namespace owns.
+    Rewrite,
+    /// Works in every namespace, and needs connection tracking.
+    Nat,
+}
+
 /// The tables of one scope: the values they are made from, and their version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
@@ -64,7 +73,9 @@ impl Rules {
 
     /// `is_ingress`: the tables include the filter of `ingress`.
     pub fn new(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Self {
-        Self { gateway_settings, digest: expected(scope, gateway_settings, is_ingress).digest }
+        // The choice of translation is left to the kernel, so one digest stands for both.
+        let digest = expected_with(scope, gateway_settings, is_ingress, Translation::Rewrite).digest;
+        Self { gateway_settings, digest }
     }
 
     /// Stands for existing tables that are not as they should be.
@@ -142,12 +153,17 @@ const CHAINS: [(&str, &str); 6] = [
 /// would work too, but then servers and firewalls would see another destination.
 const CALLED: &str = "map called { type ipv4_addr . inet_service . inet_service : ipv4_addr; size 65535; flags dynamic, timeout; timeout 2m; }";
 
-fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 12] {
+/// The keys of [`CALLED`] whose last request did not go to the gateway's address. Only [`Translation::Nat`] needs them.
+const NEEDS_NAT: &str = "set needs_nat { type ipv4_addr . inet_service . inet_service; size 65535; flags dynamic, timeout; timeout 2m; }";
+/// The conntrack zone of answers that get the called address by NAT. Any number works that no other program uses.
+const ANSWER_ZONE: u16 = 0x7377;
+
+/// Each rule with its chain, in the order of [`CHAINS`].
+fn gateway_rules(gateway_settings: GatewaySettings, translation: Translation) -> Vec<(&'static str, String)> {
     let GatewaySettings { gateway_cidr, vtep, data_path_port: port } = gateway_settings;
     let (subnet, bridge) = (gateway_cidr.trunc(), GATEWAY_BRIDGE);
-    let gateway = gateway_cidr.addr();
     let family = if vtep.is_ipv4() { "ip" } else { "ip6" };
-    [
+    let mut rules = Vec::from([
         // Published ports. Only this host's own rules redirect a connection.
         ("forward", format!("oifname \"{bridge}\" ct status dnat accept")),
         ("forward", format!("iifname \"{bridge}\" oifname \"{bridge}\" drop")),
@@ -162,24 +178,43 @@ fn gateway_rules(gateway_settings: GatewaySettings) -> [(&'static str, String); 
         // Only this host's own packets. VXLAN packets that a sandbox itself sends to the external network are masqueraded.
         ("arriving", format!("udp dport {port} {family} daddr {vtep} notrack")),
         ("leaving", format!("udp dport {port} {family} saddr {vtep} notrack")),
-        (
-            "requests",
-            format!(
-                "iifname \"{bridge}\" ip daddr != {gateway} meta l4proto udp ct direction original \
-                 update @called {{ ip saddr . udp sport . udp dport : ip daddr }}"
-            ),
-        ),
         ("answers", false_resets().to_string()),
-        // `ct state new` selects answers from the wrong address, because they belong to no tracked connection. If the
-        // sandbox has called the gateway's address, the answer is tracked and stays as it is.
-        (
-            "answers",
-            format!(
-                "ip saddr {gateway} meta l4proto udp ct state new \
-                 ip saddr set ip daddr . udp dport . udp sport map @called"
+    ]);
+    rules.extend(called_address_rules(gateway_cidr.addr(), translation));
+    rules.sort_by_key(|(chain, _)| CHAINS.iter().position(|(name, _)| name == chain));
+    rules
+}
+
+/// The rules that make UDP answers come from the address that the sandbox has called: see [`CALLED`].
+fn called_address_rules(gateway: Ipv4Addr, translation: Translation) -> Vec<(&'static str, String)> {
+    const REQUEST_KEY: &str = "ip saddr . udp sport . udp dport";
+    const ANSWER_KEY: &str = "ip daddr . udp dport . udp sport";
+    let from_sandbox = format!("iifname \"{GATEWAY_BRIDGE}\"");
+    let remember = format!(
+        "{from_sandbox} ip daddr != {gateway} meta l4proto udp ct direction original \
+         update @called {{ {REQUEST_KEY} : ip daddr }}"
+    );
+    let from_gateway = format!("ip saddr {gateway} meta l4proto udp");
+    match translation {
+        Translation::Rewrite => Vec::from([
+            ("requests", remember),
+            // `ct state new` selects answers from the wrong address, because they belong to no tracked connection. If the
+            // sandbox has called the gateway's address, the answer is tracked and stays as it is.
+            ("answers", format!("{from_gateway} ct state new ip saddr set {ANSWER_KEY} map @called")),
+        ]),
+        // In the request's zone, the translated answer would collide with the request's entry, and NAT would change its port.
+        Translation::Nat => Vec::from([
+            ("requests", format!("{remember} update @needs_nat {{ {REQUEST_KEY} }}")),
+            (
+                "requests",
+                format!(
+                    "{from_sandbox} ip daddr {gateway} meta l4proto udp delete @needs_nat {{ {REQUEST_KEY} }}"
+                ),
             ),
-        ),
-    ]
+            ("leaving", format!("{from_gateway} {ANSWER_KEY} @needs_nat ct zone set {ANSWER_ZONE}")),
+            ("nat", format!("{from_gateway} ct zone {ANSWER_ZONE} snat ip to {ANSWER_KEY} map @called")),
+        ]),
+    }
 }
 
 /// The digest and the number of rules that intact tables show in the kernel.
@@ -189,13 +224,24 @@ pub struct Expected {
     pub rules: usize,
 }
 
-pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Expected {
+/// The tables are intact if they match the result for either [`Translation`].
+pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> [Expected; 2] {
+    [Translation::Rewrite, Translation::Nat]
+        .map(|translation| expected_with(scope, gateway_settings, is_ingress, translation))
+}
+
+fn expected_with(
+    scope: Scope,
+    gateway_settings: Option<GatewaySettings>,
+    is_ingress: bool,
+    translation: Translation,
+) -> Expected {
     let mut rules: Vec<String> = source_rules(scope, gateway_settings).collect();
     if is_ingress {
         rules.extend(ingress::rules(SET_V4));
     }
     if let Some(gateway_settings) = gateway_settings {
-        rules.extend(gateway_rules(gateway_settings).map(|(_, rule)| rule));
+        rules.extend(gateway_rules(gateway_settings, translation).into_iter().map(|(_, rule)| rule));
     }
     let mut digest = Fnv::new();
     for rule in &rules {
@@ -217,8 +263,9 @@ pub fn creation(
     gateway_settings: Option<GatewaySettings>,
     allowed: &[Allowed],
     admitted: Option<&BTreeSet<Admission>>,
+    translation: Translation,
 ) -> String {
-    let digest = expected(scope, gateway_settings, admitted.is_some()).digest;
+    let digest = expected_with(scope, gateway_settings, admitted.is_some(), translation).digest;
     let mut out = String::new();
     // Rules are numbered in the order of these calls, which must be the order in the text.
     let mut number = 0;
@@ -248,8 +295,12 @@ pub fn creation(
         );
     }
     if let Some(gateway_settings) = gateway_settings {
-        let rules = gateway_rules(gateway_settings).map(|(chain, rule)| (chain, commented_line(rule)));
+        let rules = gateway_rules(gateway_settings, translation).into_iter();
+        let rules: Vec<_> = rules.map(|(chain, rule)| (chain, commented_line(rule))).collect();
         let _ = writeln!(out, "create table inet {TABLE}\ntable inet {TABLE} {{\n  {CALLED}");
+        if translation == Translation::Nat {
+            let _ = writeln!(out, "  {NEEDS_NAT}");
+        }
         for (chain, hook) in CHAINS {
             let _ = writeln!(out, "  chain {chain} {{\n    {hook}; policy accept;");
             for (_, line) in rules.iter().filter(|(rule_chain, _)| *rule_chain == chain) {

@@ -498,6 +498,7 @@ fn false_resets_are_dropped_in_every_translating_table() {
         gateway_settings,
         &[],
         None,
+        rules::Translation::Rewrite,
     )]);
     for text in texts {
         let drop = "tcp flags & (rst | ack) == rst ct state invalid drop";

@@ -124,13 +124,17 @@ pub fn get_rules(messages: &mut Messages, family: u8, table: &str) {
     messages.begin(NFT | NFT_GET_RULE, 0, &header(family, 0)).attr_text(NFTA_RULE_TABLE, table);
 }
 
-/// Compares dumped rules (bridge family first, chains in their order) with what is expected. Returns `wanted` if every rule is there, once,
-/// in order, and no other; [`Rules::wrong`] if something differs; `None` if there are no rules.
-pub fn read_rules(answers: &[Answer], wanted: Option<Rules>, expected: rules::Expected) -> Option<Rules> {
-    match compare_rules(answers, TABLE, expected) {
-        LoadedRules::None => None,
-        LoadedRules::Expected => Some(wanted.unwrap_or(Rules::wrong())),
-        LoadedRules::Other => Some(Rules::wrong()),
+/// Compares dumped rules (bridge family first, chains in their order) with both forms of the tables. Returns `wanted` if every rule of one form
+/// is there, once, in order, and no other; [`Rules::wrong`] if something differs; `None` if there are no rules.
+pub fn read_rules(
+    answers: &[Answer],
+    wanted: Option<Rules>,
+    expected: [rules::Expected; 2],
+) -> Option<Rules> {
+    match expected.map(|form| compare_rules(answers, TABLE, form)) {
+        [LoadedRules::None, _] => None,
+        [LoadedRules::Expected, _] | [_, LoadedRules::Expected] => Some(wanted.unwrap_or(Rules::wrong())),
+        [LoadedRules::Other, _] => Some(Rules::wrong()),
     }
 }
 

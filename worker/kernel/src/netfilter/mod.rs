@@ -12,4 +12,5 @@ pub mod renewal;
 pub mod rule_trace;
 pub mod tables;
 mod transaction;
+pub mod translation;
 mod typed;

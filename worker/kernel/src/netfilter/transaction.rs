@@ -120,8 +120,12 @@ impl<'t> Transaction<'t> {
     fn begin_with_deletion(table: &'t str) -> Self {
         let mut transaction = Self::begin(table);
         transaction.message(nf::NEW_TABLE, CREATE);
-        transaction.message(nf::DEL_TABLE, 0);
+        transaction.delete_table();
         transaction
+    }
+
+    pub(super) fn delete_table(&mut self) {
+        self.message(nf::DEL_TABLE, 0);
     }
 
     fn commit(self, verb: &str) -> Result<(), KernelError> {
