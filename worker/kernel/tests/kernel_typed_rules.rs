@@ -5,7 +5,7 @@
 mod net;
 
 use net::must;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use swarm_kernel::{ExpiringElement, ensure_table, load_rules};
 use swarm_model::{Id, NAME_SERVER, Readiness};
@@ -58,7 +58,7 @@ fn assert_loaded_like_nft(table: &Table) {
 
 #[test]
 fn tables_of_sandboxes_equal_those_that_nft_loads() {
-    assert_loaded_like_nft(&engine_dns::table());
+    assert_loaded_like_nft(&engine_dns::table(SocketAddrV4::new(NAME_SERVER, 61_053)));
     assert_loaded_like_nft(&timeouts(None, &|_| None));
     assert_loaded_like_nft(&timeouts(Some("br0"), &|name| Some(1000 + u32::try_from(name.len()).unwrap())));
     assert_loaded_like_nft(&virtual_addresses(&[0, 1, 2, 7]));
@@ -87,7 +87,7 @@ fn changed_or_emptied_table_is_replaced_whole() {
 #[test]
 fn element_is_renewed_from_outside_until_its_table_is_gone() {
     let ns = NetNs::unnamed().unwrap();
-    ensure(&ns, &engine_dns::table());
+    ensure(&ns, &engine_dns::table(SocketAddrV4::new(NAME_SERVER, 53)));
     let mut element = ns.run(|| ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)).unwrap().unwrap();
     let set = format!("set ip {NAMES_TABLE} {NAMES_SET}");
     for _ in 0..2 {

@@ -10,6 +10,7 @@ use ipnet::{IpNet, Ipv4Net};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use swarm_model::Protocol;
+use swarm_overlay::engine_dns::bypasses_server;
 use swarm_overlay::mesh::{Flow, Table};
 
 /// `NFNL_SUBSYS_CTNETLINK` with `IPCTNL_MSG_CT_GET` and `IPCTNL_MSG_CT_DELETE`.
@@ -102,6 +103,11 @@ pub fn delete_flows_from(gateway: Ipv4Net, ports: &BTreeSet<u16>) -> Result<(), 
     } else {
         delete_flows(Selection::All, |flow| flow.leaves_from(gateway, ports))
     }
+}
+
+/// Deletes the entries of DNS queries that do not go to `target`, where the NAT rules for its address send new ones.
+pub fn delete_bypassing_queries(target: SocketAddrV4) -> Result<(), KernelError> {
+    delete_flows(Selection::All, |flow| bypasses_server(flow, target))
 }
 
 fn delete_flows(
