@@ -2,7 +2,8 @@
 
 use crate::concurrency::background::BackgroundTasks;
 use crate::dns::engine::DnsRedirect;
-use crate::dns::{DnsNetworks, ForwardTo, NameService};
+use crate::dns::{DnsNetworks, ForwardTo, NameService, ServerUpkeep};
+use crate::rule_failures::RuleFailures;
 use crate::store::Sandbox;
 use crate::{WorkerError, dns};
 use parking_lot::{Mutex, MutexGuard};
@@ -20,13 +21,14 @@ pub(crate) struct Live {
     pub(crate) dns_networks: DnsNetworks,
     /// Used only in containers of an engine.
     pub(crate) dns_redirect: DnsRedirect,
+    pub(crate) failures: RuleFailures,
     /// Locked by each operation on the sandbox, so that only one runs at a time.
     pub(crate) busy: tokio::sync::Mutex<()>,
     /// Stops the DNS server and the watch of the process.
     pub(crate) stop: CancellationToken,
     /// True if it shares the daemon's own namespace.
     shares_own_netns: bool,
-    /// The addresses besides 127.0.0.11 at which a DNS server runs.
+    /// The addresses besides 127.0.0.11 at which a DNS server runs or is being started.
     further_servers: Mutex<BTreeSet<Ipv4Addr>>,
 }
 
@@ -69,6 +71,7 @@ impl LiveSandboxes {
             netns,
             dns_networks: DnsNetworks::new(id),
             dns_redirect: DnsRedirect::default(),
+            failures: RuleFailures::of_sandbox(id),
             busy: tokio::sync::Mutex::default(),
             stop: self.stop.child_token(),
             shares_own_netns,
@@ -87,6 +90,8 @@ impl Live {
 
     /// Starts the DNS server at 127.0.0.11 in the sandbox. A sandbox in the daemon's own namespace gets none: a command there uses the host's
     /// resolvers, and a virtual machine has another server (`crate::sandbox::virtual_machine`).
+    ///
+    /// A server that cannot start is reported by `doctor` and retried until the sandbox ends, so a caller may ignore the error.
     pub(crate) async fn serve_names(
         &self,
         service: &Arc<NameService>,
@@ -98,8 +103,7 @@ impl Live {
         self.serve(NAME_SERVER, self.dns_context(service, ForwardTo::Host), tasks).await
     }
 
-    /// Starts DNS servers at the other addresses that the plugin gives to the sandbox's runtime. They run until the sandbox ends. A failure
-    /// is only logged, because the networks work without them.
+    /// Starts DNS servers at the other addresses that the plugin gives to the sandbox's runtime. They run until the sandbox ends.
     pub(crate) async fn serve_runtime(
         &self,
         sandbox: &Sandbox,
@@ -115,24 +119,24 @@ impl Live {
                 continue;
             }
             let is_new = self.further_servers.lock().insert(ip);
-            if !is_new {
-                continue;
-            }
-            if let Err(e) = self.serve(ip, self.dns_context(service, ForwardTo::Host), tasks).await {
-                self.further_servers.lock().remove(&ip);
-                tracing::warn!("sandbox {}: {e}", sandbox.name);
+            if is_new {
+                // A failure is reported and retried.
+                let _ = self.serve(ip, self.dns_context(service, ForwardTo::Host), tasks).await;
             }
         }
     }
 
     /// Starts the DNS server in a container, where the engine already answers at 127.0.0.11.
-    pub(crate) async fn serve_container(
-        &self,
-        service: &Arc<NameService>,
-        tasks: &BackgroundTasks,
-    ) -> Result<(), WorkerError> {
-        self.serve(NAME_SERVER, self.dns_context(service, ForwardTo::engine(&self.netns)), tasks).await?;
-        self.dns_redirect.take_over(&self.netns).await
+    pub(crate) async fn serve_container(&self, service: &Arc<NameService>, tasks: &BackgroundTasks) {
+        let upkeep =
+            ServerUpkeep { takeover: Some(self.dns_redirect.clone()), ..self.upkeep(NAME_SERVER, tasks) };
+        // A failure is reported and retried.
+        let _ = upkeep.start(self.dns_context(service, ForwardTo::engine(&self.netns))).await;
+    }
+
+    fn upkeep(&self, ip: Ipv4Addr, tasks: &BackgroundTasks) -> ServerUpkeep {
+        let (netns, failures, stop) = (self.netns.clone(), self.failures.clone(), self.stop.clone());
+        ServerUpkeep { netns, ip, takeover: None, failures, stop, tasks: tasks.clone() }
     }
 
     async fn serve(
@@ -141,7 +145,7 @@ impl Live {
         context: dns::Context,
         tasks: &BackgroundTasks,
     ) -> Result<(), WorkerError> {
-        let serving = dns::serve((&self.netns, ip), context, self.stop.clone(), tasks).await;
+        let serving = self.upkeep(ip, tasks).start(context).await;
         serving.map_err(|e| WorkerError::Internal(format!("could not start the DNS server at {ip}: {e}")))
     }
 }

@@ -20,6 +20,7 @@ mod server;
 mod sockets;
 mod tcp;
 mod turns;
+mod upkeep;
 mod upstream;
 
 use crate::cluster::assignment::Assignments;
@@ -60,4 +61,5 @@ impl Queries {
 
 pub(crate) use engine_names::{ContainerNetworks, EngineNames, SearchedNetwork};
 pub(crate) use forward::{ForwardTo, Forwarder};
-pub(crate) use server::{Answerer, Context, DnsNetworks, serve};
+pub(crate) use server::{Answerer, Context, DnsNetworks};
+pub(crate) use upkeep::ServerUpkeep;

@@ -4,7 +4,6 @@ use super::NameService;
 use super::engine_names::{EngineNames, SearchedNetwork};
 use super::forward::{ForwardTo, MAX_QUERIES_PER_SANDBOX};
 use super::message::{ClientQuery, QueryAction, Transport, answer_query};
-use super::sockets::{self, Sockets};
 use super::tcp::{IDLE, read_message, write_message};
 use super::turns::Turns;
 use crate::concurrency::background::BackgroundTasks;
@@ -15,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Cap, PendingConnection, PendingConnections};
 use swarm_model::{NAME_SERVER, NetworkId, SandboxId};
-use swarm_netns::NetNs;
 use swarm_overlay::dns::{Order, answer_searched};
 use swarm_overlay::resolv_conf::SearchFirst;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -93,20 +91,16 @@ struct Server {
     tasks: BackgroundTasks,
 }
 
-/// Opens the sockets at this address inside the namespace, and serves them until stopped.
-pub(crate) async fn serve(
-    (netns, ip): (&NetNs, Ipv4Addr),
+/// Serves the sockets until stopped.
+pub(super) fn serve(
+    (udp, tcp): (UdpSocket, TcpListener),
     context: Context,
     stop: CancellationToken,
     tasks: &BackgroundTasks,
-) -> io::Result<()> {
-    let Sockets { udp, tcp, redirect_keeper } =
-        netns.run_async(move || sockets::open(ip)).await.map_err(io::Error::other)??;
-    tasks.spawn(redirect_keeper.keep(netns.clone(), stop.clone()));
+) {
     let server = Arc::new(Server { answerer: Answerer::new(context), stop, tasks: tasks.clone() });
     tasks.spawn(server.clone().serve_udp(Arc::new(udp)));
     tasks.spawn(server.serve_tcp(tcp));
-    Ok(())
 }
 
 impl Answerer {

@@ -2,9 +2,11 @@
 //!
 //! A table is replaced as a whole, in one transaction. Established connections continue, because connection tracking remembers them.
 
+use crate::rule_failures::RuleFailures;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use swarm_health::sandbox::RulePurpose;
 use swarm_kernel::{
     KernelError, conntrack_setting, delete_outdated_flows, delete_unanswered, enable_forwarding_on_all,
     ensure_table, set_ipv4,
@@ -19,15 +21,11 @@ use swarm_overlay::mesh::{
 /// and shorter than the second after which a caller tries again.
 const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 
-/// How long to wait after the kernel has refused the table of conntrack timeouts.
-const RETRY_TIMEOUTS: Duration = Duration::from_secs(600);
+/// How long to wait after the host's table of conntrack timeouts could not be loaded.
+const RETRY_TIMEOUTS: Duration = Duration::from_secs(25);
 
-/// When the kernel last refused the timeouts.
-static TIMEOUTS_REFUSED: Mutex<Option<Instant>> = Mutex::new(None);
-
-fn are_timeouts_refused() -> bool {
-    TIMEOUTS_REFUSED.lock().is_some_and(|at| at.elapsed() < RETRY_TIMEOUTS)
-}
+/// When the last attempt to load the host's timeouts failed; `None` if it succeeded.
+static TIMEOUTS_FAILED: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Applies the host's table. `previous` is the table that was applied before. Returns true if the kernel's table had to be changed.
 /// `has_gateway`: the host has a gateway bridge.
@@ -38,8 +36,9 @@ pub fn in_host(
     has_gateway: bool,
     wanted: Option<&Table>,
     previous: Option<&Table>,
+    failures: &RuleFailures,
 ) -> Result<bool, KernelError> {
-    ensure_timeouts(has_gateway.then(|| timeouts(Some(GATEWAY_BRIDGE), &conntrack_setting)));
+    ensure_host_timeouts(has_gateway, failures);
     let route_localnet = format!("conf/{GATEWAY_BRIDGE}/route_localnet");
     if wanted.is_none() {
         set_ipv4(&route_localnet, false)?;
@@ -52,18 +51,32 @@ pub fn in_host(
     Ok(changed)
 }
 
-/// Loads longer conntrack timeouts for idle connections. Other connections work without them, so an error is only logged. A kernel without
-/// `CONFIG_NF_CONNTRACK_TIMEOUT` refuses them.
-fn ensure_timeouts(wanted: Option<Table>) {
-    if wanted.is_some() && are_timeouts_refused() {
+/// Loads longer conntrack timeouts for idle connections. Other connections work without them, so an error does not stop the other tables. A
+/// kernel without `CONFIG_NF_CONNTRACK_TIMEOUT` rejects them.
+fn ensure_host_timeouts(has_gateway: bool, failures: &RuleFailures) {
+    if has_gateway && TIMEOUTS_FAILED.lock().is_some_and(|at| at.elapsed() < RETRY_TIMEOUTS) {
         return;
     }
-    if let Err(error) = ensure_table(TIMEOUTS_TABLE, wanted.as_ref()) {
-        if wanted.is_some() && matches!(error, KernelError::Refused { .. }) {
-            *TIMEOUTS_REFUSED.lock() = Some(Instant::now());
-        }
-        tracing::warn!(%error, "idle NAT connections will expire after the kernel's default timeouts");
+    let wanted = has_gateway.then(|| timeouts(Some(GATEWAY_BRIDGE), &conntrack_setting));
+    let loaded = ensure_table(TIMEOUTS_TABLE, wanted.as_ref());
+    *TIMEOUTS_FAILED.lock() = loaded.is_err().then(Instant::now);
+    failures.record(RulePurpose::Timeouts, &loaded);
+}
+
+/// Like [`ensure_host_timeouts`], in a sandbox. A failed load is retried by the regular check of the sandbox's table. A sandbox without a table
+/// has no such check, so a failed removal is returned.
+fn ensure_sandbox_timeouts(is_wanted: bool, failures: &RuleFailures) -> Result<(), KernelError> {
+    if !is_wanted {
+        failures.clear(RulePurpose::Timeouts);
+        ensure_table(TIMEOUTS_TABLE, None)?;
+    } else if TIMEOUTS_FAILED.lock().is_some() {
+        // The same kernel would reject them here too, and the host's finding says so once.
+        failures.clear(RulePurpose::Timeouts);
+    } else {
+        let loaded = ensure_table(TIMEOUTS_TABLE, Some(&timeouts(None, &conntrack_setting)));
+        failures.record(RulePurpose::Timeouts, &loaded);
     }
+    Ok(())
 }
 
 /// Deletes conntrack entries of flows whose target may have changed (see `core/overlay/src/table/flow.rs`). Returns the connections to
@@ -99,12 +112,13 @@ pub fn in_sandbox(
     wanted: Option<&Table>,
     previous: Option<&Table>,
     is_router: bool,
+    failures: &RuleFailures,
 ) -> Result<bool, KernelError> {
     let (changed, unanswered) = netns.run(|| {
         // Each new task changes the table in every sandbox of its network. The timeouts stay the same then, so their check is skipped.
         let replaces_table = wanted.is_some() && previous.is_some() && wanted != previous;
         if !replaces_table {
-            ensure_timeouts(wanted.is_some().then(|| timeouts(None, &conntrack_setting)));
+            ensure_sandbox_timeouts(wanted.is_some(), failures)?;
         }
         let changed = ensure_table(INSIDE_TABLE, wanted)?;
         let unanswered = delete_flows_if_changed(wanted, previous, changed)?;
@@ -122,7 +136,7 @@ pub(crate) async fn remove_from_kernel() {
     let remove = || {
         ensure_table(SOURCE_PORTS_TABLE, None)?;
         let has_gateway = false;
-        in_host(has_gateway, None, None)
+        in_host(has_gateway, None, None, &RuleFailures::default())
     };
     match tokio::task::spawn_blocking(remove).await {
         Ok(Ok(_)) => {}

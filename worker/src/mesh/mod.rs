@@ -16,6 +16,7 @@ pub(crate) use source_ports::keep_source_ports_apart;
 pub(crate) use tables::keep_tables;
 
 use crate::WorkerError;
+use crate::rule_failures::RuleFailures;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,8 @@ pub(crate) struct Balancer {
     target: watch::Sender<MeshTarget>,
     status: watch::Sender<MeshStatus>,
     pub(crate) shadowed: watch::Sender<Vec<ShadowedPort>>,
+    /// The tables in the host's namespace, except that of published ports.
+    pub(crate) failures: RuleFailures,
     /// TCP ports on which this daemon accepts IPv6 connections.
     ipv6_ports: watch::Sender<BTreeSet<u16>>,
     /// Cancelled when this node leaves: then no new router is created.
@@ -61,8 +64,6 @@ struct MeshStatus {
     lacks_router: bool,
     /// Why published ports do not work on this host; empty if they do.
     host_error: String,
-    /// A problem in a sandbox; empty if none.
-    sandbox_error: String,
     /// Why the router that this node needs is missing; empty if there is no such problem.
     router_error: String,
 }
@@ -73,6 +74,7 @@ impl Balancer {
             target: watch::Sender::default(),
             status: watch::Sender::default(),
             shadowed: watch::Sender::default(),
+            failures: RuleFailures::default(),
             ipv6_ports: watch::Sender::default(),
             leaving,
         }
@@ -149,7 +151,7 @@ impl Balancer {
     /// The first problem, as a message; empty if there is none.
     pub(crate) fn trouble(&self) -> String {
         let status = self.status.borrow();
-        let all = [&status.host_error, &status.router_error, &status.sandbox_error];
+        let all = [&status.host_error, &status.router_error];
         all.into_iter().find(|message| !message.is_empty()).cloned().unwrap_or_default()
     }
 }

@@ -7,6 +7,7 @@ use crate::files::open_sockets::OpenSockets;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_health::sandbox::RulePurpose;
 use swarm_kernel::{KernelError, delete_flows_from, ensure_table};
 use swarm_model::{HostPort, Protocol};
 use swarm_overlay::mesh::{Mesh, SOURCE_PORTS_TABLE};
@@ -30,13 +31,13 @@ pub(crate) async fn keep_source_ports_apart(balancer: Arc<Balancer>, stop: Cance
             let (mut updated, mesh) = (known.clone(), target.mesh);
             let result = tokio::task::spawn_blocking(move || updated.apply(&mesh).map(|()| updated)).await;
             may_be_loaded = true;
-            match result {
-                Ok(Ok(updated)) => known = updated,
-                Ok(Err(e)) => {
-                    tracing::warn!("sandboxes may send from ports that are in use on this host: {e}")
-                }
-                Err(e) => tracing::warn!("sandboxes may send from ports that are in use on this host: {e}"),
+            let result = result.map_err(|e| e.to_string()).and_then(|done| done.map_err(|e| e.to_string()));
+            balancer.failures.record(RulePurpose::SourcePorts, &result);
+            if let Ok(updated) = result {
+                known = updated;
             }
+        } else {
+            balancer.failures.clear(RulePurpose::SourcePorts);
         }
         tokio::select! {
             Ok(()) = targets.changed() => {}

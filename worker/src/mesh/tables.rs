@@ -6,10 +6,12 @@
 use super::{Balancer, MeshTarget, apply};
 use crate::cluster::gossip::Liveness;
 use crate::live::LiveSandboxes;
+use crate::rule_failures::RuleFailures;
 use futures::future::OptionFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_health::sandbox::RulePurpose;
 use swarm_model::{NodeId, SandboxId};
 use swarm_netns::NetNs;
 use swarm_overlay::mesh::{Mesh, Table, Tables};
@@ -88,13 +90,15 @@ pub(crate) async fn keep_tables(
         let target = targets.borrow_and_update().clone();
         if target.number > 0 {
             wanted.update(&target.mesh, liveness.doubted().keys().copied().collect());
-            let (host_error, sandbox_error) = applied.apply(&live, &target, &wanted.tables).await;
+            // Sandboxes come first, because the host's table sends connections to the router, which is one of them.
+            applied.apply_in_sandboxes(&live, &target, &wanted.tables.inside).await;
+            let host_table = wanted.tables.host.as_ref();
+            let host_error = applied.apply_in_host(&target, host_table, balancer.failures.clone()).await;
             let lacks_router = target.mesh.router.is_none() && target.needs_router();
             balancer.status.send_modify(|status| {
                 status.number = target.number;
                 status.lacks_router = lacks_router;
                 status.host_error = host_error;
-                status.sandbox_error = sandbox_error;
             });
         }
         tokio::select! {
@@ -119,54 +123,45 @@ struct SandboxTable {
     wanted: Option<Arc<Table>>,
     previous: Option<Arc<Table>>,
     is_router: bool,
+    failures: RuleFailures,
 }
 
 impl AppliedTables {
-    /// Applies the tables. Sandboxes come first, because the host's table sends connections to the router, which is one of them. Returns
-    /// what failed, as messages: on the host, and in a sandbox.
-    async fn apply(
-        &mut self,
-        live: &LiveSandboxes,
-        target: &MeshTarget,
-        tables: &Tables,
-    ) -> (String, String) {
-        let sandbox_error = self.apply_in_sandboxes(live, target, &tables.inside).await;
-        let host_error = self.apply_in_host(target, tables.host.as_ref()).await;
-        (host_error, sandbox_error)
-    }
-
-    /// Returns the last error as a message; empty if there is none.
     async fn apply_in_sandboxes(
         &mut self,
         live: &LiveSandboxes,
         target: &MeshTarget,
         inside: &BTreeMap<SandboxId, Arc<Table>>,
-    ) -> String {
-        let mut sandbox_error = String::new();
+    ) {
         let mut steps = self.steps(live, target, inside);
         // Steps are taken from the end. The router goes first, because all connections to published ports pass it.
         steps.sort_by_key(|step| step.is_router);
         while !steps.is_empty() {
             let batch = steps.split_off(steps.len().saturating_sub(MAX_PARALLEL));
             for (step, result) in futures::future::join_all(batch.into_iter().map(apply_in_sandbox)).await {
-                match result {
-                    Ok(()) => self.note_applied(step),
-                    Err(e) => {
-                        sandbox_error =
-                            format!("load balancing does not work in sandbox \"{}\": {e}", step.id.short());
-                    }
+                let purpose = if step.is_router { RulePurpose::Router } else { RulePurpose::VirtualIps };
+                step.failures.record(purpose, &result);
+                if result.is_ok() {
+                    self.note_applied(step);
+                } else {
+                    // Only a later step clears the failure, so one must follow even if the change is no longer wanted.
+                    self.unchecked.insert(step.id);
                 }
             }
         }
-        sandbox_error
     }
 
     /// Returns the error as a message; empty if there is none.
-    async fn apply_in_host(&mut self, target: &MeshTarget, wanted: Option<&Table>) -> String {
+    async fn apply_in_host(
+        &mut self,
+        target: &MeshTarget,
+        wanted: Option<&Table>,
+        failures: RuleFailures,
+    ) -> String {
         let (table, previous) = (wanted.cloned(), self.host.clone());
         let was_applied = previous.is_some() && previous.as_ref() == wanted;
         let has_gateway = target.mesh.gateway_cidr.is_some();
-        let work = move || apply::in_host(has_gateway, table.as_ref(), previous.as_ref());
+        let work = move || apply::in_host(has_gateway, table.as_ref(), previous.as_ref(), &failures);
         match tokio::task::spawn_blocking(work).await {
             Ok(Ok(changed)) => {
                 // If the kernel differs from a table that was applied before, another program has changed it.
@@ -207,7 +202,14 @@ impl AppliedTables {
             if let Some((user, _)) = new_user {
                 self.unchecked.insert(*user);
             } else {
-                steps.push(SandboxTable { id, netns, wanted: None, previous: Some(table), is_router: false });
+                steps.push(SandboxTable {
+                    id,
+                    netns,
+                    wanted: None,
+                    previous: Some(table),
+                    is_router: false,
+                    failures: RuleFailures::of_sandbox(id),
+                });
             }
         }
         self.unchecked.retain(|id| live.contains_key(id));
@@ -238,6 +240,7 @@ impl AppliedTables {
                     wanted: wanted_table.cloned(),
                     previous: loaded_table.cloned(),
                     is_router,
+                    failures: sandbox.failures.clone(),
                 });
             }
         }
@@ -248,7 +251,9 @@ impl AppliedTables {
 async fn apply_in_sandbox(step: SandboxTable) -> (SandboxTable, Result<(), String>) {
     let (netns, wanted, previous, is_router) =
         (step.netns.clone(), step.wanted.clone(), step.previous.clone(), step.is_router);
-    let work = move || apply::in_sandbox(&netns, wanted.as_deref(), previous.as_deref(), is_router);
+    let failures = step.failures.clone();
+    let work =
+        move || apply::in_sandbox(&netns, wanted.as_deref(), previous.as_deref(), is_router, &failures);
     let joined = tokio::task::spawn_blocking(work).await;
     let done = match joined {
         Ok(Ok(_)) => Ok(()),

@@ -55,9 +55,7 @@ async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, proce
         for link in sandbox.links.iter().filter(|link| link.stage() == Stage::Lent) {
             watch_arrival(host, sandbox.id, link.endpoint);
         }
-        if let Err(e) = live.serve_container(&host.names, &host.tasks).await {
-            tracing::warn!("container {}: {e}", sandbox.name);
-        }
+        live.serve_container(&host.names, &host.tasks).await;
         return;
     }
     // The sandbox's files are gone after a restart of the host. Existing files are left alone, because they may be mounted somewhere.
@@ -69,9 +67,8 @@ async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, proce
     if sandbox.origin == Origin::Router {
         return;
     }
-    if let Err(e) = live.serve_names(&host.names, &host.tasks).await {
-        tracing::warn!("sandbox {}: {e}", sandbox.name);
-    }
+    // A failure is reported and retried.
+    let _ = live.serve_names(&host.names, &host.tasks).await;
     live.serve_runtime(sandbox, &host.names, &host.tasks).await;
     if sandbox.origin == Origin::Tap {
         virtual_machine::serve_tap(host, sandbox.id);

@@ -87,11 +87,8 @@ async fn prepare_netns(
 ) -> Result<Arc<Live>, WorkerError> {
     let Some(live) = given else { return claim(host, id, name_netns(host, id, None).await?) };
     let naming = name_netns(host, id, Some(live.netns.clone()));
-    let (netns, served) = tokio::join!(naming, live.serve_names(&host.names, &host.tasks));
-    // The sandbox works without DNS too.
-    if let Err(e) = served {
-        tracing::warn!("sandbox {}: {e}", id.short());
-    }
+    // The sandbox works without DNS too. A failure is reported and retried.
+    let (netns, _) = tokio::join!(naming, live.serve_names(&host.names, &host.tasks));
     netns.map(|_| live)
 }
 

@@ -2,7 +2,7 @@
 //! moves the interface into a container that it makes after that, and returns everything.
 
 use super::manager::MockManager;
-use super::names::{addresses, ask};
+use super::names::{addresses, ask, ask_from};
 use super::world::{Host, on_a_host, shell, until};
 use crate::{DockerConfig, Worker, WorkerHandle};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
@@ -176,6 +176,28 @@ fn restart_keeps_containers_and_releases_vanished_ones() {
             engine.call("NetworkDriver.Join", &json!({ "EndpointID": "x", "SandboxKey": "/k" })).await;
         assert!(!unknown["Err"].as_str().unwrap().is_empty(), "{unknown}");
         third.shutdown().await;
+    });
+}
+
+#[test]
+fn socket_that_asked_the_engine_reaches_our_server_after_the_takeover() {
+    on_a_host(|host| async move {
+        let manager = MockManager::start().await;
+        let network = manager.add_network(7, "web", |_| {});
+        let (first, engine) = worker(&host, &manager).await;
+        let key = host.path().join("key");
+        let (address, name) = engine.join(network, key.to_str().unwrap()).await;
+        manager.add_remote(network, 9, "far", "10.0.7.99");
+        first.shutdown().await;
+        let inside = NetNs::create(&key).unwrap();
+        start_engine_dns(&inside);
+        move_interface_in(&inside, &key, (&name, &address));
+        let socket = inside.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
+        let resolve = || addresses(&ask_from(&socket, "far.", RecordType::A));
+        assert_eq!(resolve(), ["198.51.100.7"]);
+        let (second, _) = worker(&host, &manager).await;
+        until("the socket reaches our server", || resolve() == ["10.0.7.99"]).await;
+        second.shutdown().await;
     });
 }
 

@@ -1,9 +1,13 @@
 //! What an examination finds on a host and in its sandboxes. Where the finding names a command, that command fixes the fault.
 
 use super::manager::MockManager;
+use super::names::{addresses, ask};
 use super::world::{Host, attach, on_a_host, shell, until};
 use crate::WorkerHandle;
+use hickory_proto::rr::RecordType;
+use std::io::Write;
 use std::net::{TcpListener, UdpSocket};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use swarm_health::Finding;
 use swarm_model::Purpose;
@@ -204,6 +208,50 @@ fn faults_in_a_sandbox_are_found() {
         finds_nothing(&worker).await;
         worker.leave().await.unwrap();
         assert!(manager.endpoints().is_empty());
+    });
+}
+
+/// Replaces a table with an empty one that no other program can change until [`release_table`].
+async fn hold_table(ns: &NetNs, table: &str) -> Child {
+    let start = || Command::new("nft").arg("-i").stdin(Stdio::piped()).stdout(Stdio::null()).spawn();
+    let mut holder = ns.run(start).unwrap().unwrap();
+    let table = format!("table ip {table}");
+    let commands = format!("add {table}; delete {table}; add {table} {{ flags owner; }}\n");
+    holder.stdin.as_mut().unwrap().write_all(commands.as_bytes()).unwrap();
+    until("the table is held", || ns.run(|| shell("nft list ruleset")).unwrap().contains("flags owner"))
+        .await;
+    holder
+}
+
+fn release_table(mut holder: Child) {
+    holder.kill().unwrap();
+    holder.wait().unwrap();
+}
+
+#[test]
+fn rules_that_cannot_be_loaded_are_reported_until_a_retry_succeeds() {
+    on_a_host(|host| async move {
+        let (_manager, worker, _web) = healthy(&host).await;
+        let (path, ns) = host.make_netns("b");
+        let assert_reported_until_released = async |holder| {
+            let found = finds(&worker, "dns-not-served").await;
+            assert!(found.what.contains("\"db\"") && found.what.contains("not permitted"), "{found:?}");
+            release_table(holder);
+            finds_nothing(&worker).await;
+            assert_eq!(addresses(&ask(&ns, "web.", RecordType::A).await).len(), 1);
+        };
+        // First the server cannot start, then it loses its redirect.
+        let holder = hold_table(&ns, "swarmd_redirect").await;
+        worker.attach(attach("db", &path, "net")).await.unwrap();
+        assert_reported_until_released(holder).await;
+        assert_reported_until_released(hold_table(&ns, "swarmd_redirect").await).await;
+
+        let holder = hold_table(&NetNs::current().unwrap(), "swarmd-source-ports").await;
+        let found = finds(&worker, "rules-not-loaded").await;
+        assert!(found.what.contains("source ports on mock"), "{found:?}");
+        release_table(holder);
+        finds_nothing(&worker).await;
+        worker.leave().await.unwrap();
     });
 }
 

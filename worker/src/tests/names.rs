@@ -25,16 +25,20 @@ fn query(name: &str, kind: RecordType) -> Message {
 }
 
 pub(super) async fn ask(ns: &NetNs, name: &str, kind: RecordType) -> Message {
-    let (ns, bytes) = (ns.clone(), query(name, kind).to_vec().unwrap());
+    let (ns, name) = (ns.clone(), name.to_owned());
     let answer = tokio::task::spawn_blocking(move || {
-        let socket = ns.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
-        socket.send_to(&bytes, SERVER).unwrap();
-        let mut buffer = [0; 4096];
-        let length = socket.recv(&mut buffer).unwrap();
-        Message::from_vec(&buffer[..length]).unwrap()
+        ask_from(&ns.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap(), &name, kind)
     });
     answer.await.unwrap()
+}
+
+/// Blocks.
+pub(super) fn ask_from(socket: &UdpSocket, name: &str, kind: RecordType) -> Message {
+    socket.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
+    socket.send_to(&query(name, kind).to_vec().unwrap(), SERVER).unwrap();
+    let mut buffer = [0; 4096];
+    let length = socket.recv(&mut buffer).unwrap();
+    Message::from_vec(&buffer[..length]).unwrap()
 }
 
 async fn ask_tcp(ns: &NetNs, name: &str, kind: RecordType) -> Message {

@@ -5,11 +5,13 @@ mod listener;
 mod packet;
 mod port;
 mod resolver;
+mod rules;
 mod schedule;
 
 pub use interface::{ForeignAddress, GivenInterface};
 pub use listener::Listener;
 pub use packet::DamagedPackets;
+pub use rules::{RuleFailure, RuleOwner, RulePurpose};
 pub use schedule::SandboxChecks;
 
 use crate::commands::Workload;

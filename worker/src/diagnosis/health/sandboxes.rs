@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 use swarm_health::sandbox::{
-    DamagedPackets, ForeignAddress, GivenInterface, Listener, SandboxChecks, SandboxReading,
+    DamagedPackets, ForeignAddress, GivenInterface, Listener, RuleOwner, SandboxChecks, SandboxReading,
 };
-use swarm_health::{Area, Interface};
+use swarm_health::{Area, Finding, Interface};
 use swarm_model::{HostPort, NodeAssignment, SandboxId};
 use swarm_overlay::GATEWAY_IFNAME;
 use swarm_overlay::resolv_conf::ResolvConf;
@@ -41,9 +41,28 @@ pub(crate) async fn check_sandboxes(host: Arc<WorkerContext>) {
             let count = checks.pending();
             read_some(&host, &mut checks, count, begun).await;
         }
-        check.report(checks.findings());
+        check.report([checks.findings(), failed_rules(&host)].concat());
         wait = if checks.pending() > 0 { CONFIRM } else { INTERVAL };
     }
+}
+
+/// The rules and DNS servers that could not be set up. This reads nothing from the kernel, so it covers all sandboxes at once.
+fn failed_rules(host: &WorkerContext) -> Vec<Finding> {
+    let node = &host.health.node;
+    let mut found: Vec<Finding> =
+        host.balancer.failures.all().iter().map(|failure| failure.finding(node, RuleOwner::Host)).collect();
+    let of_sandboxes: Vec<_> =
+        host.sandboxes.live.lock().iter().map(|(id, live)| (*id, live.failures.all())).collect();
+    for (id, failures) in of_sandboxes.into_iter().filter(|(_, failures)| !failures.is_empty()) {
+        let Some(sandbox) = host.sandboxes.store.get(id).filter(|sandbox| sandbox.phase.is_desired()) else {
+            continue;
+        };
+        let name = sandbox.name.to_string();
+        let is_container = sandbox.origin.is_managed_by_engine();
+        let owner = if is_container { RuleOwner::Container(&name) } else { RuleOwner::Sandbox(&name) };
+        found.extend(failures.iter().map(|failure| failure.finding(node, owner)));
+    }
+    found
 }
 
 async fn read_some(host: &WorkerContext, checks: &mut SandboxChecks, count: usize, begun: Instant) {

@@ -174,10 +174,7 @@ async fn open_container(
     let busy = live.busy.lock().await;
     let path = host.config.netns_of(sandbox.id);
     let mounting = tokio::task::spawn_blocking(move || netns.bind_at(&path));
-    let (mounted, served) = tokio::join!(mounting, live.serve_container(&host.names, &host.tasks));
-    if let Err(e) = served {
-        tracing::warn!("container {}: {e}", sandbox.name);
-    }
+    let (mounted, ()) = tokio::join!(mounting, live.serve_container(&host.names, &host.tasks));
     if let Err(e) = mounted
         .map_err(|e| WorkerError::Internal(e.to_string()))
         .and_then(|result| result.map_err(Into::into))

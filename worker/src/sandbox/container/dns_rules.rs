@@ -2,6 +2,7 @@
 
 use crate::context::WorkerContext;
 use std::sync::Arc;
+use swarm_health::sandbox::RulePurpose;
 use swarm_overlay::engine_dns::RENEW_INTERVAL;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -20,11 +21,10 @@ pub(crate) async fn renew_dns_rules(host: Arc<WorkerContext>) {
         }
         let renew_all = move || {
             for live in open {
+                let renewed = live.dns_redirect.renew(&live.netns);
                 // Errors are expected in a container that is exiting.
-                if let Err(e) = live.dns_redirect.renew(&live.netns)
-                    && !live.stop.is_cancelled()
-                {
-                    tracing::warn!("a container resolves names through its engine only: {e}");
+                if !live.stop.is_cancelled() {
+                    live.failures.record(RulePurpose::DnsTakeover, &renewed);
                 }
             }
         };

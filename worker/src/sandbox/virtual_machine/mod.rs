@@ -10,6 +10,7 @@ pub(crate) mod fuzz;
 
 use crate::context::WorkerContext;
 use crate::dns::{Answerer, ForwardTo};
+use crate::rule_failures::RuleFailures;
 use ipnet::IpNet;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv, send};
@@ -18,6 +19,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_health::sandbox::RulePurpose;
 use swarm_model::SandboxId;
 use swarm_overlay::mtu::network_mtu;
 use swarm_overlay::virtual_machine::{DnsQuery, FrameAction, Lease, answer_frame};
@@ -33,6 +35,7 @@ struct TapServer {
     host: Arc<WorkerContext>,
     id: SandboxId,
     names: Arc<Answerer>,
+    failures: RuleFailures,
     stop: CancellationToken,
 }
 
@@ -40,7 +43,8 @@ struct TapServer {
 pub(crate) fn serve_tap(host: &Arc<WorkerContext>, id: SandboxId) {
     let Some(live) = host.sandboxes.live.get(id) else { return };
     let names = Arc::new(Answerer::new(live.dns_context(&host.names, ForwardTo::Host)));
-    let server = TapServer { host: host.clone(), id, names, stop: live.stop.clone() };
+    let server =
+        TapServer { host: host.clone(), id, names, failures: live.failures.clone(), stop: live.stop.clone() };
     host.tasks.spawn(async move {
         let stop = server.stop.clone();
         tokio::select! {
@@ -64,7 +68,9 @@ impl TapServer {
     async fn listen(&self) -> io::Result<()> {
         let (tap, lease) = self.lease().ok_or(io::ErrorKind::NotFound)?;
         let index = nix::net::if_::if_nametoindex(tap.as_str())?;
-        let socket = Arc::new(register(swarm_netns::packet_socket(index, &filter::requests(lease.server))?)?);
+        let opened = swarm_netns::packet_socket(index, &filter::requests(lease.server)).and_then(register);
+        self.failures.record(RulePurpose::TapServer, &opened);
+        let socket = Arc::new(opened?);
         let mut buffer = vec![0; FRAME_BYTES];
         loop {
             let mut ready = socket.readable().await?;
