@@ -18,6 +18,8 @@ pub const BOUND_PORTS_LEVEL: u32 = 10;
 pub const STACK_NAMES_LEVEL: u32 = 10;
 /// The first level at which a network can be removed while tasks on it are still stopping.
 pub const CLOSING_NETWORKS_LEVEL: u32 = 10;
+/// The first level at which nodes apply swap options, interface sysctls and custom seccomp profiles, and pull the images of mounts.
+pub const CONTAINER_OPTIONS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

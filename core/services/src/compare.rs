@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use swarm_model::{
     DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, UpdateOrder,
 };
-use swarm_spec::{Field, ServiceSpec, Style, TaskTemplate, capability_name, image};
+use swarm_spec::{Field, MountType, ServiceSpec, Style, TaskTemplate, capability_name, image};
 
 /// True if the tasks of both specs have the same container, with the same networks, ports, secrets and configs.
 ///
@@ -108,7 +108,10 @@ fn normalize(config: &mut ContainerConfig) {
     }
     host.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     for mount in &mut host.mounts {
-        mount.source = clean_path(&mount.source);
+        mount.source = match mount.kind {
+            Some(MountType::Image) => image::canonical(&mount.source),
+            _ => clean_path(&mount.source),
+        };
         // It has no effect on a container that exists, and `docker stack deploy` does not send it.
         mount.bind.create_mountpoint = false;
         if mount.volume.driver.name == "local" {
@@ -151,6 +154,7 @@ mod tests {
         let mut creating_bind = bind.clone();
         creating_bind["BindOptions"] = json!({ "CreateMountpoint": true });
         let bind_of = |source: &str| json!([{ "Type": "bind", "Source": source, "Target": "/d" }]);
+        let image_of = |source: &str| json!([{ "Type": "image", "Source": source, "Target": "/d" }]);
         let id = swarm_model::SecretOrConfigId::from_random([7; 16]);
         let [x, y] = ["x", "y"].map(|name| json!({ "SecretID": id, "File": { "Name": name } }));
         for (key, one, other, is_same) in [
@@ -166,6 +170,8 @@ mod tests {
             ("Command", json!([""]), json!([]), false),
             ("Mounts", bind_of("/srv/app/../db/"), bind_of("/srv/db"), true),
             ("Mounts", bind_of("/srv/db"), bind_of("/srv/db2"), false),
+            ("Mounts", image_of("assets"), image_of("assets:latest"), true),
+            ("Mounts", image_of("assets"), image_of("assets:2"), false),
             ("Secrets", json!([x, y]), json!([y, x]), true),
             ("Secrets", json!([x, y]), json!([x]), false),
             ("CapabilityAdd", json!(["net_admin", "KILL"]), json!(["CAP_KILL", "CAP_NET_ADMIN"]), true),

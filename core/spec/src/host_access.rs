@@ -93,7 +93,7 @@ pub enum HostAccessKind {
     BindMount,
     /// Drivers and their options can mount any path or device of the host, and storage that only the host may reach.
     VolumeDriver,
-    /// A mount type or option other than those of plain volumes and tmpfs.
+    /// A mount type or option other than those of plain volumes, tmpfs and images.
     MountOption,
     HostNetwork,
     NetworkOption,
@@ -295,21 +295,21 @@ impl Found {
             consistency: _,
             bind,
             volume: VolumeOptions { driver, no_copy: _, labels: _, subpath: _, extra: _ },
-            image,
+            // The task could run any image anyway, and the engine rejects a subpath that leaves the image.
+            image: ImageOptions { subpath: _, extra: _ },
             tmpfs: TmpfsOptions { options: tmpfs_options, size_bytes: _, mode: _, extra: _ },
             extra: _,
         } = mount;
         let field = "ContainerSpec.Mounts[].Type";
         match kind {
             None | Some(MountType::Bind) => return self.add(Kind::BindMount, field),
-            Some(MountType::Image | MountType::NamedPipe | MountType::Cluster) => {
+            Some(MountType::NamedPipe | MountType::Cluster) => {
                 return self.add(Kind::MountOption, field);
             }
-            Some(MountType::Volume | MountType::Tmpfs) => {}
+            Some(MountType::Volume | MountType::Tmpfs | MountType::Image) => {}
         }
         self.add_if(source.starts_with('/'), Kind::BindMount, "ContainerSpec.Mounts[].Source");
         self.add_if(is_set::<BindOptions>(bind), Kind::MountOption, "ContainerSpec.Mounts[].BindOptions");
-        self.add_if(is_set::<ImageOptions>(image), Kind::MountOption, "ContainerSpec.Mounts[].ImageOptions");
         let has_unsafe_option = !tmpfs_options.iter().all(|option| is_safe_tmpfs_option(option));
         self.add_if(has_unsafe_option, Kind::MountOption, "ContainerSpec.Mounts[].TmpfsOptions.Options");
         let Driver { name, options, extra: _ } = driver;
@@ -371,6 +371,7 @@ mod tests {
                 "Sysctls": { "net.ipv4.tcp_syncookies": "1" }, "Ulimits": [{ "Name": "nofile", "Hard": 9 }], "OomScoreAdj": 5,
                 "Mounts": [
                     { "Type": "volume", "Source": "v", "VolumeOptions": { "DriverConfig": { "Name": "local" } } },
+                    { "Type": "image", "Source": "assets:1", "ImageOptions": { "Subpath": "www" } },
                     { "Type": "tmpfs", "TmpfsOptions": { "SizeBytes": 9, "Options": [["noexec"], ["uid", "70"]] } }
                 ]
             },

@@ -17,6 +17,7 @@ pub mod object;
 mod older_clients;
 mod privileges;
 mod registry;
+mod requirements;
 mod resources;
 mod service;
 mod size;
@@ -36,14 +37,15 @@ pub use privileges::{
     AppArmor, AppArmorMode, CredentialSpec, Privileges, Seccomp, SeccompMode, SelinuxContext,
 };
 pub use registry::Registry;
+pub use requirements::EngineTooOld;
 pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedResource, Resources, is_gpu};
 pub use service::{
     EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,
 };
 pub use size::{SpecTooLarge, TooManyValues, check_spec_size, check_value_count, name_in};
 pub use task::{
-    NetworkAttachment, Placement, Platform, Preference, RestartCondition, RestartPolicy, Spread,
-    TaskTemplate, is_built_in_network,
+    INTERFACE_SYSCTLS, NetworkAttachment, Placement, Platform, Preference, RestartCondition, RestartPolicy,
+    Spread, TaskTemplate, is_built_in_network,
 };
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Volumes, bind mounts and tmpfs mounts.
+//! Volumes, bind mounts, tmpfs mounts and image mounts.
 
 use crate::field::keywords;
 use alloc::collections::BTreeMap;
@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 crate::object! {
     Mount {
         kind: Option<MountType> = "Type",
-        /// Empty for an anonymous volume and for tmpfs.
+        /// A volume, a path on the host or an image. Empty for an anonymous volume and for tmpfs.
         source: String = "Source",
         target: String = "Target",
         read_only: bool = "ReadOnly",
@@ -61,7 +61,7 @@ keywords! {
         Image = "image",
         NamedPipe = "npipe",
         Cluster = "cluster",
-    } expected "bind, volume or tmpfs"
+    } expected "bind, volume, tmpfs or image"
 }
 
 /// With these values of the option `type`, the local driver mounts storage of other machines.

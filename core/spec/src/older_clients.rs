@@ -47,6 +47,7 @@ impl Restorer {
         self.restore(("ReadOnlyForceRecursive", (1, 44)), sent, new_flag, old_flag);
         self.restore(("Subpath", (1, 45)), &new.volume.extra, &mut new.volume.subpath, &old.volume.subpath);
         self.restore(("Options", (1, 46)), &new.tmpfs.extra, &mut new.tmpfs.options, &old.tmpfs.options);
+        self.restore(("Subpath", (1, 48)), &new.image.extra, &mut new.image.subpath, &old.image.subpath);
     }
 }
 

@@ -2,13 +2,16 @@
 
 use crate::container::ContainerSpec;
 use crate::field::keywords;
-use crate::mount::Driver;
+use crate::mount::{Driver, MountType};
 use crate::object::{ParseError, parse};
 use crate::resources::Resources;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::Value as Json;
+
+/// The only driver option of a network attachment that has an effect. The engine applies it itself.
+pub const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 crate::object! {
     TaskTemplate {
@@ -80,10 +83,24 @@ impl TaskTemplate {
         self.extra.is_shown("ContainerSpec") || self.container != ContainerSpec::default()
     }
 
+    /// The images that a node needs for the task: first the container's, then those of image mounts.
+    pub fn images(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.container.mounts.iter().filter(|mount| mount.kind == Some(MountType::Image));
+        core::iter::once(self.container.image.as_str()).chain(mounts.map(|mount| mount.source.as_str()))
+    }
+
     /// The named volumes that exist only on the node where they were created.
     pub fn local_volumes(&self) -> Vec<String> {
         let local = self.container.mounts.iter().filter(|mount| mount.is_local_volume());
         local.map(|mount| mount.source.clone()).collect()
+    }
+}
+
+impl NetworkAttachment {
+    /// The value of [`INTERFACE_SYSCTLS`]: assignments, separated by commas. `None` on built-in networks, where it has no effect.
+    pub fn interface_sysctls(&self) -> Option<&str> {
+        let sysctls = self.driver_opts.get(INTERFACE_SYSCTLS)?;
+        (!is_built_in_network(&self.target)).then_some(sysctls.as_str())
     }
 }
 

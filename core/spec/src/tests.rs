@@ -125,3 +125,25 @@ fn client_that_does_not_know_addresses_opens_no_port_wider() {
         assert_eq!(restored.contains("HostIP"), updated != spec(sent));
     }
 }
+
+#[test]
+fn images_of_mounts_follow_that_of_the_container() {
+    let mounts = json!([{ "Type": "volume", "Source": "data" }, { "Type": "image", "Source": "assets:1" }]);
+    let template =
+        TaskTemplate::read(&json!({ "ContainerSpec": { "Image": "web", "Mounts": mounts } })).unwrap();
+    assert_eq!(template.images().collect::<Vec<_>>(), ["web", "assets:1"]);
+}
+
+#[test]
+fn client_without_image_mounts_keeps_their_subpath() {
+    let template = |options: Json| {
+        let mount = json!({ "Type": "image", "Source": "a", "Target": "/a", "ImageOptions": options });
+        TaskTemplate::read(&json!({ "ContainerSpec": { "Mounts": [mount] } })).unwrap()
+    };
+    let stored = template(json!({ "Subpath": "www" }));
+    for (client, expected) in [((1, 47), "www"), ((1, 48), "")] {
+        let mut sent = template(Json::Null);
+        sent.restore_fields_unknown_to(client, &stored);
+        assert_eq!(sent.container.mounts[0].image.subpath, expected);
+    }
+}

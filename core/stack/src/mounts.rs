@@ -6,7 +6,7 @@ use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};
 use std::collections::BTreeMap;
-use swarm_spec::{BindOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
+use swarm_spec::{BindOptions, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 
 const SHM: &str = "/dev/shm";
 const PROPAGATIONS: [&str; 6] = ["shared", "rshared", "slave", "rslave", "private", "rprivate"];
@@ -132,11 +132,14 @@ fn long(fields: &Fields<'_>) -> Result<Mount, String> {
         Some(MountType::Volume) => {
             mount.volume = fields.nested("volume", &keys::VOLUME_MOUNT, volume_options).unwrap_or_default()
         }
+        Some(MountType::Image) => {
+            mount.image = fields.nested("image", &keys::IMAGE_MOUNT, image_options).unwrap_or_default()
+        }
         Some(MountType::Tmpfs) => {
             mount.tmpfs = fields.nested("tmpfs", &keys::TMPFS, tmpfs_options).unwrap_or_default();
             return Ok(mount);
         }
-        _ => return Err(format!("mount type \"{kind}\" is not supported; use volume, bind or tmpfs")),
+        _ => return Err(format!("mount type \"{kind}\" is not supported; use volume, bind, tmpfs or image")),
     }
     if let Some(source) = fields.peek("source").filter(|source| source.as_text() == Some("")) {
         return Err(empty_source(source.at, fields.findings));
@@ -164,13 +167,22 @@ fn bind_options(fields: &Fields<'_>) -> BindOptions {
     }
 }
 
-fn volume_options(fields: &Fields<'_>) -> VolumeOptions {
+/// An unset variable is an error, because an empty subpath would mount the whole source.
+fn subpath(fields: &Fields<'_>) -> String {
     if let Some(node) = fields.peek("subpath") {
         fields.findings.require_variables(node.at);
     }
+    fields.text("subpath").unwrap_or_default()
+}
+
+fn image_options(fields: &Fields<'_>) -> ImageOptions {
+    ImageOptions { subpath: subpath(fields), ..ImageOptions::default() }
+}
+
+fn volume_options(fields: &Fields<'_>) -> VolumeOptions {
     VolumeOptions {
         no_copy: fields.flag("nocopy").unwrap_or_default(),
-        subpath: fields.text("subpath").unwrap_or_default(),
+        subpath: subpath(fields),
         labels: fields.labels("labels"),
         ..VolumeOptions::default()
     }
@@ -209,7 +221,8 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
             }
             mount.source = (scope.inputs.absolute)(path);
         }
-        (_, "") => {}
+        (Some(MountType::Image), "") => findings.error(at, "an image mount requires `source`, the image"),
+        (Some(MountType::Image), _) | (_, "") => {}
         (_, key) => {
             let Some(Volume { name, options, locations }) = scope.volumes.get(key) else {
                 findings.error(

@@ -8,11 +8,10 @@ use crate::yaml::{Entry, Node, Value};
 use crate::{At, keys};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Alias, DnsName, Driver, IpamConfig, NetworkSpec, SpecError};
-use swarm_spec::{NetworkAttachment, is_built_in_network};
+use swarm_spec::{INTERFACE_SYSCTLS, NetworkAttachment, is_built_in_network};
 
 /// The network of services that name none.
 const DEFAULT: &str = "default";
-const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 /// Returns the networks by their keys in the file. `default` is always there.
 pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNetwork> {

@@ -9,10 +9,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use swarm_spec::{DeviceRequest, Mount, NetworkAttachment, Resources, TaskTemplate, is_built_in_network};
-
-/// The only driver option of a network attachment that has an effect. The engine applies it itself.
-pub const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
+use swarm_spec::{
+    DeviceRequest, INTERFACE_SYSCTLS, Mount, NetworkAttachment, Resources, TaskTemplate, is_built_in_network,
+};
 
 /// The longest text before the `=` of an environment entry that errors show as its name.
 const MAX_VARIABLE_NAME: usize = 64;

@@ -7,7 +7,7 @@ mod mounts;
 mod security;
 
 pub use config::FieldError;
-pub(crate) use config::{INTERFACE_SYSCTLS, container_config, driver_options, find_invalid_env};
+pub(crate) use config::{container_config, driver_options, find_invalid_env};
 pub(crate) use engine::ContainerConfig;
 pub use file_contents::{FetchedContents, SecretOrConfigContentsError, file_contents};
 pub(crate) use security::seccomp_profile;
@@ -23,7 +23,7 @@ use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
 use swarm_model::{AssignedTask, NetworkId, NodeId, Platform, ServicePort};
-use swarm_spec::{Field, Mount, MountType, ParseError, Style, TaskTemplate};
+use swarm_spec::{EngineTooOld, Field, Mount, MountType, ParseError, Style, TaskTemplate};
 
 /// The paths at which programs expect the engine's socket.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -79,6 +79,8 @@ pub enum RequestError {
     Expand(#[from] FieldError),
     #[error("invalid ContainerSpec.{0}: expected NAME=VALUE without NUL bytes")]
     Env(String),
+    #[error(transparent)]
+    Engine(#[from] EngineTooOld),
 }
 
 /// `web.1.4tk0qf1n8p0i5x5zvnz4y6v8r`, as in Docker Swarm. Global services have the node ID in place of the slot.
@@ -103,6 +105,7 @@ pub fn container_request(
 ) -> Result<ContainerRequest, RequestError> {
     let template = TaskTemplate::parse(&task.template)?.with_defaults();
     check_mounts(&template)?;
+    template.check_engine(host.api_version)?;
     let name = task_name(task, host.id);
     let mut config = container_config(&template, &placeholders(task, host))?;
     if let Some(field) = find_invalid_env(&config.env) {

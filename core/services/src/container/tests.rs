@@ -212,3 +212,24 @@ fn tmpfs_with_options_is_sent_as_text() {
         (&json!({ "/t": "exec,uid=70,ro,size=4096,mode=1770" }), None)
     );
 }
+
+#[test]
+fn image_mount_reaches_only_an_engine_that_has_them() {
+    let mount = json!({ "Type": "image", "Source": "assets:1", "Target": "/a", "ImageOptions": { "Subpath": "www" } });
+    let container = json!({ "Mounts": [mount] });
+    assert_eq!(body(&container, (1, 48))["HostConfig"]["Mounts"], json!([mount]));
+    let (task, older) =
+        (task(&json!({ "ContainerSpec": container })), Host { api_version: (1, 47), ..host() });
+    assert!(matches!(container_request(&task, &older, &[], &[]), Err(RequestError::Engine(_))));
+}
+
+#[test]
+fn swap_is_added_to_the_memory_limit() {
+    for (swap, expected) in [(0, 64), (32, 96), (-1, -1)] {
+        let resources = json!({ "Limits": { "MemoryBytes": 64 }, "SwapBytes": swap, "MemorySwappiness": 0 });
+        let request =
+            container_request(&task(&json!({ "Resources": resources })), &host(), &[], &[]).unwrap();
+        let host = &request.body["HostConfig"];
+        assert_eq!((&host["MemorySwap"], &host["MemorySwappiness"]), (&json!(expected), &json!(0)));
+    }
+}

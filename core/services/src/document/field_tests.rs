@@ -76,7 +76,16 @@ const FIELDS: &[Section] = &[
             ("Networks[].Target", r#""host""#, Container),
             ("Networks[].Target", r#""back""#, Container),
             ("Networks[].Aliases[]", r#""db""#, Task),
-            ("Networks[].DriverOpts", r#"{"com.docker.network.endpoint.sysctls":"a=1"}"#, Container),
+            (
+                "Networks[].DriverOpts",
+                r#"{"com.docker.network.endpoint.sysctls":"net.ipv4.conf.IFNAME.a=1,net.ipv6.conf.ifname.b=2"}"#,
+                Container,
+            ),
+            (
+                "Networks[].DriverOpts",
+                r#"{"com.docker.network.endpoint.sysctls":"net.ipv4.conf.eth0.a=1"}"#,
+                Rejected,
+            ),
             ("Networks[].DriverOpts", r#"{"a":"1"}"#, Warned),
             ("LogDriver.Name", r#""local""#, Container),
             ("LogDriver.Options", r#"{"a":"1"}"#, Container),
@@ -180,6 +189,7 @@ const FIELDS: &[Section] = &[
         "TaskTemplate.ContainerSpec.Mounts[].",
         &[
             ("Type", r#""volume""#, Container),
+            // The source `/a` is not an image.
             ("Type", r#""image""#, Rejected),
             ("Type", r#""cluster""#, Rejected),
             ("Source", r#""/other""#, Container),
@@ -197,7 +207,9 @@ const FIELDS: &[Section] = &[
             ("VolumeOptions.DriverConfig.Options", r#"{"a":"1"}"#, Container),
             ("VolumeOptions.DriverConfig.Options", r#"{"a":"{{.Unknown}}"}"#, Rejected),
             ("VolumeOptions.Subpath", r#""a""#, Container),
-            ("ImageOptions.Subpath", r#""a""#, Rejected),
+            ("ImageOptions.Subpath", r#""a""#, Container),
+            ("ImageOptions.Subpath", r#""/a""#, Rejected),
+            ("ImageOptions.Subpath", r#""a/../..""#, Rejected),
             ("TmpfsOptions.SizeBytes", "1", Container),
             ("TmpfsOptions.Mode", "1", Container),
             ("TmpfsOptions.Options[][]", r#""exec""#, Container),
@@ -252,6 +264,10 @@ fn base(path: &str) -> Value {
     set(&mut document, networks, "front".into());
     if path.ends_with("HostIP") {
         set(&mut document, "EndpointSpec.Ports[].PublishMode", "host".into());
+    }
+    if path.contains("ImageOptions") {
+        let mount = json!({ "Type": "image", "Source": "assets:1", "Target": "/a" });
+        set(&mut document, "TaskTemplate.ContainerSpec.Mounts[]", mount);
     }
     if path.starts_with("Mode.ReplicatedJob") {
         set(&mut document, "Mode.ReplicatedJob", json!({}));

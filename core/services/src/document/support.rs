@@ -4,7 +4,7 @@
 //! too, or if the stored spec already has the same value: a service that an older release accepted can still be scaled and updated.
 
 use super::error::DocumentError;
-use crate::container::{INTERFACE_SYSCTLS, find_invalid_env, seccomp_profile};
+use crate::container::{find_invalid_env, seccomp_profile};
 use crate::placeholders::Placeholders;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -12,8 +12,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{FailureAction, NodeProperty};
 use swarm_spec::{
-    ContainerSpec, CredentialSpec, Field, Isolation, Mount, MountType, Resources, SeccompMode, ServiceSpec,
-    Style, TaskTemplate, is_built_in_network, is_gpu,
+    ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
+    SeccompMode, ServiceSpec, Style, TaskTemplate, image, is_built_in_network, is_gpu,
 };
 
 const MAX_WARNINGS: usize = 20;
@@ -137,11 +137,17 @@ impl Findings {
     }
 
     fn check_mount(&mut self, mount: &Mount) {
-        if let Some(kind @ (MountType::Image | MountType::NamedPipe | MountType::Cluster)) = mount.kind {
-            let reason = format!("{} mounts are not supported; use bind, volume or tmpfs", kind.as_str());
-            self.reject("Mounts[].Type", &mount.source, &reason);
-        } else if !mount.image.subpath.is_empty() {
-            self.reject("Mounts[].ImageOptions", &mount.image, "image mounts are not supported");
+        match mount.kind {
+            Some(kind @ (MountType::NamedPipe | MountType::Cluster)) => {
+                let reason =
+                    format!("{} mounts are not supported; use bind, volume, tmpfs or image", kind.as_str());
+                self.reject("Mounts[].Type", &mount.source, &reason);
+            }
+            Some(MountType::Image) => self.check_image_mount(mount),
+            _ if !mount.image.subpath.is_empty() => {
+                self.reject("Mounts[].ImageOptions", &mount.image, "they require the mount type \"image\"");
+            }
+            _ => {}
         }
         if !matches!(mount.consistency.as_str(), "" | "default" | "consistent") {
             self.warn("Mounts[].Consistency", "mounts on Linux are always consistent");
@@ -168,6 +174,23 @@ impl Findings {
                     &error.to_string(),
                 );
             }
+        }
+    }
+
+    fn check_image_mount(&mut self, mount: &Mount) {
+        // Nodes pull the image under the name in the spec, so the name cannot have placeholders.
+        if !image::is_valid(&mount.source) || mount.source.contains('{') {
+            self.reject("Mounts[].Source", &mount.source, "an image mount requires a valid repository/tag");
+        }
+        let subpath = &mount.image.subpath;
+        if subpath.starts_with('/') || subpath.split('/').any(|part| part == "..") {
+            self.reject("Mounts[].ImageOptions.Subpath", subpath, "expected a relative path without \"..\"");
+        }
+        if mount.bind != Default::default()
+            || mount.volume != Default::default()
+            || mount.tmpfs != Default::default()
+        {
+            self.reject("Mounts[].Type", mount, "an image mount takes only ImageOptions");
         }
     }
 
@@ -222,6 +245,10 @@ impl Findings {
             if is_built_in && has_settings {
                 self.warn("Networks[].Aliases or DriverOpts", "they require a cluster network");
             }
+            if attachment.interface_sysctls().is_some_and(|all| !all.split(',').all(is_interface_sysctl)) {
+                let reason = "expected sysctls such as net.ipv4.conf.IFNAME.log_martians=1, with the literal word IFNAME";
+                self.reject("Networks[].DriverOpts", &attachment.driver_opts, reason);
+            }
             for option in attachment.driver_opts.keys().filter(|option| *option != INTERFACE_SYSCTLS) {
                 let reason = format!("the only supported option is {INTERFACE_SYSCTLS}");
                 self.warn(&format!("Networks[].DriverOpts: {option}"), &reason);
@@ -251,4 +278,11 @@ impl Findings {
             }
         }
     }
+}
+
+/// True for the form that engines accept. Docker's client converts `IFNAME` to lowercase.
+fn is_interface_sysctl(assignment: &str) -> bool {
+    let Some((name, _value)) = assignment.split_once('=') else { return false };
+    let parts: Vec<&str> = name.splitn(5, '.').collect();
+    matches!(parts.as_slice(), ["net", "ipv4" | "ipv6" | "mpls", _, "IFNAME" | "ifname", _])
 }

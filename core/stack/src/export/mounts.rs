@@ -64,6 +64,7 @@ fn long_mount(mount: &Mount, references: &mut References<'_>) -> Json {
             ]),
         ),
         ("volume", keys([("nocopy", mount.volume.no_copy.into()), ("subpath", json!(mount.volume.subpath))])),
+        ("image", keys([("subpath", json!(mount.image.subpath))])),
         ("tmpfs", keys([("size", nonzero(mount.tmpfs.size_bytes).into())])),
     ])
 }

@@ -158,3 +158,13 @@ fn options_of_mounts_devices_and_memory_read_back_unchanged() {
     assert_eq!(one(&exported.text).services[0].spec, spec);
     assert!(!exported.text.contains("create_host_path"), "Docker's client rejects this key");
 }
+
+#[test]
+fn image_mount_reads_back_unchanged() {
+    let text = "services: {web: {image: a, volumes: [{type: image, source: 'assets:1', target: /a, image: {subpath: www}}]}}";
+    let spec = one(text).services.remove(0).spec;
+    let mount = json!({ "Type": "image", "Source": "assets:1", "Target": "/a", "ImageOptions": { "Subpath": "www" } });
+    assert_eq!(spec.task.container.mounts[0].to_json(), mount);
+    let exported = export(&Running { services: [spec.clone()].into(), ..Running::default() }).remove(0);
+    assert_eq!(one(&exported.text).services[0].spec, spec);
+}

@@ -24,6 +24,7 @@
         {type: bind, source: /a, target: /a, read_only: true, bind: {create_host_path: false, propagation: shared, recursive: disabled}},
         {type: tmpfs, target: /b, tmpfs: {mode: 0700, size: 1m}},
         {type: volume, source: own, target: /d, volume: {labels: [c=d], nocopy: true, subpath: a}},
+        {type: image, source: assets, target: /f, image: {subpath: a}},
         "external:/e"
       ]
     },

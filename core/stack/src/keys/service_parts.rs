@@ -38,7 +38,7 @@ pub static ATTACHMENT: Section = Section {
     paths: &["services.*.networks.*"],
     rows: &[
         supported(&["aliases"], ""),
-        supported(&["driver_opts"], "only `com.docker.network.endpoint.sysctls`"),
+        supported(&["driver_opts"], "only `com.docker.network.endpoint.sysctls` (Docker 27 or later)"),
         ignored(
             &["gw_priority", "priority"],
             "the node chooses the default route and the order of interfaces",
@@ -77,11 +77,13 @@ pub static ULIMIT: Section =
 pub static MOUNT: Section = Section {
     paths: &["services.*.volumes"],
     rows: &[
-        supported(&["bind", "read_only", "tmpfs", "volume"], ""),
+        supported(&["bind", "image", "read_only", "tmpfs", "volume"], ""),
         supported(&["source", "target"], "an unset variable is an error, as in the short syntax"),
-        supported(&["type"], "`bind`, `volume` or `tmpfs`; other types are rejected"),
+        supported(
+            &["type"],
+            "`bind`, `volume`, `tmpfs`, or `image` (Docker 28 or later); other types are rejected",
+        ),
         ignored_unless(&["consistency"], &["consistent", "default"], CONSISTENT),
-        ignored(&["image"], "it applies only to image mounts"),
     ],
 };
 
@@ -96,6 +98,9 @@ pub static BIND: Section = Section {
         ignored(&["selinux"], NO_RELABELING),
     ],
 };
+
+pub static IMAGE_MOUNT: Section =
+    Section { paths: &["services.*.volumes.image"], rows: &[supported(&["subpath"], "")] };
 
 pub static TMPFS: Section =
     Section { paths: &["services.*.volumes.tmpfs"], rows: &[supported(&["mode", "size"], "")] };

@@ -5,7 +5,7 @@ use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use std::collections::BTreeSet;
 
-pub static SECTIONS: [&Section; 34] = [
+pub static SECTIONS: [&Section; 35] = [
     &FILE,
     &INCLUDE,
     &NETWORK,
@@ -27,6 +27,7 @@ pub static SECTIONS: [&Section; 34] = [
     &ULIMIT,
     &MOUNT,
     &BIND,
+    &IMAGE_MOUNT,
     &TMPFS,
     &VOLUME_MOUNT,
     &DEPLOY,

@@ -1,7 +1,7 @@
 //! Creates, changes and removes services.
 
 use super::records::Records;
-use super::service_warnings::{cluster_warnings, spec_warnings};
+use super::service_warnings::{cluster_warnings, older_nodes_warning, spec_warnings};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
@@ -68,6 +68,7 @@ fn read_spec(
         })?;
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
     accepted.warnings.extend(spec_warnings(&accepted.spec));
+    accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
     Ok(accepted)
 }
 

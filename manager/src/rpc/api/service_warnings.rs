@@ -1,6 +1,7 @@
 //! The warnings for a service that was created or updated.
 
-use swarm_model::{Id, ServiceMode, ServiceSpec, UpdateOrder, volume_name};
+use swarm_model::{CONTAINER_OPTIONS_LEVEL, Id, ServiceMode, ServiceSpec, UpdateOrder, volume_name};
+use swarm_services::TaskTemplate;
 use swarm_state::State;
 
 /// Reasons why the cluster starts no tasks.
@@ -13,6 +14,24 @@ pub fn cluster_warnings(state: &State) -> Vec<String> {
         "scheduling is paused; no task is started or replaced until you run `swarmctl update --scheduling resume`",
     );
     no_engine.into_iter().chain(paused).map(str::to_owned).collect()
+}
+
+/// A warning if a node that takes tasks would not apply a setting of the service.
+pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let mut older =
+        state.nodes().filter(|node| node.engine.is_some() && node.features < CONTAINER_OPTIONS_LEVEL);
+    let first = &older.next()?.hostname;
+    let settings = TaskTemplate::parse(&spec.template).ok()?.settings_unknown_to_older_nodes().join(" or ");
+    let nodes = match older.count() {
+        0 => format!("node \"{first}\""),
+        more => format!("node \"{first}\" and {more} more"),
+    };
+    (!settings.is_empty()).then(|| {
+        format!(
+            "the older swarmd on {nodes} does not support {settings}; upgrade it, then run `swarmctl service update --force {}`",
+            spec.name
+        )
+    })
 }
 
 pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
@@ -51,10 +70,10 @@ fn separate_copies_warning(spec: &ServiceSpec) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{apply, with_managers};
-    use swarm_model::SettingsChange;
+    use crate::testing::{apply, node_id, of_level, with_managers};
+    use swarm_model::{Engine, Platform, Resources, SettingsChange};
     use swarm_services::read_service;
-    use swarm_state::Command;
+    use swarm_state::{Command, NoteEngine};
 
     fn warns(replicas: u32, source: &str) -> bool {
         let document = format!(
@@ -69,6 +88,31 @@ mod tests {
     fn replicas_with_one_volume_name_get_a_warning() {
         assert!(warns(2, "data") && warns(2, "{{.Service.Name}}"));
         assert!(!warns(1, "data") && !warns(2, "data-{{.Task.Slot}}") && !warns(2, "{{.Task.ID}}"));
+    }
+
+    #[test]
+    fn setting_that_an_older_node_ignores_gets_a_warning() {
+        let warning = |features: u32, swappiness: i8| {
+            let mut state = of_level(features, &[(1, features)]);
+            let engine = Engine {
+                version: "28.5.2".into(),
+                platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
+                resources: Resources::default(),
+                labels: Default::default(),
+                refuses_host_rights: false,
+                is_away: false,
+            };
+            let (node, session) = (node_id(1), Id::from_random([1; 16]));
+            apply(&mut state, Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }));
+            let document = format!(
+                r#"{{"TaskTemplate": {{"ContainerSpec": {{"Image": "db"}}, "Resources": {{"MemorySwappiness": {swappiness}}}}}}}"#
+            );
+            let accepted = read_service(&document, None, &"db".parse().unwrap(), None, &|_| None).unwrap();
+            older_nodes_warning(&state, &accepted.spec)
+        };
+        let older = CONTAINER_OPTIONS_LEVEL - 1;
+        assert!(warning(older, 0).unwrap().contains("does not support swap options"));
+        assert_eq!([warning(older, -1), warning(CONTAINER_OPTIONS_LEVEL, 0)], [None, None]);
     }
 
     #[test]
