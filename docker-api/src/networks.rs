@@ -100,6 +100,13 @@ fn of_cluster(network: &pb::Network) -> Value {
         }
         Value::Object(config)
     };
+    let allocated: Vec<Value> = network.subnets.iter().map(config).collect();
+    let mut ipam = json!({ "Driver": "default", "Options": null, "Config": allocated });
+    let requested = spec.ipam.iter().filter_map(|config| config.subnet.parse::<IpNet>().ok());
+    if requested.clone().any(|subnet| subnet.addr().is_unspecified()) {
+        // Docker lacks this field. With it, `swarmctl stack export` writes the size instead of the allocated subnet.
+        set(&mut ipam, "RequestedSubnets", requested.map(|subnet| subnet.to_string()).collect::<Vec<_>>());
+    }
     let mut options = spec.options.clone();
     options.insert("com.docker.network.driver.overlay.vxlanid_list".into(), network.vni.to_string());
     json!({
@@ -108,10 +115,9 @@ fn of_cluster(network: &pb::Network) -> Value {
         "Created": timestamp::show(network.created_ms),
         "Scope": SWARM,
         "Driver": "overlay",
+        "EnableIPv4": true,
         "EnableIPv6": spec.ipv6,
-        "IPAM": {
-            "Driver": "default", "Options": null, "Config": network.subnets.iter().map(config).collect::<Vec<_>>()
-        },
+        "IPAM": ipam,
         "Internal": spec.internal,
         "Attachable": spec.attachable,
         "Ingress": network.predefined,
@@ -129,6 +135,7 @@ fn engine_network_as_swarm(engine: &Value, id: &str) -> Value {
     set(&mut shown, "Id", id);
     set(&mut shown, "Scope", SWARM);
     set(&mut shown, "Driver", "overlay");
+    set(&mut shown, "EnableIPv4", true);
     // The engine gets only attachable networks, but does not mark them as attachable.
     set(&mut shown, "Attachable", true);
     if let Some(ipam) = shown.get_mut("IPAM") {
@@ -225,6 +232,8 @@ pub struct CreateNetwork {
     attachable: bool,
     #[serde(rename = "Internal")]
     internal: bool,
+    #[serde(rename = "EnableIPv4")]
+    ipv4: Option<bool>,
     #[serde(rename = "EnableIPv6")]
     ipv6: Option<bool>,
     #[serde(rename = "ConfigOnly")]
@@ -277,6 +286,11 @@ impl CreateNetwork {
         }
         if self.config_from.is_some_and(|from| !from.network.is_empty()) {
             return reject("swarm-scoped networks do not support `--config-from`");
+        }
+        if self.ipv4 == Some(false) {
+            return Err(ApiError::bad_request(
+                "IPv4 cannot be disabled in a swarm-scoped network; omit `--ipv4=false`",
+            ));
         }
         let ipam = self.ipam.unwrap_or_default();
         if !matches!(ipam.driver.as_str(), "" | "default") {
@@ -365,6 +379,7 @@ mod tests {
         assert_eq!(names(&listed(true)), ["ov1", "bridge"]);
         let all = listed(false);
         assert_eq!(names(&all), ["ov1", "bridge", "ov2"]);
+        assert!(all[0].shown["EnableIPv4"] == true && all[2].shown["EnableIPv4"] == true);
         assert_eq!(all[0].engine_id, Some(engine_id('a')));
         let worker = &all[2].shown;
         assert_eq!(
@@ -447,6 +462,7 @@ mod tests {
             (r#"{"Name":"a b","Driver":"overlay"}"#, 400),
             (r#"{"Name":"a","Driver":"overlay","IPAM":{"Config":[{"Subnet":"10.1"}]}}"#, 400),
             (r#"{"Name":"a","Driver":"overlay","Options":{"speed":"fast"}}"#, 400),
+            (r#"{"Name":"a","Driver":"overlay","EnableIPv4":false,"EnableIPv6":true}"#, 400),
             (r#"{"Name":"a","Driver":"overlay","IPAM":{"Driver":"own"}}"#, 501),
             (r#"{"Name":"a","Driver":"bridge","Scope":"swarm"}"#, 501),
         ] {

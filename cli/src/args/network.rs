@@ -45,7 +45,7 @@ pub struct NetworkCreateArgs {
     /// Enable IPv6 in addition to IPv4
     #[arg(long)]
     pub ipv6: bool,
-    /// Subnet in CIDR format (repeatable) [default: allocated from the cluster's address pools]
+    /// Subnet in CIDR format, or only its size, as in 0.0.0.0/26 (repeatable) [default: allocated from the cluster's address pools]
     #[arg(long = "subnet", value_name = "CIDR", value_parser = typed::subnet, value_delimiter = ',')]
     pub subnets: Vec<IpNet>,
     /// Gateway address of a subnet (repeatable) [default: the subnet's first address]

@@ -69,6 +69,8 @@ pub struct NetworkObject {
     created: String,
     scope: String,
     driver: String,
+    #[serde(rename = "EnableIPv4")]
+    enable_ipv4: bool,
     #[serde(rename = "EnableIPv6")]
     enable_ipv6: bool,
     #[serde(rename = "IPAM")]
@@ -174,6 +176,8 @@ impl NetworkObject {
             created: rfc3339(network.created_ms),
             scope: "swarm".into(),
             driver: driver.to_owned(),
+            // A macvlan network can have only IPv6 subnets.
+            enable_ipv4: network.subnets.iter().any(|subnet| subnet.cidr.parse::<ipnet::Ipv4Net>().is_ok()),
             enable_ipv6: spec.ipv6,
             ipam: Ipam { config: network.subnets.into_iter().map(subnet).collect(), ..Ipam::default() },
             internal: spec.internal,

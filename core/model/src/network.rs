@@ -64,6 +64,7 @@ text_enum! {
 /// One subnet as a user asked for it. `inspect` returns it unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IpamConfig {
+    /// With the unspecified address, as in `0.0.0.0/26`, it gives only the address family and the size of a subnet from the pools.
     pub subnet: Option<IpNet>,
     pub gateway: Option<IpAddr>,
     /// If set, only addresses in this part of the subnet are allocated.
@@ -71,6 +72,18 @@ pub struct IpamConfig {
     /// Addresses that are never allocated, each with a name.
     #[serde(default)]
     pub aux_addresses: BTreeMap<String, IpAddr>,
+}
+
+impl IpamConfig {
+    /// The subnet, if the user chose its address.
+    pub fn given_subnet(&self) -> Option<IpNet> {
+        self.subnet.filter(|subnet| !subnet.addr().is_unspecified())
+    }
+
+    /// The subnet, if the user chose only its size.
+    pub fn sized_subnet(&self) -> Option<IpNet> {
+        self.subnet.filter(|subnet| subnet.addr().is_unspecified())
+    }
 }
 
 /// A network as a user asked for it. Never changed after creation.
@@ -141,6 +154,7 @@ pub enum SpecError {
     AuxOutside { name: String, address: IpAddr },
     Overlap { one: IpNet, other: IpNet },
     NotUnicast { subnet: IpNet },
+    SizeWithoutOverlay { subnet: IpNet },
     Ipv6NotEnabled { subnet: IpNet },
     MtuOutOfRange { mtu: u16 },
     UnknownOption { option: String },
@@ -189,6 +203,12 @@ impl fmt::Display for SpecError {
             Self::NotUnicast { subnet } => {
                 write!(f, "subnet {subnet} is not for hosts (loopback, link-local, multicast or unspecified)")
             }
+            Self::SizeWithoutOverlay { subnet } => {
+                write!(
+                    f,
+                    "subnet {subnet} gives only a size, which requires an overlay network: give its address too"
+                )
+            }
             Self::Ipv6NotEnabled { subnet } => write!(f, "subnet {subnet} is IPv6: add --ipv6"),
             Self::MtuOutOfRange { mtu } => {
                 write!(f, "mtu {mtu} is out of range: 576 to 65535 (1280 at least with --ipv6)")
@@ -230,6 +250,9 @@ impl NetworkSpec {
         check_label_limits(&self.labels).map_err(SpecError::Labels)?;
         self.check_mtu()?;
         self.ipam.iter().try_for_each(|config| check_ipam(config, self.ipv6))?;
+        if let Some(subnet) = self.sized_subnets().next().filter(|_| self.driver != Driver::Overlay) {
+            return Err(SpecError::SizeWithoutOverlay { subnet });
+        }
         self.check_overlap()
     }
 
@@ -253,7 +276,12 @@ impl NetworkSpec {
 
     /// The subnets that an operator chose. Others are allocated.
     pub fn given_subnets(&self) -> impl Iterator<Item = IpNet> {
-        self.ipam.iter().filter_map(|config| config.subnet)
+        self.ipam.iter().filter_map(IpamConfig::given_subnet)
+    }
+
+    /// The subnets of which an operator chose only the size.
+    pub fn sized_subnets(&self) -> impl Iterator<Item = IpNet> {
+        self.ipam.iter().filter_map(IpamConfig::sized_subnet)
     }
 
     fn check_overlap(&self) -> Result<(), SpecError> {
@@ -273,14 +301,10 @@ pub fn overlaps(one: &IpNet, other: &IpNet) -> bool {
 }
 
 fn check_ipam(config: &IpamConfig, ipv6: bool) -> Result<(), SpecError> {
-    let Some(subnet) = config.subnet else {
-        return match (config.gateway, config.ip_range) {
-            (Some(gateway), _) => Err(SpecError::GatewayWithoutSubnet { gateway }),
-            (None, Some(range)) => Err(SpecError::RangeWithoutSubnet { range }),
-            (None, None) => Ok(()),
-        };
-    };
-    check_subnet(subnet, ipv6)?;
+    if let Some(subnet) = config.subnet {
+        check_subnet(subnet, ipv6)?;
+    }
+    let Some(subnet) = config.given_subnet() else { return check_without_address(config) };
     if let Some(gateway) = config.gateway {
         check_gateway(gateway, subnet)?;
     }
@@ -290,6 +314,20 @@ fn check_ipam(config: &IpamConfig, ipv6: bool) -> Result<(), SpecError> {
     match config.aux_addresses.iter().find(|(_, a)| !subnet.contains(*a)) {
         Some((name, address)) => Err(SpecError::AuxOutside { name: name.clone(), address: *address }),
         None => Ok(()),
+    }
+}
+
+/// A subnet from the pools has no address yet, so nothing can lie in it.
+fn check_without_address(config: &IpamConfig) -> Result<(), SpecError> {
+    // Released managers accept auxiliary addresses without any subnet, and `apply` must agree with them.
+    let aux = config.subnet.and(config.aux_addresses.first_key_value());
+    match (config.gateway, config.ip_range, aux) {
+        (Some(gateway), _, _) => Err(SpecError::GatewayWithoutSubnet { gateway }),
+        (None, Some(range), _) => Err(SpecError::RangeWithoutSubnet { range }),
+        (None, None, Some((name, address))) => {
+            Err(SpecError::AuxOutside { name: name.clone(), address: *address })
+        }
+        (None, None, None) => Ok(()),
     }
 }
 
@@ -310,7 +348,7 @@ fn check_subnet(subnet: IpNet, ipv6: bool) -> Result<(), SpecError> {
         Err(SpecError::TooLarge { subnet })
     } else if subnet.prefix_len() > longest {
         Err(SpecError::TooSmall { subnet })
-    } else if address.is_loopback() || address.is_multicast() || address.is_unspecified() || is_special {
+    } else if address.is_loopback() || address.is_multicast() || (is_special && !address.is_unspecified()) {
         Err(SpecError::NotUnicast { subnet })
     } else if matches!(subnet, IpNet::V6(_)) && !ipv6 {
         Err(SpecError::Ipv6NotEnabled { subnet })

@@ -95,7 +95,7 @@ impl Ipam {
     /// The error for a gateway that no subnet contains. It names the subnet if there is only one.
     fn gateway_error(&self, gateway: IpAddr) -> SpecError {
         match self.0.as_slice() {
-            [IpamConfig { subnet: Some(subnet), .. }] => {
+            [IpamConfig { subnet: Some(subnet), .. }] if !subnet.addr().is_unspecified() => {
                 SpecError::GatewayOutside { gateway, subnet: *subnet }
             }
             _ => SpecError::GatewayWithoutSubnet { gateway },
@@ -177,6 +177,11 @@ mod tests {
             ("--subnet 10.1.0.0/24 --gateway 10.1.0.1 --gateway 10.1.0.2 net", "one `--gateway`"),
             ("--subnet 10.1.0.1/24 net", "did you mean 10.1.0.0/24"),
             ("--subnet 10.1.0.0/24 --subnet 10.1.0.0/25 net", "overlap"),
+            ("--subnet 0.0.0.0/26 --gateway 10.1.0.1 net", "none of the subnets"),
+            ("--subnet 0.0.0.0/26 --aux-address a=0.0.0.5 net", "none of the subnets"),
+            ("--subnet 0.0.0.0/0 net", "too large"),
+            ("--subnet 0.0.1.0/26 net", "not for hosts"),
+            ("--subnet 0.0.0.0/26 --driver bridge net", "requires an overlay network"),
             ("--opt mtu=abc net", "mtu"),
             ("--opt mtu=100 net", "out of range"),
             ("--opt vni=0 net", "vni"),

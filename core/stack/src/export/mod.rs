@@ -262,16 +262,25 @@ impl<'r> References<'r> {
         {
             network.put(key, is_set(field).into());
         }
-        let subnets = get(get(found, "IPAM"), "Config").as_array().into_iter().flatten();
-        let explicit = subnets
-            .filter_map(|config| get(config, "Subnet").as_str())
-            .filter(|subnet| !is_from_pool(subnet));
-        let config: Vec<Json> = explicit.map(|subnet| json!({ "subnet": subnet })).collect();
+        let subnets = requested_subnets(get(found, "IPAM"));
+        let config: Vec<Json> = subnets.into_iter().map(|subnet| json!({ "subnet": subnet })).collect();
         if !config.is_empty() {
             network.put("ipam", json!({ "config": config }));
         }
         network.into_json()
     }
+}
+
+/// The subnets to ask for. swarmd lists the request itself if it differs from the result, as `0.0.0.0/26` does.
+fn requested_subnets(ipam: &Json) -> Vec<&str> {
+    if let Some(requested) = get(ipam, "RequestedSubnets").as_array() {
+        return requested.iter().filter_map(Json::as_str).collect();
+    }
+    let allocated = get(ipam, "Config").as_array().into_iter().flatten();
+    allocated
+        .filter_map(|config| get(config, "Subnet").as_str())
+        .filter(|subnet| !is_from_pool(subnet))
+        .collect()
 }
 
 /// True if the subnet looks like one from the default pool. It is not exported, so the new swarm chooses its own.

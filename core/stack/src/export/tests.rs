@@ -168,3 +168,12 @@ fn image_mount_reads_back_unchanged() {
     let exported = export(&Running { services: [spec.clone()].into(), ..Running::default() }).remove(0);
     assert_eq!(one(&exported.text).services[0].spec, spec);
 }
+
+#[test]
+fn subnet_that_was_requested_by_size_is_exported_by_size() {
+    let text = "services: {web: {image: a}}\nnetworks: {default: {ipam: {config: [{subnet: 0.0.0.0/26}]}}}";
+    let mut running = running(text);
+    running.networks[0]["IPAM"] =
+        json!({ "Config": [{ "Subnet": "10.0.1.0/26" }], "RequestedSubnets": ["0.0.0.0/26"] });
+    assert_eq!(one(&export(&running)[0].text).networks[0].spec, one(text).networks[0].spec);
+}

@@ -2,7 +2,7 @@
 
 use super::{Step, closing_networks, names, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
-use crate::pool::{Cursors, default_gateway, next_ipv4, next_ipv6, next_vni};
+use crate::pool::{Cursors, default_gateway, first_of_size, next_ipv4, next_ipv6, next_vni};
 use crate::size;
 use crate::{CreateNetwork, EndpointRef, Refusal, Reply};
 use alloc::collections::BTreeSet;
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use ipnet::IpNet;
 use swarm_model::{
     ClusterSettings, Driver, Endpoint, HOST_NETWORKS, IpamConfig, Network, NetworkId, NetworkSpec,
-    SERVICES_LEVEL, Service, Subnet, Vni, overlaps,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, Service, SpecError, Subnet, Vni, overlaps,
 };
 
 /// A network that can be created, and where the next searches for subnets and a VNI begin.
@@ -37,7 +37,7 @@ pub fn plan(
     create: &CreateNetwork,
 ) -> Result<NetworkPlan, Refusal> {
     let spec = &create.spec;
-    spec.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
+    check_spec(step, spec).map_err(|e| Refusal::Invalid(e.to_string()))?;
     size::check_object("the network", size::of_network(spec))?;
     check_new_network(step, create.id, spec)?;
     if create.is_ingress
@@ -85,6 +85,17 @@ pub fn plan_growth(step: &Step<'_>, network: &Network) -> Result<NetworkPlan, Re
 pub fn commit_growth(step: &mut Step<'_>, NetworkPlan { network, cursors }: NetworkPlan) {
     step.state.tables.cursors = cursors;
     step.state.grow_network(network, &mut step.events);
+}
+
+/// An older leader proposes a subnet without an address and then rejects it, so every manager must reject it at that level.
+fn check_spec(step: &Step<'_>, spec: &NetworkSpec) -> Result<(), SpecError> {
+    spec.check()?;
+    match spec.sized_subnets().next() {
+        Some(subnet) if step.state.feature_level() < SIZED_SUBNETS_LEVEL => {
+            Err(SpecError::NotUnicast { subnet })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_new_network(step: &Step<'_>, id: NetworkId, spec: &NetworkSpec) -> Result<(), Refusal> {
@@ -135,15 +146,16 @@ impl SubnetAllocator<'_> {
     /// The subnets asked for, in their order. If none of them has an address family that the network needs, a subnet of that
     /// family is taken from the pools.
     fn subnets(&mut self, spec: &NetworkSpec) -> Result<Vec<Subnet>, Refusal> {
-        for net in spec.ipam.iter().filter_map(|config| config.subnet) {
+        for net in spec.given_subnets() {
             self.check_given(net)?;
             self.chosen.push(net);
         }
         let mut subnets = Vec::new();
         for config in &spec.ipam {
-            let net = match config.subnet {
-                Some(given) => given,
-                None => self.take_ipv4()?,
+            let net = match (config.given_subnet(), config.sized_subnet()) {
+                (Some(given), _) => given,
+                (None, Some(size)) => self.take_of_size(size)?,
+                (None, None) => self.take_ipv4()?,
             };
             subnets.push(subnet(net, config)?);
         }
@@ -168,6 +180,12 @@ impl SubnetAllocator<'_> {
             Some(route) => Err(Refusal::SubnetOverlapsRoute { subnet: net, route: *route }),
             None => Ok(()),
         }
+    }
+
+    fn take_of_size(&mut self, size: IpNet) -> Result<IpNet, Refusal> {
+        let net = first_of_size(self.settings, size, &self.step.state.indices, &self.chosen, self.avoid)?;
+        self.chosen.push(net);
+        Ok(net)
     }
 
     fn take_ipv4(&mut self) -> Result<IpNet, Refusal> {

@@ -5,7 +5,7 @@ use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
-    SERVICES_LEVEL, SLOTS_LEVEL,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -67,6 +67,9 @@ impl Command {
     /// would ignore a part of it.
     pub fn level(&self) -> u32 {
         match self {
+            Self::CreateNetwork(create) if create.spec.sized_subnets().next().is_some() => {
+                SIZED_SUBNETS_LEVEL
+            }
             Self::CreateNetwork(create) if create.is_ingress => SERVICES_LEVEL,
             Self::CreateNetwork(create) if create.spec.gives_virtual_addresses() || create.spec.encrypted => {
                 FIRST_RELEASED_LEVEL

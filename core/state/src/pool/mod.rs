@@ -13,7 +13,7 @@ pub use kept::{KeptAddress, KeptAddresses};
 pub use resting::Resting;
 pub use retired::{RetiredAddresses, Retirement, UNTIL_RELEASED};
 pub use routes::routes_to_avoid;
-pub use subnets::{next_ipv4, next_ipv6};
+pub use subnets::{first_of_size, next_ipv4, next_ipv6};
 pub use swarm_model::{default_gateway, is_reserved};
 pub use vnis::next_vni;
 

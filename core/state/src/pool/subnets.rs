@@ -3,7 +3,7 @@
 use crate::Refusal;
 use crate::indices::Indices;
 use alloc::vec::Vec;
-use core::net::{Ipv4Addr, Ipv6Addr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_model::{ClusterSettings, bounds, overlaps};
 
@@ -84,6 +84,29 @@ impl Obstacles<'_> {
         self.hit_route |= route.is_some();
         route
     }
+
+    /// The lowest subnet of this prefix length in `pool` that overlaps nothing. Each step skips a whole obstacle.
+    fn first_gap(&mut self, pool: &IpNet, prefix: u8) -> Option<IpNet> {
+        let mut start = pool.network();
+        loop {
+            let block = IpNet::new(start, prefix).ok().filter(|block| pool.contains(block))?;
+            let Some(obstacle) = self.find_overlap(&block) else { return Some(block) };
+            // One of the two contains the other, so the address after the larger one begins a block.
+            start = match block.broadcast().max(obstacle.broadcast()) {
+                IpAddr::V4(last) => Ipv4Addr::from(u32::from(last).checked_add(1)?).into(),
+                IpAddr::V6(last) => Ipv6Addr::from(u128::from(last).checked_add(1)?).into(),
+            };
+        }
+    }
+
+    /// Says why a search has found no subnet.
+    fn refusal(&self, prefix: u8, pools: Vec<IpNet>) -> Refusal {
+        if self.hit_route {
+            Refusal::SubnetsAllRouted { prefix, pools }
+        } else {
+            Refusal::SubnetsExhausted { prefix, pools }
+        }
+    }
 }
 
 /// The next free subnet of the default pools, searched from block `cursor` on, and the cursor after it. `chosen`: subnets
@@ -99,14 +122,29 @@ pub fn next_ipv4(
     let pools: Vec<Blocks> =
         settings.default_addr_pools.iter().map(|pool| Blocks { pool: IpNet::V4(*pool), prefix }).collect();
     let mut obstacles = Obstacles { indices, chosen, avoid, hit_route: false };
-    search(&pools, cursor, &mut obstacles).ok_or_else(|| {
-        let pools = settings.default_addr_pools.iter().copied().map(IpNet::V4).collect();
-        if obstacles.hit_route {
-            Refusal::SubnetsAllRouted { prefix, pools }
-        } else {
-            Refusal::SubnetsExhausted { prefix, pools }
-        }
-    })
+    search(&pools, cursor, &mut obstacles).ok_or_else(|| obstacles.refusal(prefix, ipv4_pools(settings)))
+}
+
+/// The lowest free subnet of the pools with the address family and prefix length of `size`. The search ignores the cursors, so that
+/// small subnets share a block instead of each spoiling one.
+pub fn first_of_size(
+    settings: &ClusterSettings,
+    size: IpNet,
+    indices: &Indices,
+    chosen: &[IpNet],
+    avoid: &[IpNet],
+) -> Result<IpNet, Refusal> {
+    let pools = match size {
+        IpNet::V4(_) => ipv4_pools(settings),
+        IpNet::V6(_) => Vec::from([IpNet::V6(settings.ipv6_pool.trunc())]),
+    };
+    let mut obstacles = Obstacles { indices, chosen, avoid, hit_route: false };
+    let found = pools.iter().find_map(|pool| obstacles.first_gap(pool, size.prefix_len()));
+    found.ok_or_else(|| obstacles.refusal(size.prefix_len(), pools))
+}
+
+fn ipv4_pools(settings: &ClusterSettings) -> Vec<IpNet> {
+    settings.default_addr_pools.iter().copied().map(IpNet::V4).collect()
 }
 
 /// The next free /64 of the IPv6 pool.

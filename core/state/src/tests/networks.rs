@@ -56,6 +56,39 @@ fn a_chosen_subnet_inside_a_pool_is_not_allocated_again() {
 }
 
 #[test]
+fn subnets_of_a_requested_size_fill_the_lowest_gaps() {
+    let mut log = Log::new();
+    log.network(1, NetworkSpec { ipv6: true, ..spec("auto") });
+    let ipam = ["0.0.0.0/26", "::/126", "0.0.0.0/26", "10.0.2.64/27"].map(ipam).into();
+    let sized = log.network(2, NetworkSpec { ipv6: true, ipam, ..spec("sized") });
+    assert_eq!(cidrs(&sized), ["10.0.2.0/26", "fd12:3456:789a:1::/126", "10.0.2.128/26", "10.0.2.64/27"]);
+    assert_eq!(sized.subnets[2].gateway, ip("10.0.2.129"));
+    assert_eq!(cidrs(&log.network(3, with_subnet("large", "0.0.0.0/22"))), ["10.0.4.0/22"]);
+    assert_eq!(cidrs(&log.network(4, spec("next"))), ["10.0.3.0/24"]);
+    let Reply::Network(routed) = log.ask(avoiding(5, with_subnet("routed", "0.0.0.0/26"), &["10.0.0.0/15"]))
+    else {
+        panic!()
+    };
+    assert_eq!(cidrs(&routed), ["10.2.0.0/26"]);
+}
+
+#[test]
+fn subnet_larger_than_the_pool_is_rejected() {
+    let mut log = Log::with(settings("10.8.0.0/22", 24));
+    let refusal = log.refused(network(1, with_subnet("large", "0.0.0.0/21")));
+    assert!(matches!(refusal, Refusal::SubnetsExhausted { prefix: 21, .. }), "{refusal}");
+}
+
+#[test]
+fn subnet_size_is_rejected_while_an_older_manager_would_reject_it() {
+    let mut log = Log::new();
+    log.set_level(SIZED_SUBNETS_LEVEL - 1);
+    let create = network(1, with_subnet("sized", "0.0.0.0/26"));
+    assert_eq!(create.level(), SIZED_SUBNETS_LEVEL);
+    assert!(log.refused(create).to_string().contains("is not for hosts"));
+}
+
+#[test]
 fn the_pool_search_skips_large_subnets_in_one_step() {
     let mut log = Log::with(settings("10.0.0.0/8", 30));
     for n in 0..200 {
