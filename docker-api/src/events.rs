@@ -1,14 +1,14 @@
 //! The cluster's events as Docker shows them, and which of the engine's events are about the cluster's networks.
 
-use crate::body::at;
+use crate::body::{at, set};
 use crate::filter::Filters;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::VecDeque;
 use swarm_engine::DRIVER;
 use swarm_proto::v1::ClusterEvent;
 
-/// The filters that the engine accepts.
-const FILTERS: [&str; 20] = [
+/// The filters that an engine applies. It ignores all others, so they are rejected here.
+pub const FILTERS: [&str; 14] = [
     "type",
     "event",
     "scope",
@@ -23,12 +23,6 @@ const FILTERS: [&str; 20] = [
     "volume",
     "daemon",
     "plugin",
-    "builder",
-    "id",
-    "name",
-    "stack",
-    "task",
-    "runtime",
 ];
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -55,11 +49,6 @@ pub fn classify(line: &[u8]) -> EngineEvent {
         Some(_) if is_ours => EngineEvent::NamesNetwork,
         _ => EngineEvent::Unchanged,
     }
-}
-
-pub fn filters(text: &str) -> Filters {
-    // Errors are ignored here, because the engine rejects unknown filters itself.
-    Filters::parse(text, &FILTERS).unwrap_or_default()
 }
 
 /// The parameters `since` and `until`, in milliseconds since the epoch.
@@ -102,7 +91,9 @@ pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
     }
     let names_object = |value: &str| value == event.name || event.id.starts_with(value);
     // A cluster event never matches a filter for the objects of one host.
-    let engine_only_filters = ["label", "container", "image", "volume", "daemon", "plugin"];
+    let engine_only_filters = ["container", "image", "volume", "daemon", "plugin"];
+    let mut attributes = json!(event.attributes);
+    set(&mut attributes, "name", event.name.as_str());
     let is_wanted = filters.allows("type", |value| value == kind)
         && filters.allows("event", |value| value == action)
         && filters.allows("scope", |value| value == "swarm")
@@ -111,13 +102,12 @@ pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
         && filters.allows("service", |value| kind == "service" && names_object(value))
         && filters.allows("secret", |value| kind == "secret" && names_object(value))
         && filters.allows("config", |value| kind == "config" && names_object(value))
+        // As in Docker, `label` applies to all attributes of an event.
+        && filters.allows_labels("label", &attributes)
         && engine_only_filters.iter().all(|key| filters.values(key).is_empty());
     if !is_wanted {
         return None;
     }
-    let mut attributes: Map<String, Value> =
-        event.attributes.iter().map(|(key, value)| (key.clone(), value.clone().into())).collect();
-    attributes.insert("name".into(), event.name.clone().into());
     Some(json!({
         "Type": kind,
         "Action": action,
@@ -131,6 +121,10 @@ pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn filters(text: &str) -> Filters {
+        Filters::parse(text, &FILTERS).unwrap()
+    }
 
     #[test]
     fn events_of_the_clusters_networks_are_hidden_or_translated() {
@@ -182,6 +176,8 @@ mod tests {
             (r#"{"node":["h2"]}"#, false),
             (r#"{"container":["h1"]}"#, false),
             (r#"{"scope":["local"]}"#, false),
+            (r#"{"label":["name=h1","availability.new"]}"#, true),
+            (r#"{"label":["availability.new=active"]}"#, false),
         ] {
             assert_eq!(of_cluster(&event, &filters(text)).is_some(), expected, "{text}");
         }

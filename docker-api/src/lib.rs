@@ -12,6 +12,7 @@ mod calls;
 mod connection;
 mod engine;
 mod error;
+mod event_format;
 mod events;
 mod filter;
 mod handlers;
@@ -20,6 +21,7 @@ mod json_array;
 mod logs;
 #[cfg(test)]
 mod mock;
+mod network_status;
 mod networks;
 mod node_role;
 mod nodes;

@@ -110,8 +110,8 @@ impl<'a> TaskContext<'a> {
     /// Applies all filters except `service` and `node`, whose values have to be resolved first.
     pub fn is_listed(&self, task: &pb::Task, filters: &Filters) -> bool {
         let (service, state) = (self.service(task), task.status.as_ref().map(pb::TaskStatus::state));
-        let desired =
-            desired_state(task, state.unwrap_or_default(), service.is_some_and(|service| service.is_job));
+        let is_job = service.is_some_and(|service| service.is_job);
+        let desired = desired_state(task, state.unwrap_or_default(), is_job);
         let passes_label_filter = match service {
             Some(service) => service.passes_label_filter,
             // A removed service has no labels that could match.
@@ -119,7 +119,7 @@ impl<'a> TaskContext<'a> {
         };
         let up_to_date = if self.is_up_to_date(task) { "true" } else { "false" };
         filters.allows("id", |value| task.id.starts_with(value))
-            && filters.allows("name", |value| filter_name(task).starts_with(value))
+            && filters.allows("name", |value| container_name(task, is_job).starts_with(value))
             && filters.allows("desired-state", |value| desired == value)
             && filters.allows("runtime", |value| value == "container")
             && filters.allows("_up-to-date", |value| value == up_to_date)
@@ -155,27 +155,17 @@ pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Tas
         .collect()
 }
 
-/// The name that the filter `name` compares with. It has the cluster's slot number, so for a job it differs from `container_name`.
-fn filter_name(task: &pb::Task) -> String {
-    name_with_slot(task, task.slot)
-}
-
-/// The name of the task's container.
+/// The name of the task's container: `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0.
 pub fn container_name(task: &pb::Task, is_job: bool) -> String {
-    name_with_slot(task, docker_slot(task, is_job))
+    match docker_slot(task, is_job) {
+        0 => format!("{}.{}.{}", task.service_name, task.node, task.id),
+        slot => format!("{}.{slot}.{}", task.service_name, task.id),
+    }
 }
 
 /// Docker counts the slots of jobs from 0, and the cluster from 1.
 fn docker_slot(task: &pb::Task, is_job: bool) -> u32 {
     if is_job { task.slot.saturating_sub(1) } else { task.slot }
-}
-
-/// `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0.
-fn name_with_slot(task: &pb::Task, slot: u32) -> String {
-    match slot {
-        0 => format!("{}.{}.{}", task.service_name, task.node, task.id),
-        _ => format!("{}.{slot}.{}", task.service_name, task.id),
-    }
 }
 
 pub fn read_filters(text: &str) -> Result<Filters, ApiError> {

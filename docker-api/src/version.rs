@@ -1,9 +1,15 @@
-//! Chooses the API versions to offer: those that both the host's engine and swarmd know.
+//! Chooses the API versions to offer and to accept.
+//!
+//! Clients are offered the versions that both the host's engine and swarmd know. With a newer one they would send fields that the engine
+//! ignores, and expect other defaults: before 1.42, `volume prune` also removes named volumes. The requests that swarmd handles itself may
+//! have any version up to [`NEWEST`], because a client may be pinned to one, or may have negotiated while the engine was stopped.
 
 use crate::error::ApiError;
 use swarm_engine::api::EngineVersion;
-use swarm_engine::client::{NEWEST, Version, parse_version};
+use swarm_engine::client::{Version, parse_version};
 
+/// The newest version whose changes to the cluster's endpoints are implemented here.
+pub const NEWEST: Version = (1, 56);
 /// The oldest version that is offered while there is no engine. Engines since 25.0 have the same one.
 const OLDEST: Version = (1, 24);
 
@@ -29,12 +35,11 @@ impl From<&EngineVersion> for Offer {
 }
 
 impl Offer {
-    /// The version to use for a request. `requested` is the version in its path.
-    pub fn choose(&self, requested: Option<Version>) -> Result<Version, ApiError> {
+    /// `requested` is the version in the path of a request.
+    pub fn check(&self, requested: Option<Version>) -> Result<(), ApiError> {
         let (oldest, newest) = (text(self.oldest), text(self.newest));
         match requested {
-            None => Ok(self.newest),
-            Some(version) if version > self.newest => Err(ApiError::bad_request(format!(
+            Some(version) if version > self.newest.max(NEWEST) => Err(ApiError::bad_request(format!(
                 "client version {} is too new. Maximum supported API version is {newest}",
                 text(version)
             ))),
@@ -43,7 +48,15 @@ impl Offer {
                  to a newer version",
                 text(version)
             ))),
-            Some(version) => Ok(version),
+            _ => Ok(()),
+        }
+    }
+
+    /// The path and query with a version that the engine has.
+    pub fn lower(&self, target: &str) -> String {
+        match split(target) {
+            (Some(version), rest) if version > self.newest => format!("/v{}{rest}", text(self.newest)),
+            _ => target.to_owned(),
         }
     }
 }
@@ -82,10 +95,11 @@ mod tests {
     #[test]
     fn unsupported_versions_are_rejected_with_dockers_messages() {
         let offer = engine("1.12", "1.41");
-        assert_eq!(offer.choose(None), Ok((1, 41)));
-        assert_eq!(offer.choose(Some((1, 24))), Ok((1, 24)));
-        let said = |version| offer.choose(Some(version)).unwrap_err().to_string();
-        assert_eq!(said((1, 99)), "client version 1.99 is too new. Maximum supported API version is 1.41");
+        for accepted in [None, Some((1, 24)), Some((1, 56))] {
+            assert_eq!(offer.check(accepted), Ok(()));
+        }
+        let said = |version| offer.check(Some(version)).unwrap_err().to_string();
+        assert_eq!(said((1, 57)), "client version 1.57 is too new. Maximum supported API version is 1.41");
         assert!(
             said((1, 5))
                 .starts_with("client version 1.5 is too old. Minimum supported API version is 1.12, ")

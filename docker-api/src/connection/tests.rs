@@ -93,6 +93,37 @@ async fn responses_offer_the_engines_api_versions() {
 }
 
 #[tokio::test]
+async fn newer_client_reads_from_an_older_engine_but_its_changes_keep_their_version() {
+    let cluster = MockCluster::manager().with("ListFiles", ListFilesResponse::default());
+    let served = Served::new(&cluster, |dir| dir.join("engine.sock"));
+    let engine = served.listen("engine.sock");
+    // Each response names the request that the engine got.
+    let answering = async {
+        loop {
+            let (mut stream, _) = engine.accept().await.unwrap();
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request).await.unwrap();
+            let request = String::from_utf8_lossy(&request[..length]);
+            let line = request.lines().next().unwrap_or_default();
+            let body = VERSION.replace("20.10.24", line);
+            let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(answer.as_bytes()).await.unwrap();
+        }
+    };
+    let asking = async {
+        for (request, expected) in [
+            ("GET /v1.56/secrets", "[]"),
+            ("GET /v1.56/info", "GET /v1.41/info"),
+            ("POST /v1.56/volumes/create", "POST /v1.56/volumes/create"),
+        ] {
+            let (status, body) = served.call(request, "").await;
+            assert!(status == 200 && body.contains(expected), "{request}: {body}");
+        }
+    };
+    tokio::select! { () = asking => {}, () = answering => {} }
+}
+
+#[tokio::test]
 async fn half_sent_request_gets_an_error_when_its_connection_is_needed() {
     for sent in ["GET /_pi", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"] {
         let served = Served::without_engine(&MockCluster::manager());

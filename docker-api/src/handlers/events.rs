@@ -4,9 +4,10 @@
 use super::Api;
 use super::networks::all;
 use crate::error::ApiError;
-use crate::events::{EngineEvent, Period, classify, filters, of_cluster, take_earlier};
+use crate::event_format::EventFormat;
+use crate::events::{EngineEvent, FILTERS, Period, classify, of_cluster, take_earlier};
 use crate::filter::Filters;
-use crate::networks::show_cluster_ids;
+use crate::networks::{show_cluster_ids, use_engine_ids};
 use crate::node_role::is_manager;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiResponse};
@@ -31,7 +32,7 @@ const END_OF_PAST: Duration = Duration::from_millis(100);
 
 /// The stream ends at the time in the parameter `until`. Without an engine, a manager shows the cluster's events.
 pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let filters = filters(api_request.query.get("filters"));
+    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
     let time = |key| timestamp::parse(api_request.query.get(key), timestamp::now_ms());
     let period = Period { since: time("since"), until: time("until") };
     let mut cluster = None;
@@ -46,15 +47,20 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
         }
         cluster = Some(stream);
     }
-    let engine = match api.engine.lines(&api_request.target).await {
+    let target = match filters.values("network") {
+        [] => api_request.target.clone(),
+        _ => use_engine_ids(&api_request.target, &all(api).await?),
+    };
+    let engine = match api.engine.lines(&target).await {
         Ok(lines) => Some(lines),
         Err(error) if cluster.is_some() && error.status == StatusCode::SERVICE_UNAVAILABLE => None,
         Err(error) => return Err(error),
     };
     let (client, stream) = mpsc::channel(QUEUED);
-    let merging = Merging { api: api.clone(), filters, period, client };
+    let format = EventFormat::negotiate(&api_request.accept, api_request.api_version);
+    let merging = Merging { api: api.clone(), filters, period, format, client };
     tokio::spawn(merging.run(engine, cluster, past));
-    Ok(response::stream("application/json", ReceiverStream::new(stream)))
+    Ok(response::stream(format.media_type, ReceiverStream::new(stream)))
 }
 
 /// The stream of one client. Its methods return `None` once the stream is over or the client has disconnected.
@@ -62,6 +68,7 @@ struct Merging {
     api: Arc<Api>,
     filters: Filters,
     period: Period,
+    format: EventFormat,
     client: mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
 }
 
@@ -142,7 +149,7 @@ impl Merging {
     }
 
     async fn send(&self, line: &[u8]) -> Option<()> {
-        self.client.send(Ok(Frame::data([line, b"\n"].concat().into()))).await.ok()
+        self.client.send(Ok(Frame::data(self.format.frame(line)))).await.ok()
     }
 
     async fn send_engine_event(&self, line: Bytes) -> Option<()> {

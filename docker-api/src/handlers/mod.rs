@@ -35,19 +35,19 @@ impl Api {
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>, arrival: &Arrival) -> ApiResponse {
         let facts = self.engine.facts().await;
         let path = request.uri().path();
-        let chosen = facts.offer.choose(crate::version::split(path).0);
+        let checked = facts.offer.check(crate::version::split(path).0);
         let call = route(request.method().as_str(), path);
-        let result = match (chosen, call) {
+        let result = match (checked, call) {
             (Err(error), _) => Err(error),
-            (Ok(_), Route::Ours(call)) => match ApiRequest::read(request, arrival).await {
+            (Ok(()), Route::Ours(call)) => match ApiRequest::read(request, arrival, facts.offer).await {
                 Ok(api_request) => self.call(call, api_request).await,
                 Err(error) => Err(error),
             },
             // The next two arms get only requests that `connection.rs` did not relay: the caller is not root, or no engine was reached.
-            (Ok(_), Route::Plugin) => {
+            (Ok(()), Route::Plugin) => {
                 Err(ApiError::new(StatusCode::FORBIDDEN, "only root may call swarmd's network plugin"))
             }
-            (Ok(_), Route::Engine) => match self.engine.connect().await {
+            (Ok(()), Route::Engine) => match self.engine.connect().await {
                 // Connecting again gives the reason. If it succeeds now, the engine has just started.
                 Err(reason) => Err(reason),
                 Ok(_) => Err(ApiError::unavailable("the Docker engine is starting; try again")),

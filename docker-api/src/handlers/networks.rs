@@ -4,6 +4,7 @@ use super::Api;
 use crate::body::{at, parse, set};
 use crate::error::ApiError;
 use crate::filter::Filters;
+use crate::network_status::{STATUS_SINCE, network_status};
 use crate::networks::{CreateNetwork, FILTERS, Listed, find, is_listed, merge};
 use crate::node_role::{is_manager, require_manager, require_manager_for_network};
 use crate::request::ApiRequest;
@@ -74,15 +75,23 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
     networks
         .retain(|network| scope.is_empty() || at(&network.shown, "/Scope") == scope || is_usable(network));
     let found = find(&networks, reference)?;
-    let Some(engine_id) = &found.engine_id else { return Ok(response::ok(&found.shown)) };
-    let in_engine =
-        api.engine.read(&format!("{}/networks/{engine_id}", api_request.version_prefix())).await?;
-    if !found.is_swarm_scoped() {
-        return Ok(response::ok(&in_engine));
-    }
-    // The engine adds the containers on this host.
     let mut shown = found.shown.clone();
-    set(&mut shown, "Containers", at(&in_engine, "/Containers").clone());
+    if let Some(engine_id) = &found.engine_id {
+        let in_engine =
+            api.engine.read(&format!("{}/networks/{engine_id}", api_request.version_prefix())).await?;
+        if !found.is_swarm_scoped() {
+            return Ok(response::ok(&in_engine));
+        }
+        // The engine adds the containers on this host.
+        set(&mut shown, "Containers", at(&in_engine, "/Containers").clone());
+    }
+    if api_request.api_version >= STATUS_SINCE {
+        let request = pb::GetNetworkRequest { reference: found.id().to_owned() };
+        // Only a manager with a quorum knows all addresses. Other nodes leave the field out.
+        if let Ok(details) = api.calls.control().get_network(request).await {
+            set(&mut shown, "Status", network_status(details.get_ref()));
+        }
+    }
     Ok(response::ok(&shown))
 }
 

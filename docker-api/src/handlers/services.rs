@@ -125,7 +125,7 @@ fn restore_unknown_fields(
     current: &pb::Service,
     api_request: &ApiRequest,
 ) -> Option<String> {
-    let restored = spec.restore_fields_unknown_to(api_request.api_version(), &spec_of(current));
+    let restored = spec.restore_fields_unknown_to(api_request.api_version, &spec_of(current));
     let names = Vec::from_iter(restored).join(", ");
     (!names.is_empty()).then(|| {
         format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change those settings")

@@ -96,6 +96,9 @@ fn tasks_of_jobs_are_to_complete() {
     }
     let second = context.show(&pb::Task { slot: 2, ..task(TaskState::Running) });
     assert_eq!(second["Slot"], 1);
+    let by_name = read_filters(r#"{"name":["web.1"]}"#).unwrap();
+    let is_listed = |slot| context.is_listed(&pb::Task { slot, ..task(TaskState::Running) }, &by_name);
+    assert_eq!([1, 2].map(is_listed), [false, true]);
 }
 
 #[test]
