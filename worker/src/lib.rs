@@ -30,7 +30,7 @@ pub use config::{DockerConfig, NodeAddresses, OuterDataPath, PLUGIN_SOCKET, Serv
 pub use context::health_board::{Examination, HealthBoard};
 pub use diagnosis::figures::NetworkFigures;
 pub use diagnosis::status::{Tunnel, WorkerStatus};
-pub use docker::{move_plugin_link, swarm_mode_conflict};
+pub use docker::{Standby, move_plugin_link, swarm_mode_conflict};
 pub use error::WorkerError;
 pub use lifecycle::handle::{PendingRun, WorkerHandle};
 pub use lifecycle::leave::LeaveOutcome;

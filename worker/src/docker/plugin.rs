@@ -3,7 +3,7 @@
 use super::call::{Call, CallError, parse_call};
 use super::handler::PluginHandler;
 use super::restarts::Restarts;
-use super::{RECHECK, RETRY};
+use super::{RECHECK, RETRY, plugin_socket};
 use crate::context::WorkerContext;
 use axum::Router;
 use axum::body::Bytes;
@@ -13,25 +13,19 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::future::IntoFuture;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::failure::NOT_YET;
-use tokio::net::UnixListener;
 
 /// The media type of the protocol. The engine itself may send none, or another one.
 const MEDIA: &str = "application/vnd.docker.plugins.v1.2+json";
-const MAX_BYTES: usize = 1 << 20;
+pub(super) const MAX_BYTES: usize = 1 << 20;
 const MISSING_BODY: &str = "the engine repeated a request without its body, which happens when swarmd restarts during \
                             the request; start the container again";
 
 /// Opens the socket and serves it until the worker stops.
 pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -> io::Result<()> {
-    let path = host.config.plugin_socket();
-    clear_socket_path(&path)?;
-    let listener = UnixListener::bind(&path)?;
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    let listener = plugin_socket::bind(&host.config.plugin_socket())?;
     let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::max(MAX_BYTES));
     let handler = PluginHandler::new(host.clone(), restarts.clone());
     let serving = axum::serve(listener, routes.with_state(handler)).into_future();
@@ -43,13 +37,6 @@ pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -
         }
     });
     Ok(())
-}
-
-/// Removes an old socket, or the directory that an engine creates if a container mounts the socket before it exists.
-fn clear_socket_path(path: &Path) -> io::Result<()> {
-    let Err(e) = std::fs::remove_file(path) else { return Ok(()) };
-    let was_directory = std::fs::remove_dir(path).is_ok();
-    if was_directory || e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) }
 }
 
 async fn answer(State(handler): State<Arc<PluginHandler>>, uri: Uri, body: Bytes) -> Response {
@@ -87,10 +74,10 @@ fn refused_for_now(handler: &PluginHandler, method: &str, retry_after: Duration,
 }
 
 /// The two drivers' protocols have different names for the error.
-fn refused(method: &str, why: &str) -> Value {
+pub(super) fn refused(method: &str, why: &str) -> Value {
     if method.starts_with("IpamDriver.") { json!({ "Error": why }) } else { json!({ "Err": why }) }
 }
 
-fn json_answer(value: &Value) -> Response {
+pub(super) fn json_answer(value: &Value) -> Response {
     ([(header::CONTENT_TYPE, MEDIA)], value.to_string()).into_response()
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use swarm_netns::with_host_mounts;
 
-fn link_in(plugins: &Path) -> PathBuf {
+pub(super) fn link_in(plugins: &Path) -> PathBuf {
     plugins.join(format!("{DRIVER}.sock"))
 }
 
