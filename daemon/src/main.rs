@@ -27,7 +27,7 @@ mod metrics;
 use clap::Parser;
 use daemon::Daemon;
 use local_api::socket;
-use process::{core_dumps, directory_locks, log, manual, privileges, systemd};
+use process::{core_dumps, directory_locks, log, manual, privileges, standby, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +54,10 @@ fn main() -> ExitCode {
     let args = args::Args::parse();
     if args.man {
         return manual::print();
+    }
+    if args.standby {
+        let outcome = args.resolve_for_standby().and_then(|config| standby::run(&config));
+        return outcome.map_err(print_error).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     let settings = args.resolve().and_then(|config| {
         let filter = log::filter(&config.log_level)?;
@@ -84,9 +88,10 @@ fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     }
     let locks = directory_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("swarmd").build()?;
-    let outcome = runtime.block_on(run(config));
+    let outcome = runtime.block_on(run(config.clone()));
     runtime.shutdown_timeout(RUNTIME_STOP_DEADLINE);
     drop(locks);
+    standby::leave_behind(&config);
     outcome
 }
 

@@ -30,6 +30,15 @@ pub struct Config {
 }
 
 impl Args {
+    /// Like `resolve`, but skips an invalid configuration file: that file may be the reason why the daemon does not run.
+    pub fn resolve_for_standby(mut self) -> anyhow::Result<Config> {
+        if let Some(Err(error)) = self.config.as_deref().map(read) {
+            eprintln!("swarmd: the standby uses the default settings: {error:#}");
+            self.config = None;
+        }
+        self.resolve()
+    }
+
     /// # Errors
     /// The file cannot be read, it has an unknown key, or the hostname is missing or invalid.
     pub fn resolve(self) -> anyhow::Result<Config> {

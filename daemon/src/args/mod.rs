@@ -71,6 +71,9 @@ pub struct Args {
     /// Print the man page, for packaging
     #[arg(long, hide = true)]
     pub man: bool,
+    /// Do not start the daemon; respond to the Docker engine's plugin calls until it runs
+    #[arg(long, hide = true)]
+    pub standby: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -173,3 +173,14 @@ fn flag_overrides_the_file_and_unknown_keys_are_rejected() {
     let said = format!("{error:#}");
     assert!(said.contains("statedir") && said.matches("run-dir").count() == 1, "{said}");
 }
+
+#[test]
+fn standby_reads_the_file_but_skips_an_invalid_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("swarmd.toml");
+    for (text, state_dir) in [("state-dir = \"/a\"", "/a"), ("statedir = \"/a\"", "/var/lib/swarmd")] {
+        std::fs::write(&path, text).unwrap();
+        let args = Args::parse_from(["swarmd", "--standby", "--config", path.to_str().unwrap()]);
+        assert_eq!(args.resolve_for_standby().unwrap().state_dir, PathBuf::from(state_dir));
+    }
+}

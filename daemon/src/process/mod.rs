@@ -1,8 +1,9 @@
-//! Prepares the process, and writes its log and its manual page.
+//! Prepares the process, writes its log and its manual page, and starts the standby.
 
 pub mod core_dumps;
 pub mod directory_locks;
 pub mod log;
 pub mod manual;
 pub mod privileges;
+pub mod standby;
 pub mod systemd;
