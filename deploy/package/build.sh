@@ -60,6 +60,14 @@ program() {
 # text FROM PATH: installs a file that every user may read.
 text() { install -D -m 644 "$1" "$tree/$2"; }
 
+# unit NAME: installs a systemd unit, with the paths of the package.
+unit() {
+  sed 's|^ExecStart=/usr/local/bin/swarmd |ExecStart=/usr/bin/swarmd --config /etc/swarmd/swarmd.toml |' \
+    "deploy/systemd/$1" >"$work/unit"
+  grep -q '^ExecStart=/usr/bin/swarmd --config ' "$work/unit" || die "$1 starts something else than expected"
+  text "$work/unit" "usr/lib/systemd/system/$1"
+}
+
 stage() {
   program swarmd usr/bin/swarmd
   program swarmctl usr/bin/swarmctl
@@ -71,10 +79,11 @@ stage() {
   text $here/swarmd.toml etc/swarmd/swarmd.toml
   text $here/firewalld.xml usr/lib/firewalld/services/swarmd.xml
   text $here/modules.conf usr/lib/modules-load.d/swarmd.conf
-  sed 's|^ExecStart=/usr/local/bin/swarmd |ExecStart=/usr/bin/swarmd --config /etc/swarmd/swarmd.toml |' \
-    deploy/systemd/swarmd.service >"$work/unit"
-  grep -q '^ExecStart=/usr/bin/swarmd --config ' "$work/unit" || die "the unit starts something else than expected"
-  text "$work/unit" usr/lib/systemd/system/swarmd.service
+  unit swarmd.service
+  unit swarmd-standby.service
+  # Docker starts the standby even where swarmd is disabled. As a file of the package, the link also follows upgrades and downgrades.
+  mkdir "$tree/usr/lib/systemd/system/docker.service.wants"
+  ln -s ../swarmd-standby.service "$tree/usr/lib/systemd/system/docker.service.wants/"
 
   local shell share=$tree/usr/share
   for shell in bash zsh fish; do "$SWARM_BIN_DIR/swarmctl" completion $shell >"$work/$shell"; done

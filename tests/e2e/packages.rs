@@ -79,6 +79,18 @@ fn install(host: &Host, deb: &Path) -> Result<String> {
     host.sh(&format!("dpkg --no-triggers -i {} 2>&1", deb.display()))?.ok()
 }
 
+/// Docker's start must start the standby while swarmd is stopped. A unit that does nothing takes Docker's place. From now on, the
+/// standby also runs whenever swarmd stops.
+fn check_standby_starts_with_docker(host: &Host) -> Result<()> {
+    host.sh("systemctl stop swarmd && systemctl stop swarmd-standby
+        touch /var/lib/swarmd/worker/engine-networks
+        printf '[Service]\\nExecStart=/bin/true\\n' >/etc/systemd/system/docker.service
+        systemctl daemon-reload && systemctl start docker")?
+        .ok()?;
+    eventually("Docker can find the plugin", || host.sh("test -S /run/docker/plugins/swarmd.sock")?.ok())?;
+    host.start()
+}
+
 /// Lists everything on this host that is named after swarmd or would not exist without it.
 fn traces(host: &Host) -> Result<String> {
     host.sh(
@@ -126,8 +138,9 @@ fn upgrade_loses_no_packet_and_purge_leaves_nothing() {
         h1.sh("bash -c '. /usr/share/bash-completion/completions/swarmctl && complete -p swarmctl'")?.ok()?;
         h1.sh("/usr/lib/netavark/swarm info")?.ok()?;
 
+        check_standby_starts_with_docker(h2)?;
         h2.sh("dpkg -r swarmd")?.ok()?;
-        h2.systemctl("is-active swarmd")?.fails()?;
+        h2.systemctl("is-active swarmd swarmd-standby")?.fails()?;
         all_ping(&[&a, &b])?;
         h2.sh("dpkg -P swarmd")?.ok()?;
         eventually("nothing is left", || {
@@ -151,8 +164,9 @@ fn rpm_starts_the_service_and_removal_stops_it() {
             h1.sh("stat -c %G /run/swarmd/swarmd.sock")?.ok()? == "swarm",
             "the socket does not belong to the group `swarm`"
         );
+        check_standby_starts_with_docker(h1)?;
         h1.sh("rpm --force-debian -e swarmd")?.ok()?;
-        h1.systemctl("is-active swarmd")?.fails()?;
+        h1.systemctl("is-active swarmd swarmd-standby")?.fails()?;
         h1.sh("test -d /var/lib/swarmd/raft && test ! -e /usr/bin/swarmd")?.ok()?;
         check_rpm_in_an_image_build(h1, &packages.rpm)
     });

@@ -52,6 +52,8 @@ fi || :
 [ "$1" -ne 0 ] || systemctl --no-reload disable swarmd || :
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
   systemctl stop swarmd || :
+  # A separate command, because stopping swarmd starts the standby.
+  systemctl stop swarmd-standby || :
   echo "Running containers keep their networks until this host restarts."
 fi
 
@@ -65,6 +67,8 @@ fi
 /usr/bin/swarmd
 /usr/lib/firewalld/services/swarmd.xml
 /usr/lib/modules-load.d/swarmd.conf
+/usr/lib/systemd/system/docker.service.wants
+/usr/lib/systemd/system/swarmd-standby.service
 /usr/lib/systemd/system/swarmd.service
 /usr/libexec/cni/swarm
 /usr/libexec/netavark/swarm
