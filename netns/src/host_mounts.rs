@@ -56,7 +56,7 @@ pub(crate) fn in_host_mounts<T: Send>(
 }
 
 /// A thread can enter a mount namespace only if it does not share its working directory with other threads.
-fn enter(mounts: &File) -> Result<(), Errno> {
+pub(crate) fn enter(mounts: &File) -> Result<(), Errno> {
     unshare(CloneFlags::CLONE_FS)?;
     setns(mounts, CloneFlags::CLONE_NEWNS)
 }

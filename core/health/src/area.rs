@@ -14,6 +14,8 @@ pub enum Area {
     Sandboxes,
     /// Docker, and other container engines.
     Engine,
+    /// swarmd's sockets in containers.
+    SocketMounts,
     /// The node's session with a manager, and its certificate.
     Membership,
 }
@@ -28,6 +30,7 @@ impl Area {
             Self::Host => "the host",
             Self::Sandboxes => "the sandboxes",
             Self::Engine => "the container engine",
+            Self::SocketMounts => "the mounted sockets",
             Self::Membership => "the session with a manager",
         }
     }

@@ -4,7 +4,6 @@ mod socket;
 
 use crate::args::Config;
 use crate::local_api::{CallTasks, socket::retry};
-use std::path::PathBuf;
 use swarm_docker_api::{DockerApiConfig, LocalCalls, serve};
 use swarm_worker::{PLUGIN_SOCKET, move_plugin_link};
 use tokio::net::UnixListener;
@@ -32,8 +31,7 @@ impl DockerApi {
     }
 
     pub fn start(self, calls: CallTasks, stop: CancellationToken) -> ServedApi {
-        let socket = self.config.socket.clone();
-        let path = socket.clone();
+        let path = self.config.socket.clone();
         let serving = tokio::spawn(async move {
             let opened = async {
                 match self.listener {
@@ -43,21 +41,21 @@ impl DockerApi {
             };
             let Some(listener) = stop.run_until_cancelled(opened).await else { return };
             tracing::info!(socket = %path.display(), "serving the Docker API");
+            // Nothing waits for this, because a container's file system may hang.
+            tokio::task::spawn_blocking(move || socket::remount(&[path]));
             serve(listener, self.config, LocalCalls::new(calls), stop).await;
         });
-        ServedApi { serving, socket }
+        ServedApi { serving }
     }
 }
 
 pub struct ServedApi {
     serving: JoinHandle<()>,
-    socket: PathBuf,
 }
 
 impl ServedApi {
     /// Call this after `stop` was canceled.
     pub async fn finish(self, within: std::time::Duration) {
         let _ = tokio::time::timeout(within, self.serving).await;
-        socket::close(&self.socket);
     }
 }

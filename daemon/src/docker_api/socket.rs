@@ -1,7 +1,8 @@
-//! The Docker API socket. Containers mount its file, so the file must survive a restart of the daemon.
+//! The Docker API socket. Containers mount its file, and must reach it again after a restart of the daemon.
 //!
-//! A socket can only be served again if some process has kept its descriptor. systemd does that for us (sd_notify(3), `FDSTORE`). Without
-//! systemd, each start makes a new file.
+//! systemd keeps the socket during a restart (sd_notify(3), `FDSTORE`), so clients wait instead of failing. After a stop, or without
+//! systemd, the daemon makes a new file and mounts it into these containers. The old file stays while the daemon is stopped, because an
+//! engine would mount a directory in its place.
 
 use crate::local_api::socket::{allow_group, remove_leftover};
 use crate::process::systemd;
@@ -9,7 +10,8 @@ use anyhow::Context;
 use std::fs;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use swarm_worker::remount_sockets;
 use tokio::net::UnixListener;
 
 const NAME: &str = "docker-api";
@@ -42,9 +44,19 @@ fn fd_store_name(path: &Path) -> Option<String> {
     Some(format!("{NAME}-{}-{}", file.dev(), file.ino()))
 }
 
-/// Removes the file when the daemon stops, unless systemd keeps the socket.
-pub fn close(path: &Path) {
-    if !systemd::is_present() {
-        let _ = fs::remove_file(path);
+/// Mounts the sockets wherever an earlier file of theirs is mounted. Blocks.
+pub fn remount(paths: &[PathBuf]) {
+    let remounts = match remount_sockets(paths) {
+        Ok(remounts) => remounts,
+        Err(e) => {
+            return tracing::warn!("containers that mount the Docker API socket may need a restart: {e}");
+        }
+    };
+    for remount in remounts {
+        let (pid, target) = (remount.pid, remount.target);
+        match remount.result {
+            Ok(()) => tracing::info!(pid, ?target, "mounted the new Docker API socket into a container"),
+            Err(e) => tracing::warn!(pid, ?target, "a container has lost the Docker API socket: {e}"),
+        }
     }
 }

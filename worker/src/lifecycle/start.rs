@@ -161,6 +161,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(health::check_host(host.clone()));
     tasks.spawn(health::check_sandboxes(host.clone()));
     tasks.spawn(health::check_engine(host.clone()));
+    tasks.spawn(health::check_socket_mounts(host.clone()));
     tasks.spawn(health::check_data_path(host.clone()));
     tasks.spawn(health::check_encryption(host.clone()));
     tasks.spawn(health::check_control_ports(host.clone()));

@@ -1,0 +1,54 @@
+//! Parses a process's table of mounts (proc_pid_mountinfo(5)).
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MountEntry {
+    pub(crate) id: u64,
+    /// `MAJOR:MINOR` of the file system.
+    pub(crate) device: String,
+    /// The path of the mounted file within its file system. The kernel appends `//deleted` if the file was removed, and comparing paths
+    /// would ignore the second slash.
+    pub(crate) source: String,
+    /// The mount point, as the process sees it.
+    pub(crate) target: PathBuf,
+    pub(crate) is_read_only: bool,
+}
+
+/// `process` is a directory such as `/proc/1`.
+pub(crate) fn read_mounts(process: &Path) -> io::Result<Vec<MountEntry>> {
+    let table = std::fs::read(process.join("mountinfo"))?;
+    Ok(String::from_utf8_lossy(&table).lines().filter_map(parse_line).collect())
+}
+
+fn parse_line(line: &str) -> Option<MountEntry> {
+    let fields: Vec<&str> = line.split(' ').collect();
+    let [id, _parent, device, source, target, options, ..] = *fields.as_slice() else { return None };
+    Some(MountEntry {
+        id: id.parse().ok()?,
+        device: device.to_owned(),
+        source: unescape(source),
+        target: unescape(target).into(),
+        is_read_only: options.split(',').any(|option| option == "ro"),
+    })
+}
+
+/// The backslash comes last, so that it cannot begin another escape sequence.
+fn unescape(path: &str) -> String {
+    path.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", r"\")
+}
+
+#[cfg(test)]
+#[test]
+fn line_with_escaped_paths_is_parsed() {
+    let line = r"652 635 0:27 /a\040b/docker.sock//deleted /c\134040 ro,relatime master:5 - tmpfs tmpfs rw";
+    let expected = MountEntry {
+        id: 652,
+        device: "0:27".into(),
+        source: "/a b/docker.sock//deleted".into(),
+        target: r"/c\040".into(),
+        is_read_only: true,
+    };
+    assert_eq!(parse_line(line), Some(expected));
+}
