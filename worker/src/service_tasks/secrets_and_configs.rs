@@ -8,72 +8,115 @@ use crate::context::WorkerContext;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown};
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use swarm_engine::client::DockerClient;
 use swarm_model::{AssignedTask, SecretOrConfigData, SecretOrConfigRef, TaskId};
-use swarm_services::{ContainerFile, FetchedContents, Host, file_contents};
+use swarm_services::{ContainerFile, FetchedContents, FileAccess, Host, file_contents};
+
+/// The mode of the directories. It also suits `userns-remap`, because runc (since 1.1) and crun open the source of a mount as the host's root.
+const PRIVATE: u32 = 0o700;
 
 /// Returns the task's files. If one is missing on this host, fetches all of them from a manager.
 pub(super) async fn provide(
     host: &WorkerContext,
+    docker: &DockerClient,
     task: &AssignedTask,
     this_host: &Host,
 ) -> Result<Vec<ContainerFile>, WorkerError> {
+    if task.files.is_empty() {
+        return Ok(Vec::new());
+    }
+    let access = file_access(docker).await?;
     let dir = host.config.task_files_dir().join(task.id.as_str());
-    let path = |number: usize| dir.join(number.to_string());
-    let files = task.files.iter().enumerate();
-    let are_present = (0..task.files.len()).all(|number| path(number).exists());
-    if !are_present {
-        let mut fetched = FetchedContents::new();
-        let distinct: BTreeSet<_> = task.files.iter().map(|used| (used.file, used.version)).collect();
-        for (file, version) in distinct {
-            fetched.insert((file, version), host.cluster.calls.fetch_file(file, version).await?);
-        }
-        let contents =
-            file_contents(task, this_host, &fetched).map_err(|e| WorkerError::Invalid(e.to_string()))?;
-        for ((number, used), data) in files.clone().zip(&contents) {
-            write_if_needed(host, task.id, &path(number), used, data)?;
+    let mut files = Vec::new();
+    for (number, used) in task.files.iter().enumerate() {
+        let owner = access.owner(used).map_err(|e| WorkerError::Invalid(e.to_string()))?;
+        files.push(TaskFile { used, path: dir.join(number.to_string()), owner });
+    }
+    if files.iter().all(|file| file.path.is_file()) {
+        // The engine may have been restarted with other IDs.
+        files
+            .iter()
+            .try_for_each(|file| change_if_needed(host, task.id, file, || file.set_owner(&file.path)))?;
+    } else {
+        for (file, data) in files.iter().zip(&fetch_contents(host, task, this_host).await?) {
+            change_if_needed(host, task.id, file, || file.write(data))?;
         }
     }
-    let file = |(number, used): (usize, &SecretOrConfigRef)| ContainerFile {
-        source: path(number).display().to_string(),
-        target: used.target.clone(),
+    let in_container = |file: &TaskFile<'_>| ContainerFile {
+        source: file.path.display().to_string(),
+        target: file.used.target.clone(),
+        needs_label: access.needs_label,
     };
-    Ok(files.map(file).collect())
+    Ok(files.iter().map(in_container).collect())
 }
 
-fn write_if_needed(
+async fn file_access(docker: &DockerClient) -> Result<FileAccess, WorkerError> {
+    let unavailable = |e| WorkerError::Unavailable(format!("cannot read the Docker engine's settings: {e}"));
+    let info = docker.info().await.map_err(unavailable)?;
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    FileAccess::of_engine(&info.security_options, &info.docker_root_dir.to_string_lossy(), read)
+        .map_err(|e| WorkerError::Invalid(e.to_string()))
+}
+
+async fn fetch_contents(
+    host: &WorkerContext,
+    task: &AssignedTask,
+    this_host: &Host,
+) -> Result<Vec<SecretOrConfigData>, WorkerError> {
+    let mut fetched = FetchedContents::new();
+    let distinct: BTreeSet<_> = task.files.iter().map(|used| (used.file, used.version)).collect();
+    for (file, version) in distinct {
+        fetched.insert((file, version), host.cluster.calls.fetch_file(file, version).await?);
+    }
+    file_contents(task, this_host, &fetched).map_err(|e| WorkerError::Invalid(e.to_string()))
+}
+
+fn change_if_needed(
     host: &WorkerContext,
     task: TaskId,
-    path: &Path,
-    used: &SecretOrConfigRef,
-    data: &SecretOrConfigData,
+    file: &TaskFile<'_>,
+    change: impl FnOnce() -> io::Result<()>,
 ) -> Result<(), WorkerError> {
     let _lock = host.task_board.files.lock();
     // If the task has ended, `remove_unneeded` may have run already, and the file would be left behind.
     if !needs_files(host, task) {
         return Err(WorkerError::Unavailable("the task has already stopped".into()));
     }
-    write(path, used, data)
-        .map_err(|e| WorkerError::Internal(format!("cannot write {} to {}: {e}", used.kind, path.display())))
+    let (kind, path) = (file.used.kind, file.path.display());
+    change().map_err(|e| WorkerError::Internal(format!("cannot write {kind} to {path}: {e}")))
 }
 
-/// Writes to a temporary file and renames it, so that `path` never holds a partial file.
-fn write(
-    path: &Path,
-    used: &SecretOrConfigRef,
-    SecretOrConfigData(data): &SecretOrConfigData,
-) -> io::Result<()> {
-    if let Some(dir) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+struct TaskFile<'t> {
+    used: &'t SecretOrConfigRef,
+    path: PathBuf,
+    /// The host's user ID and group ID.
+    owner: (u32, u32),
+}
+
+impl TaskFile<'_> {
+    /// Writes to a temporary file and renames it, so that `path` never holds a partial file.
+    fn write(&self, SecretOrConfigData(data): &SecretOrConfigData) -> io::Result<()> {
+        // If someone starts a labeled container after a reboot, the engine creates the missing path as public directories.
+        let _ = fs::remove_dir(&self.path);
+        if let Some(dir) = self.path.parent() {
+            DirBuilder::new().recursive(true).mode(PRIVATE).create(dir)?;
+            fs::set_permissions(dir, Permissions::from_mode(PRIVATE))?;
+        }
+        let part = self.path.with_extension("part");
+        let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&part)?;
+        file.write_all(data)?;
+        file.set_permissions(Permissions::from_mode(self.used.mode))?;
+        self.set_owner(&part)?;
+        fs::rename(&part, &self.path)
     }
-    let part = path.with_extension("part");
-    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&part)?;
-    file.write_all(data)?;
-    file.set_permissions(Permissions::from_mode(used.mode))?;
-    chown(&part, Some(used.uid), Some(used.gid))?;
-    fs::rename(&part, path)
+
+    fn set_owner(&self, path: &Path) -> io::Result<()> {
+        let (uid, gid) = self.owner;
+        lchown(path, Some(uid), Some(gid))
+    }
 }
 
 /// A task that has to stop never starts another container. One that still runs keeps its mounts when the files are removed.
@@ -139,15 +182,21 @@ mod tests {
             mode: 0o400,
             is_template: false,
         };
+        let file = TaskFile { used: &used, path: path.clone(), owner: (201_000, 200_050) };
         for data in ["first", "second"] {
-            write(&path, &used, &SecretOrConfigData(data.into())).unwrap();
+            file.write(&SecretOrConfigData(data.into())).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), data);
         }
         let found = fs::metadata(&path).unwrap();
-        assert_eq!((found.uid(), found.gid(), found.mode() & 0o7777), (1000, 50, 0o400));
+        assert_eq!((found.uid(), found.gid(), found.mode() & 0o7777), (201_000, 200_050, 0o400));
         for directory in path.ancestors().skip(1).take(2) {
             assert_eq!(fs::metadata(directory).unwrap().mode() & 0o7777, 0o700);
         }
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
+
+        let made_by_engine = TaskFile { path: dir.path().join("other/0"), ..file };
+        DirBuilder::new().recursive(true).mode(0o755).create(&made_by_engine.path).unwrap();
+        made_by_engine.write(&SecretOrConfigData("third".into())).unwrap();
+        assert_eq!(fs::metadata(dir.path().join("other")).unwrap().mode() & 0o7777, 0o700);
     }
 }

@@ -1,0 +1,94 @@
+//! Tests the files that containers get from swarmd: the Docker API socket, secrets and configs.
+
+use crate::services::{container_of, form, swarm};
+use anyhow::{Result, ensure};
+use swarm_tests::docker::{Engine, IMAGE};
+use swarm_tests::fix::{findings, text};
+use swarm_tests::{Host, Setup, eventually, scenario};
+
+const SOCKET: &str = "/run/swarmd/docker.sock";
+/// Makes a task stop at once, and start again at once.
+const QUICK: &str = "--detach --stop-grace-period 0s --restart-delay 0s";
+
+/// Waits until the socket at this path in the container responds.
+fn reaches_cluster(engine: &Engine<'_>, container: &str, socket: &str) -> Result<()> {
+    let pid = engine.docker(&format!("inspect --format {{{{.State.Pid}}}} {container}"))?.ok()?;
+    let request =
+        format!("curl -sSf --max-time 20 --unix-socket /proc/{pid}/root{socket} http://docker/nodes");
+    eventually("the mounted socket responds", || engine.host.sh(&request)?.ok().map(drop))
+}
+
+/// What `doctor` says about mounted sockets.
+fn lost_sockets(host: &Host) -> Result<Vec<String>> {
+    let all = findings(host)?;
+    let lost = all.iter().filter(|finding| text(finding, "Code") == "docker-socket-mount");
+    Ok(lost.map(|finding| text(finding, "What")).collect())
+}
+
+#[test]
+fn containers_reach_the_mounted_socket_again_or_doctor_names_them() {
+    scenario(Setup::hosts(1), |w| {
+        let engines = form(w, 1)?;
+        let (host, engine) = (w.host(1), &engines[0]);
+        let mount = "--mount type=bind,src=/var/run/docker.sock,dst=/var/run/docker.sock,readonly";
+        swarm(host, &format!("docker service create {QUICK} --name proxy {mount} {IMAGE} sleep 10000"))?
+            .ok()?;
+        let task = container_of(host, "proxy", "")?;
+        let plain = format!("--network none -v {SOCKET}:/api.sock");
+        host.stop()?;
+        engine.run("plain", &plain)?;
+        host.start()?;
+        reaches_cluster(engine, &task, "/var/run/docker.sock")?;
+        reaches_cluster(engine, "plain", "/api.sock")?;
+
+        // The engine mounts a directory in place of a missing socket.
+        host.kill()?;
+        host.sh(&format!("rm {SOCKET}"))?.ok()?;
+        engine.run("early", &plain)?;
+        host.start()?;
+        reaches_cluster(engine, &task, "/var/run/docker.sock")?;
+        eventually("doctor names the container", || {
+            let lost = lost_sockets(host)?;
+            ensure!(lost.len() == 1 && lost[0].contains("\"early\""), "{lost:?}");
+            Ok(())
+        })?;
+        engine.docker("rm -f early")?.ok()?;
+        eventually("the finding is gone", || {
+            ensure!(lost_sockets(host)?.is_empty());
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn secret_keeps_its_owner_when_the_engine_starts_to_remap_users() {
+    scenario(Setup::hosts(1), |w| {
+        let engines = form(w, 1)?;
+        let (host, engine) = (w.host(1), &engines[0]);
+        let create = format!(
+            "set -e; printf s3cret | docker secret create pw -\n\
+             docker service create {QUICK} --name db --user 1000 --secret source=pw,uid=1000,gid=50,mode=0400 {IMAGE} sleep 10000"
+        );
+        swarm(host, &create)?.ok()?;
+        let first = container_of(host, "db", "")?;
+
+        // The daemon is stopped, so that it starts no container before the image is back.
+        host.stop()?;
+        engine.stop()?;
+        // User 1000 is the first of the second range.
+        let ranges = format!(
+            "set -e; chmod o+x {}; printf 'nobody:300000:1000\\nnobody:200000:65536\\n' >/run/subid\n\
+             mount --bind /run/subid /etc/subuid; mount --bind /run/subid /etc/subgid",
+            w.dir().display()
+        );
+        host.sh(&ranges)?.ok()?;
+        engine.start(&["--userns-remap=nobody:nogroup"])?;
+        engine.import_image()?;
+        host.start()?;
+        let second = container_of(host, "db", &first)?;
+        let show = "busybox stat -c %u:%g /run/secrets/pw; cat /run/secrets/pw";
+        let found = engine.docker_args(&["exec", &second, "sh", "-c", show])?.ok()?;
+        ensure!(found == "1000:50\ns3cret", "{found}");
+        Ok(())
+    });
+}
