@@ -39,11 +39,15 @@ pub struct AttachmentRequest {
     pub is_exposed: bool,
 }
 
-/// Rejects two addresses of the same family.
-pub fn check_one_per_family(ips: &[IpAddr]) -> Result<(), String> {
-    match ips {
-        [] | [_] => Ok(()),
-        [first, second] if first.is_ipv4() != second.is_ipv4() => Ok(()),
+/// Drops repeated addresses, and rejects two addresses of the same family. `podman network reload` appends a container's current
+/// addresses to those of `--ip`.
+pub fn one_per_family(requested: &[IpAddr]) -> Result<Vec<IpAddr>, String> {
+    let mut ips = requested.to_vec();
+    ips.sort();
+    ips.dedup();
+    match ips.as_slice() {
+        [] | [_] => Ok(ips),
+        [first, second] if first.is_ipv4() != second.is_ipv4() => Ok(ips),
         several => Err(format!(
             "{} addresses were requested, but a container can have only one IPv4 and one IPv6 address per network",
             several.len()
@@ -129,6 +133,13 @@ mod tests {
         for nothing in [None, Some(""), Some("..."), Some("日本")] {
             assert_eq!(names(nothing, Some("shop")), ("752947ff91f9".into(), vec![]), "{nothing:?}");
         }
+    }
+
+    #[test]
+    fn repeated_address_counts_once() {
+        let [v4, other, v6] = ["10.0.1.5", "10.0.1.6", "fd00::5"].map(|ip| ip.parse::<IpAddr>().unwrap());
+        assert_eq!(one_per_family(&[v4, v4, v6]), Ok(vec![v4, v6]));
+        assert!(one_per_family(&[v4, other]).is_err());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use super::environment::Args;
 use super::error::{CniError, Code};
 use super::version::Version;
-use crate::container::{AttachmentRequest, check_one_per_family};
+use crate::container::{AttachmentRequest, one_per_family};
 use crate::daemon::SOCKET;
 use crate::ports::{self, Mapping};
 use serde::de::IgnoredAny;
@@ -220,8 +220,7 @@ fn addresses(given: &[String]) -> Result<Vec<IpAddr>, CniError> {
         let invalid = |_| config_error(format!("{text:?} is not an IP address such as 10.0.1.5"));
         ips.push(without_prefix.parse::<IpAddr>().map_err(invalid)?);
     }
-    check_one_per_family(&ips).map_err(config_error)?;
-    Ok(ips)
+    one_per_family(&ips).map_err(config_error)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The fields of netavark's requests that this plugin uses.
 
 use super::OWNER_PREFIX;
-use crate::container::{AttachmentRequest, Container, check_one_per_family};
+use crate::container::{AttachmentRequest, Container, one_per_family};
 use crate::daemon::SOCKET;
 use crate::ports::{self, Mapping};
 use serde::Deserialize;
@@ -77,8 +77,7 @@ impl NetworkRequest {
     pub fn attachment_request(&self) -> Result<AttachmentRequest, String> {
         let options = &self.network_options;
         let named = self.network.options.as_ref().and_then(|options| options.network.clone());
-        let ips = options.static_ips.clone().unwrap_or_default();
-        check_one_per_family(&ips)?;
+        let ips = one_per_family(options.static_ips.as_deref().unwrap_or_default())?;
         let mac = options.static_mac.as_deref().filter(|mac| !mac.is_empty());
         Ok(AttachmentRequest {
             network: named.unwrap_or_else(|| self.network.name.clone()),
