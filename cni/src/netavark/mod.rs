@@ -13,9 +13,6 @@ use swarm_model::{SEARCH_DOMAIN, name_server_for};
 use swarm_proto::v1;
 use types::{NetworkRequest, Options, Subnet};
 
-/// Marks sandboxes in the daemon's list that were attached through netavark.
-const OWNER_PREFIX: &str = "netavark";
-
 pub async fn answer(verb: &str, netns: &str, input: impl FnOnce() -> io::Result<Vec<u8>>) -> Answer {
     let done = async {
         match verb {

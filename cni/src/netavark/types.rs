@@ -1,6 +1,5 @@
 //! The fields of netavark's requests that this plugin uses.
 
-use super::OWNER_PREFIX;
 use crate::container::{AttachmentRequest, Container, one_per_family};
 use crate::daemon::SOCKET;
 use crate::ports::{self, Mapping};
@@ -8,7 +7,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use swarm_model::MacAddr;
+use swarm_model::{MacAddr, NETAVARK_OWNER};
 
 /// The request of `setup` and `teardown`.
 #[derive(Debug, Deserialize)]
@@ -63,7 +62,7 @@ impl Options {
 
 impl NetworkRequest {
     pub fn container(&self) -> Container {
-        Container::new(OWNER_PREFIX, &self.container_id, Some(&self.container_name), None)
+        Container::new(NETAVARK_OWNER, &self.container_id, Some(&self.container_name), None)
     }
 
     pub fn socket(&self) -> &Path {

@@ -4,6 +4,7 @@ use super::connect::connect_wanted;
 use super::create::{NewSandbox, create_sandbox};
 use super::end::{end, remove_without_waiting};
 use super::links::RELEASE_WAIT;
+use super::podman::serve_podman_names;
 use super::publish::{check_already_published, split_publications};
 use super::request::{self, WantedEndpoint};
 use super::virtual_machine;
@@ -62,6 +63,7 @@ pub(crate) async fn attach(
     };
     let id = new_sandbox.id;
     create_sandbox(&host, new_sandbox, Phase::Running(None)).await?;
+    serve_podman_names(&host, id);
     let Some(process) = host.sandboxes.store.get(id).and_then(|sandbox| sandbox.process()) else {
         return Ok(id);
     };

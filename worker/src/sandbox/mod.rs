@@ -12,6 +12,7 @@ mod create;
 mod end;
 mod files;
 mod links;
+mod podman;
 mod publish;
 mod request;
 mod restore;

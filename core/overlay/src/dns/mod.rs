@@ -1,5 +1,6 @@
 //! Answers DNS queries about endpoints, from the networks that a sandbox is on.
 
+pub mod podman;
 mod stacks;
 
 pub use stacks::{Caller, Callers};
@@ -207,6 +208,17 @@ pub enum Kind {
     Other,
 }
 
+impl Kind {
+    fn includes(self, ip: IpAddr) -> bool {
+        match self {
+            Self::A => ip.is_ipv4(),
+            Self::Aaaa => ip.is_ipv6(),
+            Self::Any => true,
+            Self::Ptr | Self::Other => false,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     Addresses(Vec<IpAddr>),
@@ -246,12 +258,6 @@ pub fn answer<'a>(
     if is_localhost(name) {
         return answer_localhost(kind);
     }
-    let wanted = |ip: &IpAddr| match kind {
-        Kind::A => ip.is_ipv4(),
-        Kind::Aaaa => ip.is_ipv6(),
-        Kind::Any => true,
-        Kind::Ptr | Kind::Other => false,
-    };
     let zones = zones.into_iter();
     let qualified = zones.clone().filter_map(|zone| Some((zone, zone.qualified(name)?)));
     // `NAME.NETWORK` is tried first, so that an alias with dots cannot hide the qualified name of another endpoint.
@@ -260,7 +266,7 @@ pub fn answer<'a>(
     let Some(mut found) = found else {
         return Answer::Unknown;
     };
-    found.retain(|at| wanted(&at.ip));
+    found.retain(|at| kind.includes(at.ip));
     if found.is_empty() {
         return Answer::Empty;
     }
