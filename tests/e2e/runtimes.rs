@@ -1,5 +1,7 @@
 //! Tests containers of other runtimes (CNI, Podman, netavark's plugin interface), and taps of virtual machines.
 
+mod podman_networks;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
@@ -7,6 +9,7 @@ use std::time::{Duration, Instant};
 use swarm_tests::cni::CniRequest;
 use swarm_tests::dns::{DnsAnswer, Upstream};
 use swarm_tests::host::{Host, binary};
+use swarm_tests::podman::uses_netavark;
 use swarm_tests::service::{Service, call};
 use swarm_tests::traffic::tcp_transfer;
 use swarm_tests::world::OUTSIDE;
@@ -202,7 +205,7 @@ fn chained_bandwidth_plugin_limits_both_directions() {
 fn podman_containers_on_two_hosts_ping_each_other_by_name() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
-        w.host(1).ctl("network create --attachable my_net")?.ok()?;
+        w.host(1).ctl("network create --attachable --subnet 10.7.0.0/24 my_net")?.ok()?;
         // The company has a machine for every short name, and none of them answers a ping.
         let _company =
             Upstream::start(&w.wire.net(), OUTSIDE, |name| match name.ends_with(".corp.example") {
@@ -211,12 +214,13 @@ fn podman_containers_on_two_hosts_ping_each_other_by_name() {
             })?;
         w.host(2).sh("echo search corp.example >>/etc/resolv.conf")?.ok()?;
         let (one, two) = (w.host(1).podman()?, w.host(2).podman()?);
-        for (host, podman) in [(w.host(1), &one), (w.host(2), &two)] {
-            host.ctl(&format!("network cni-config my_net -o {}/my_net.conflist", podman.networks))?.ok()?;
+        for podman in [&one, &two] {
+            podman.add_cluster_network("my_net")?;
             let listed = podman.call_ok("network ls")?;
             ensure!(listed.lines().any(|line| line.contains("my_net") && line.contains("swarm")), "{listed}");
         }
-        one.run("alpine1", "--network my_net --network-alias web")?;
+        one.run("alpine1", "--network my_net --network-alias web --ip 10.7.0.77")?;
+        one.call_ok("network reload alpine1")?;
         two.run("alpine2", "--network my_net")?;
         let sandbox = w.host(1).run("plain", "--network my_net")?;
         for (podman, from, to) in
@@ -230,6 +234,7 @@ fn podman_containers_on_two_hosts_ping_each_other_by_name() {
             ensure!(said.stdout.contains("(10.88.0.99)"), "{name} is the company's machine: {said}");
         }
         sandbox.pings_name("alpine2")?;
+        ensure!(sandbox.resolve("web")? == ["10.7.0.77"], "alpine1 lacks the address of `--ip`");
         let told =
             two.call_ok("inspect alpine2 --format '{{.NetworkSettings.Networks.my_net.IPAddress}}'")?;
         ensure!(sandbox.resolve("alpine2")? == [told.clone()], "Podman shows {told}");
@@ -238,7 +243,7 @@ fn podman_containers_on_two_hosts_ping_each_other_by_name() {
         one.call_ok("exec alpine1 ping -c 1 -W 2 alpine2")?;
         // When Podman disconnects a network, it deletes that network's name server from resolv.conf.
         w.host(1).ctl("network create other")?.ok()?;
-        w.host(2).ctl(&format!("network cni-config other -o {}/other.conflist", two.networks))?.ok()?;
+        two.add_cluster_network("other")?;
         w.host(1).run("beyond", "--network other")?;
         two.call_ok("network connect other alpine2")?;
         two.call_ok("network disconnect my_net alpine2")?;
@@ -264,7 +269,7 @@ fn only_podman_containers_that_ran_before_start_on_a_drained_node() {
         h1.ctl("network create --attachable my_net")?.ok()?;
         let far = h1.run("far", "--network my_net")?;
         let podman = h2.podman()?;
-        h2.ctl(&format!("network cni-config my_net -o {}/my_net.conflist", podman.networks))?.ok()?;
+        podman.add_cluster_network("my_net")?;
         podman.run("db", "--network my_net")?;
         h1.ctl("node update --availability drain h2")?.ok()?;
         podman.call_ok("restart -t 0 db")?;
@@ -289,7 +294,7 @@ fn ports_published_by_podman_reach_its_containers() {
         h1.ctl("network create --attachable --internal inner")?.ok()?;
         let podman = h2.podman()?;
         for name in ["my_net", "inner"] {
-            h2.ctl(&format!("network cni-config {name} -o {}/{name}.conflist", podman.networks))?.ok()?;
+            podman.add_cluster_network(name)?;
         }
         let at = |port| Ok::<_, anyhow::Error>(SocketAddr::new(h2.ip.parse()?, port));
         let answers = |name: &str, port: u16| {
@@ -310,6 +315,7 @@ fn ports_published_by_podman_reach_its_containers() {
         let networks = "--network inner --network own --network my_net";
         podman.run("all", &format!("--uidmap 0:100000:65536 {networks} -p 10.88.0.2:8081:80"))?;
         answers("all", 8081)?;
+        podman.call_ok("exec all ping -c 1 -W 2 web").context("no DNS in a user namespace")?;
         ensure!(
             h2.ctl("ps")?.ok()?.contains("10.88.0.2:8081->80/tcp"),
             "`ps` does not show the published port"
@@ -318,7 +324,10 @@ fn ports_published_by_podman_reach_its_containers() {
             .run("second", "--network my_net -p 8080:80")
             .err()
             .context("two containers could publish the same port")?;
-        ensure!(taken.to_string().contains("already published by sandbox \"web\""), "{taken}");
+        // Podman 5 listens on the port before it calls the plugin.
+        let cause =
+            if uses_netavark() { "address already in use" } else { "already published by sandbox \"web\"" };
+        ensure!(taken.to_string().contains(cause), "{taken}");
         // When its container ends, a port is free again.
         podman.remove("web all second")?;
         podman.run("next", "--network my_net -p 8080:80")?;

@@ -1,11 +1,14 @@
 //! Runs Podman on a test host, with its own storage, configuration and networks.
+//!
+//! If `PODMAN_DIR` names a directory of `scripts/unpack-podman.sh`, that Podman runs with netavark. Otherwise the installed one runs
+//! with CNI.
 
 use crate::host::{Host, binary};
 use crate::poll::eventually;
 use crate::run::Output;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// This image is made from the installed busybox, because the tests have no registry to pull from.
 const IMAGE: &str = "bb";
@@ -13,29 +16,57 @@ const APPLETS: [&str; 6] = ["sh", "sleep", "ping", "ip", "cat", "nslookup"];
 
 pub struct Podman<'h> {
     host: &'h Host,
-    environment: String,
-    /// The directory with the network configurations.
-    pub networks: String,
+    dir: PathBuf,
+    program: String,
+}
+
+pub fn uses_netavark() -> bool {
+    unpacked_binaries().is_some()
+}
+
+fn unpacked_binaries() -> Option<String> {
+    std::env::var("PODMAN_DIR").ok().filter(|dir| !dir.is_empty()).map(|dir| format!("{dir}/bin"))
+}
+
+fn containers_conf(dir: &Path) -> String {
+    let dir = dir.display();
+    let (engine, network) = match unpacked_binaries() {
+        // All hosts would share the default locks, which are in /dev/shm, with the installed Podman.
+        Some(bin) => (
+            format!(
+                "lock_type = 'file'\nhelper_binaries_dir = ['{bin}']\nconmon_path = ['{bin}/conmon']\n\
+                 [engine.runtimes]\ncrun = ['{bin}/crun']\n"
+            ),
+            format!("network_backend = 'netavark'\nnetavark_plugin_dirs = ['{dir}/plugins']\n"),
+        ),
+        None => (
+            String::new(),
+            format!("network_backend = 'cni'\ncni_plugin_dirs = ['{dir}/plugins', '/usr/lib/cni']\n"),
+        ),
+    };
+    // Podman's default limits may be above those of the machine.
+    format!(
+        "[containers]\ncgroups = 'disabled'\ndefault_ulimits = ['nofile=1024:1024', 'nproc=1024:1024']\n\
+         [engine]\ncgroup_manager = 'cgroupfs'\nevents_logger = 'none'\nruntime = 'crun'\n{engine}\
+         [network]\nnetwork_config_dir = '{dir}/networks'\n{network}"
+    )
 }
 
 impl Host {
-    /// Prepares Podman with CNI and our plugin `swarm`.
+    /// Prepares Podman with our plugin `swarm`.
     pub fn podman(&self) -> Result<Podman<'_>> {
+        let program = unpacked_binaries().map_or_else(|| "podman".into(), |bin| format!("{bin}/podman"));
+        ensure!(
+            !uses_netavark() || (program.starts_with('/') && Path::new(&program).exists()),
+            "{program} not found; set PODMAN_DIR to the absolute path of a directory of scripts/unpack-podman.sh"
+        );
         let dir = self.state_dir().with_file_name("podman");
         let at = |name: &str| dir.join(name).to_string_lossy().into_owned();
         for name in ["plugins", "networks", "image/bin", "image/etc"] {
             fs::create_dir_all(dir.join(name))?;
         }
         std::os::unix::fs::symlink(binary("swarm-cni")?, dir.join("plugins/swarm"))?;
-        fs::write(
-            dir.join("containers.conf"),
-            format!(
-                "[containers]\ncgroups = \"disabled\"\n[engine]\ncgroup_manager = \"cgroupfs\"\nevents_logger = \"none\"\nruntime = \"crun\"\n\
-             [network]\nnetwork_backend = \"cni\"\nnetwork_config_dir = \"{}\"\ncni_plugin_dirs = [\"{}\", \"/usr/lib/cni\"]\n",
-                at("networks"),
-                at("plugins")
-            ),
-        )?;
+        fs::write(dir.join("containers.conf"), containers_conf(&dir))?;
         fs::write(
             dir.join("storage.conf"),
             format!(
@@ -43,12 +74,7 @@ impl Host {
                 at("storage")
             ),
         )?;
-        let environment = format!(
-            "CONTAINERS_CONF={} CONTAINERS_STORAGE_CONF={}",
-            at("containers.conf"),
-            at("storage.conf")
-        );
-        let podman = Podman { host: self, environment, networks: at("networks") };
+        let podman = Podman { host: self, dir: dir.clone(), program };
         let links: String =
             APPLETS.iter().map(|name| format!("ln -s busybox {}/{name};", at("image/bin"))).collect();
         self.sh(&format!(
@@ -62,16 +88,30 @@ impl Host {
 
 impl Podman<'_> {
     pub fn call(&self, words: &str) -> Result<Output> {
-        self.host.sh(&format!("env {} podman {words}", self.environment))
+        let (dir, program) = (self.dir.display(), &self.program);
+        let environment =
+            format!("CONTAINERS_CONF={dir}/containers.conf CONTAINERS_STORAGE_CONF={dir}/storage.conf");
+        self.host.sh(&format!("env {environment} {program} {words}"))
     }
 
     pub fn call_ok(&self, words: &str) -> Result<String> {
         self.call(words)?.ok()
     }
 
-    /// Starts a container that sleeps. `flags` are for example `--network my_net`.
+    /// Makes a network of the cluster known to Podman.
+    pub fn add_cluster_network(&self, name: &str) -> Result<()> {
+        let added = if uses_netavark() {
+            self.call(&format!("network create --driver swarm {name}"))
+        } else {
+            self.host
+                .ctl(&format!("network cni-config {name} -o {}/networks/{name}.conflist", self.dir.display()))
+        };
+        added?.ok().map(drop)
+    }
+
+    /// Starts a container that sleeps and may ping. `flags` are for example `--network my_net`.
     pub fn run(&self, name: &str, flags: &str) -> Result<String> {
-        self.call_ok(&format!("run -d --name {name} {flags} {IMAGE} sleep 1000"))
+        self.call_ok(&format!("run -d --cap-add NET_RAW --name {name} {flags} {IMAGE} sleep 1000"))
     }
 
     /// Removes containers. Podman 4 sometimes fails to delete the files of a container with a user namespace at the first attempt
