@@ -148,6 +148,11 @@ impl DockerClient {
         Err(DockerError::refused(head.status, &body))
     }
 
+    pub async fn kill_container(&self, id: &str) -> Result<(), DockerError> {
+        let path = self.path(&format!("/containers/{}/kill", checked_id(id)?));
+        self.transport.request(Method::POST, &path, String::new()).await.map(drop)
+    }
+
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {
         self.post(
             &format!("/containers/{}/rename?name={}", checked_id(id)?, checked_id(name)?),

@@ -264,8 +264,8 @@ fn file_of_the_docker_socket_outlives_a_restart() {
             host.sh(&format!("curl -sf --max-time 20 --unix-socket {socket} http://docker/nodes"))
         };
         asked("/run/mounted")?.ok()?;
-        for command in ["restart swarmd", "kill -s KILL swarmd", "restart swarmd"] {
-            host.systemctl(command)?.ok()?;
+        for command in ["restart swarmd", "kill -s KILL swarmd", "stop swarmd; systemctl start swarmd"] {
+            host.sh(&format!("set -e; systemctl {command}"))?.ok()?;
             eventually("the mounted file is served", || asked("/run/mounted")?.ok())?;
         }
         // A removed file is made again.

@@ -6,7 +6,8 @@ use swarm_tests::{Host, Setup, create_network, eventually, scenario};
 
 /// The engine logs this when it has to wait for a plugin.
 const WAITS_FOR_PLUGIN: [&str; 2] = ["Unable to connect to plugin", "Unable to locate plugin"];
-const ACTIVATE: &str = "curl -sf -X POST --unix-socket /run/docker/plugins/swarmd.sock http://plugin/Plugin.Activate";
+const ACTIVATE: &str =
+    "curl -sf -X POST --unix-socket /run/docker/plugins/swarmd.sock http://plugin/Plugin.Activate";
 
 fn plugin_responds(host: &Host) -> Result<()> {
     eventually("the plugin responds", || host.sh(ACTIVATE)?.ok().map(drop))

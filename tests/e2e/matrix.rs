@@ -53,7 +53,7 @@ fn every_kind_of_endpoint_pings_every_other_by_name() {
         h1.ctl("network create --attachable my_net")?.ok()?;
         let engine = Engine::start_on(h1, w.dir())?;
         let podman = h2.podman()?;
-        h2.ctl(&format!("network cni-config my_net -o {}/my_net.conflist", podman.networks))?.ok()?;
+        podman.add_cluster_network("my_net")?;
         eventually("the engine has the network", || engine.docker("network inspect my_net")?.ok())?;
 
         let flags = "--network my_net";

@@ -29,7 +29,10 @@ fn volume_is_adopted_only_where_its_data_is_and_unused() {
         is_listed("data@h2:node gone")?;
         h1.ctl("volume adopt h1 --from h2")?.refused_naming(&[1], &["has no volume"])?;
 
-        engines[1].run("leftover", "-v data:/data --label com.docker.swarm.node.id=former")?;
+        let flags = "-v data:/data -l com.docker.swarm.node.id=former -l com.docker.swarm.task.name=leftover";
+        engines[1].run("leftover", flags)?;
+        // A user's container that has inherited the labels prevents nothing.
+        engines[1].run("mine", flags)?;
         h2.ctl(&format!("join --token {} {}:2377", h1.token("worker")?, h1.ip))?.ok()?;
         eventually("the leftover container prevents adoption", || {
             h1.ctl("volume adopt h2")?.refused_naming(&[1], &["docker rm -f leftover"])

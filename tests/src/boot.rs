@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd/swarmd.service");
+const SHIPPED_UNITS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd");
 /// Targets that a unit depends on by default. They are empty here.
 const TARGETS: [&str; 4] = ["sysinit.target", "basic.target", "shutdown.target", "network-online.target"];
 
@@ -110,12 +110,11 @@ impl Host {
             fs::write(units.join(target), "[Unit]\nDefaultDependencies=no\n")?;
         }
         if system == System::Unit {
-            let unit = fs::read_to_string(UNIT).context(UNIT)?;
-            ensure!(unit.contains("\nExecStart=/usr/local/bin/swarmd "), "the unit starts something else");
-            fs::write(
-                units.join("swarmd.service"),
-                unit.replace("/usr/local/bin/swarmd", &binary("swarmd")?),
-            )?;
+            for name in ["swarmd.service", "swarmd-standby.service"] {
+                let unit = fs::read_to_string(format!("{SHIPPED_UNITS}/{name}")).context(name)?;
+                ensure!(unit.contains("\nExecStart=/usr/local/bin/swarmd "), "{name} starts something else");
+                fs::write(units.join(name), unit.replace("/usr/local/bin/swarmd", &binary("swarmd")?))?;
+            }
         }
         let log = self.log_path();
         let log = format!("[Service]\nStandardOutput=append:{0}\nStandardError=append:{0}\n", log.display());

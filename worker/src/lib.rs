@@ -18,6 +18,7 @@ mod host;
 mod lifecycle;
 mod live;
 mod mesh;
+mod rule_failures;
 mod sandbox;
 mod service_tasks;
 mod store;
@@ -37,7 +38,7 @@ pub use lifecycle::leave::LeaveOutcome;
 pub use lifecycle::start::Worker;
 pub use swarm_gossip::Verdict;
 pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
-// Sets the mount namespace in which network namespaces get their names, and takes over what systemd has kept.
-pub use swarm_netns::{make_names_in_mounts_of, passed_descriptor};
+// Sets the mount namespace in which network namespaces get their names, takes over what systemd has kept, and mounts sockets into containers.
+pub use swarm_netns::{make_names_in_mounts_of, passed_descriptor, remount_sockets};
 pub use swarm_overlay::esp::PeerState;
 pub use swarm_overlay::{NetworkTraffic, Traffic};

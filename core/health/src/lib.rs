@@ -28,6 +28,7 @@ mod merge;
 mod misconfiguration;
 mod report;
 pub mod sandbox;
+mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
@@ -52,6 +53,7 @@ pub use merge::merge;
 pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
 pub use report::accept_report;
+pub use socket_mount::outdated_socket_mount;
 
 /// The first feature level at which nodes check themselves, and respond to requests from managers.
 pub const QUESTIONS_LEVEL: u32 = 8;

@@ -85,7 +85,7 @@ pub use name::{
     Alias, DnsName, Labels, LabelsError, MAX_LABEL_BYTES, MAX_LABELS, NameError, check_host_name,
     check_label_limits, check_labels, is_dns_label, is_dns_name,
 };
-pub use name_server::{NAME_SERVER, SEARCH_DOMAIN, name_server_for};
+pub use name_server::{NAME_SERVER, NETAVARK_OWNER, SEARCH_DOMAIN, name_server_for};
 pub use network::{
     Driver, HOST_NETWORKS, IpamConfig, Network, NetworkSpec, Scope, SpecError, Subnet, Vni, overlaps,
 };

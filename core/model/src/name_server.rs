@@ -11,6 +11,9 @@ pub const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// plugin's domain before the host's.
 pub const SEARCH_DOMAIN: &str = "swarmd.internal";
 
+/// The first word of the owner of a sandbox that was attached through netavark. The second word is the container's ID.
+pub const NETAVARK_OWNER: &str = "netavark";
+
 /// The address of the name server that a runtime is given together with this interface.
 ///
 /// When Podman disconnects a network, it deletes that network's name server from `resolv.conf`. So each further

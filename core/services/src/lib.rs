@@ -12,6 +12,7 @@ mod document;
 mod engine_errors;
 mod engine_run;
 mod expand;
+mod file_access;
 mod health;
 mod local_image;
 mod login;
@@ -39,6 +40,7 @@ pub use document::{
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
+pub use file_access::{FileAccess, FileOwnerError};
 pub use health::{Health, HealthFacts};
 pub use local_image::LocalImage;
 pub use login::{OtherRegistry, check_login, inherit_login, login_for};

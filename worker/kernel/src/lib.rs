@@ -33,11 +33,12 @@ pub use inspect::lookup::{
 pub use inspect::open_sockets::{OpenSocket, open_sockets};
 pub use inspect::wrong_neighbor::{WrongNeighbour, wrong_neighbour};
 pub use netfilter::conntrack::{
-    conntrack_setting, delete_flows_from, delete_outdated_flows, delete_unanswered,
+    conntrack_setting, delete_bypassing_queries, delete_flows_from, delete_outdated_flows, delete_unanswered,
 };
 pub use netfilter::guard_loader::GuardLoader;
 pub use netfilter::nft::{list as list_rules, load as load_rules};
-pub use netfilter::redirect::PortRedirect;
+pub use netfilter::owned_redirects::OwnedRedirects;
+pub use netfilter::redirect::{LoadedRedirect, PortRedirect};
 pub use netfilter::renewal::ExpiringElement;
 pub use netfilter::rule_trace::RuleTrace;
 pub use netfilter::tables::ensure as ensure_table;

@@ -6,6 +6,7 @@
 use super::engine_server::EngineServer;
 use super::health::LookupHistory;
 use super::message::{ClientQuery, failure};
+use super::podman::AardvarkClient;
 use super::reply::is_final;
 use super::resolvers::{Resolvers, Upstreams};
 use super::upstream::Upstream;
@@ -13,6 +14,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +39,8 @@ pub(crate) enum ForwardTo {
     Host,
     /// The container engine's server in that namespace. The engine decides what it forwards.
     Engine(Arc<EngineServer>),
+    /// Podman's server at this address.
+    Aardvark(Arc<AardvarkClient>, IpAddr),
 }
 
 impl ForwardTo {
@@ -83,6 +87,7 @@ impl Forwarder {
         }
         match forward_to {
             ForwardTo::Host => self.ask_host(query).await,
+            ForwardTo::Aardvark(client, ip) => client.ask(*ip, query).await,
             ForwardTo::Engine(engine) => engine.ask(query.bytes, query.transport, leads_outside).await,
         }
     }

@@ -13,6 +13,7 @@ mod forward;
 pub(crate) mod fuzz;
 mod health;
 mod message;
+pub(crate) mod podman;
 mod pool;
 mod reply;
 mod resolvers;
@@ -35,6 +36,7 @@ pub(crate) struct NameService {
     pub(crate) forwarder: Forwarder,
     pub(crate) queries: Queries,
     pub(crate) engine_names: EngineNames,
+    pub(crate) aardvark: podman::AardvarkConfig,
 }
 
 /// Counts the queries of all sandboxes since the daemon started.

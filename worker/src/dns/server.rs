@@ -4,6 +4,7 @@ use super::NameService;
 use super::engine_names::{EngineNames, SearchedNetwork};
 use super::forward::{ForwardTo, MAX_QUERIES_PER_SANDBOX};
 use super::message::{ClientQuery, QueryAction, Transport, answer_query};
+use super::podman::PodmanNames;
 use super::tcp::{IDLE, read_message, write_message};
 use super::turns::Turns;
 use crate::concurrency::background::BackgroundTasks;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Cap, PendingConnection, PendingConnections};
 use swarm_model::{NAME_SERVER, NetworkId, SandboxId};
-use swarm_overlay::dns::{Order, answer_searched};
+use swarm_overlay::dns::{Kind, Order, answer_searched};
 use swarm_overlay::resolv_conf::SearchFirst;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -41,11 +42,18 @@ pub(crate) struct DnsNetworks {
     engine_order: Arc<ArcSwap<Vec<SearchedNetwork>>>,
     /// From the `resolv.conf` of an engine's container; `None` until the engine has said where that file is.
     search_first: Arc<ArcSwapOption<SearchFirst>>,
+    pub(crate) podman: PodmanNames,
 }
 
 impl DnsNetworks {
     pub(crate) fn new(sandbox: SandboxId) -> Self {
-        Self { sandbox, attached: Arc::default(), engine_order: Arc::default(), search_first: Arc::default() }
+        Self {
+            sandbox,
+            attached: Arc::default(),
+            engine_order: Arc::default(),
+            search_first: Arc::default(),
+            podman: PodmanNames::default(),
+        }
     }
 
     pub(crate) fn set(&self, networks: Vec<NetworkId>) {
@@ -122,6 +130,8 @@ impl Answerer {
     async fn forward(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
         let Context { service, networks, forward_to } = &self.context;
         let leads_outside = service.assignments.zones.lead_outside(&networks.attached.load());
+        let aardvark = networks.podman.forward_to();
+        let forward_to = aardvark.as_ref().unwrap_or(forward_to);
         service.forwarder.ask(query, &self.free_slots, forward_to, leads_outside).await
     }
 
@@ -132,7 +142,7 @@ impl Answerer {
         // Only containers have search domains here: their own, or the host's until the engine has said where their `resolv.conf` is.
         let search =
             is_container.then(|| networks.search_first.load_full().unwrap_or_else(host_search_domains));
-        let action = answer_query(query, transport, |queried_name, kind| {
+        let ask_cluster = |queried_name: &str, kind: Kind| {
             answer_searched(queried_name, search.as_deref().unwrap_or(&SearchFirst::default()), |name| {
                 let turn = || self.turns.next(name, kind);
                 let order = Order { turn: &turn, last: &|node| service.liveness.is_doubted(node) };
@@ -143,6 +153,9 @@ impl Answerer {
                 let may_forward = leads_outside || is_container;
                 (answer, may_forward)
             })
+        };
+        let action = answer_query(query, transport, |name, kind| {
+            networks.podman.answer(name, kind, |name| ask_cluster(name, kind))
         });
         service.queries.count(&action);
         action

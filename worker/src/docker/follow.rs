@@ -11,15 +11,16 @@ use super::restarts::Restarts;
 use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
-use super::{DRIVER, RECHECK, RETRY, offers, reconnect};
+use super::{DRIVER, RECHECK, RETRY, offers, reconnect, standby};
+use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
-use crate::service_tasks::{self, TASK_LABEL, task_networks};
+use crate::service_tasks::{self, task_networks};
 use futures::future::OptionFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::EngineTrouble;
-use swarm_model::{Network, NetworkId, NodeId};
+use swarm_model::{Network, NetworkId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -175,6 +176,8 @@ impl Follower<'_> {
             wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
         let existing = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
         let Plan { remove, create, taken } = plan(&usable, &existing);
+        let has_networks = !create.is_empty() || existing.iter().any(|network| network.driver == DRIVER);
+        standby::note_networks(&self.host.config.state_dir, has_networks);
         let name_conflicts = taken.into_iter().map(|network| EngineTrouble::NameTaken { network });
         let lacks = lacks_esp.unwrap_or_default();
         let encryption_problems = unusable.iter().map(|network| EngineTrouble::CannotEncrypt {
@@ -240,9 +243,7 @@ impl Follower<'_> {
                 false
             }
             ("container", action) => {
-                if let Some(task) = actor.attributes.get(TASK_LABEL) {
-                    self.host.task_board.note_event(task);
-                }
+                self.containers.note_event(&actor.id, action);
                 if action == "die" {
                     self.host.names.engine_names.remove(&actor.id);
                 }
@@ -255,8 +256,11 @@ impl Follower<'_> {
 }
 
 /// Stops and removes the containers of this node's tasks.
-pub(super) async fn remove_tasks(engine: &EngineProcess, node: NodeId) -> Result<(), DockerError> {
-    service_tasks::remove_all(&DockerClient::connect(engine, DEADLINE).await?, node).await
+pub(super) async fn remove_tasks(
+    engine: &EngineProcess,
+    record: &ContainerRecord,
+) -> Result<(), DockerError> {
+    service_tasks::remove_all(&DockerClient::connect(engine, DEADLINE).await?, record).await
 }
 
 /// Disconnects all containers from the cluster's networks, and removes these from the engine. Returns the containers' names.

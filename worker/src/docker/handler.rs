@@ -3,6 +3,7 @@
 use super::call::Call;
 use super::pool::Pool;
 use super::restarts::Restarts;
+use super::task_addresses::{check_join, explain_rejection};
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::sandbox::{self, EndpointRef, WantedEndpoint};
@@ -93,8 +94,10 @@ impl PluginHandler {
     }
 
     async fn give_ipv4(self: &Arc<Self>, pool: Pool, ip: Option<IpAddr>) -> Result<Value, WorkerError> {
-        if let Some(endpoint) = ip.and_then(|ip| sandbox::starting_endpoint(&self.host, pool.network, ip)) {
-            sandbox::hand_out(&self.host, &endpoint).await?;
+        if let Some(ip) = ip
+            && let Some(endpoint) = sandbox::task_endpoint(&self.host, pool.network, ip)
+        {
+            sandbox::hand_out(&self.host, &endpoint, ip).await?;
             return self.answer_ipv4(pool.network, &endpoint).await;
         }
         // A starting engine requests addresses for one container after the other, and answers no other requests in the meantime. So
@@ -106,7 +109,10 @@ impl PluginHandler {
             return Err(WorkerError::Unavailable(no_session_reason));
         }
         let wanted = WantedEndpoint { network: pool.network.to_string(), ip, ..WantedEndpoint::default() };
-        let endpoint = self.reserve(wanted).await?;
+        let endpoint = match self.reserve(wanted).await {
+            Ok(endpoint) => endpoint,
+            Err(e) => return Err(explain_rejection(&self.host, ip, e).await),
+        };
         self.answer_ipv4(pool.network, &endpoint).await
     }
 
@@ -191,6 +197,7 @@ impl PluginHandler {
         {
             return Err(Status::failed_precondition(refusal).into());
         }
+        check_join(&self.host, network, &endpoint).await?;
         let name = sandbox::make_interface(self.host.clone(), endpoint, key).await?;
         // No gateway is returned, so the engine's own bridge leads to the external network and carries the ports
         // published with `-p`.

@@ -16,6 +16,7 @@ use crate::context::health_board::HealthBoard;
 use crate::context::{ClusterLink, HostKernel, Sandboxes, WorkerContext};
 use crate::diagnosis::requests::{Answerer, findings_of};
 use crate::diagnosis::{health, membership};
+use crate::dns::podman::AardvarkConfig;
 use crate::dns::{EngineNames, Forwarder, NameService, Queries};
 use crate::host::{loops, other_firewalls, path_mtu};
 use crate::live::LiveSandboxes;
@@ -64,6 +65,7 @@ impl Worker {
                 forwarder: Forwarder::new(config.resolv_conf.clone()),
                 queries: Queries::default(),
                 engine_names: EngineNames::default(),
+                aardvark: AardvarkConfig::default(),
             };
             let live = LiveSandboxes::new(NetNs::current()?.id(), tasks.stop.clone());
             let host = Arc::new(WorkerContext {

@@ -5,6 +5,7 @@ use super::container::{release_if_unused, watch_arrival};
 use super::end::{end_together, mark_removing};
 use super::files::{RESOLV_CONF, write_files};
 use super::links::unlink;
+use super::podman::serve_podman_names;
 use super::virtual_machine;
 use super::watch::{is_netns_at, watch_process};
 use crate::context::WorkerContext;
@@ -70,6 +71,7 @@ async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, proce
     // A failure is reported and retried.
     let _ = live.serve_names(&host.names, &host.tasks).await;
     live.serve_runtime(sandbox, &host.names, &host.tasks).await;
+    serve_podman_names(host, sandbox.id);
     if sandbox.origin == Origin::Tap {
         virtual_machine::serve_tap(host, sandbox.id);
     }

@@ -6,6 +6,7 @@
 
 mod consent;
 mod containers;
+mod inspection;
 mod log;
 mod networks;
 mod registry;
@@ -17,10 +18,11 @@ mod teardown;
 mod volumes;
 
 pub(crate) use consent::takes_tasks;
+pub(crate) use containers::kill_if_replaced;
+pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
 pub(crate) use registry::resolve_image;
 pub(crate) use secrets_and_configs::keep_removing_files;
-pub(crate) use supervisor::TASK_LABEL;
 pub(crate) use teardown::{remove_all, run_while_member};
 pub(crate) use volumes::find_volumes;

@@ -1,6 +1,6 @@
 //! Prepares, creates and starts the container of a task.
 
-use super::containers::free_container_name;
+use super::containers::create;
 use super::{networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::EngineOffer;
@@ -67,6 +67,8 @@ pub(super) async fn prepare(
     task: &AssignedTask,
 ) -> Result<(), StartError> {
     check_host_access(host, task)?;
+    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
+    template.check_engine(docker.version()).map_err(StartError::refused)?;
     fetch_image(host, docker, task).await
 }
 
@@ -103,7 +105,7 @@ pub(super) async fn start(
     }
     let networks = networks.map_err(StartError::NotYet)?;
     let node = this_host(host, docker);
-    let files = secrets_and_configs::provide(host, task, &node).await?;
+    let files = secrets_and_configs::provide(host, docker, task, &node).await?;
     let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_image(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
@@ -115,8 +117,7 @@ async fn start_container(
     task: &AssignedTask,
     request: &ContainerRequest,
 ) -> Result<String, StartError> {
-    free_container_name(docker, task.id, &request.name).await?;
-    let container = docker.create_container(&request.name, &request.body).await?;
+    let container = create(host, docker, task.id, request).await?;
     let starting = async {
         for (network, endpoint) in &request.more_networks {
             docker.connect_with(network, &container, endpoint).await?;

@@ -15,6 +15,8 @@ pub enum RulePurpose {
     DnsServer(Ipv4Addr),
     /// Sends a container's queries to swarmd instead of the engine.
     DnsTakeover,
+    /// Sends a Podman container's queries to swarmd instead of aardvark-dns.
+    PodmanDns,
     /// The filtered socket on a virtual machine's tap.
     TapServer,
     VirtualIps,
@@ -29,6 +31,7 @@ impl fmt::Display for RulePurpose {
         match self {
             Self::DnsServer(ip) => write!(f, "serve DNS at {ip}"),
             Self::DnsTakeover => f.write_str("take over DNS from the engine"),
+            Self::PodmanDns => f.write_str("take over DNS from Podman"),
             Self::TapServer => f.write_str("serve DHCP and DNS"),
             Self::VirtualIps => f.write_str("load the rules for virtual IPs"),
             Self::Router => f.write_str("load the rules for the routing mesh"),
@@ -64,9 +67,10 @@ impl RuleFailure {
             }
         };
         let (code, severity) = match purpose {
-            RulePurpose::DnsServer(_) | RulePurpose::DnsTakeover | RulePurpose::TapServer => {
-                ("dns-not-served", Severity::Broken)
-            }
+            RulePurpose::DnsServer(_)
+            | RulePurpose::DnsTakeover
+            | RulePurpose::PodmanDns
+            | RulePurpose::TapServer => ("dns-not-served", Severity::Broken),
             RulePurpose::VirtualIps | RulePurpose::Router => ("rules-not-loaded", Severity::Broken),
             RulePurpose::Timeouts | RulePurpose::SourcePorts => ("rules-not-loaded", Severity::Risk),
         };
@@ -92,6 +96,11 @@ fn impact(purpose: RulePurpose, owner: RuleOwner<'_>, place: &str) -> String {
             "Cluster names do not resolve {place}, and the engine may send them to external DNS servers."
         ),
         (RulePurpose::DnsServer(ip), _) => format!("DNS queries to {ip} fail {place}."),
+        (RulePurpose::PodmanDns, _) => {
+            format!(
+                "Cluster names may not resolve {place}, and Podman may send them to external DNS servers."
+            )
+        }
         (RulePurpose::TapServer, _) => format!("DHCP and DNS requests fail {place}."),
         (RulePurpose::VirtualIps, _) => {
             format!("Connections to virtual IPs fail or go to stopped tasks {place}.")

@@ -3,6 +3,7 @@
 mod config;
 mod engine;
 mod file_contents;
+mod file_mounts;
 mod mounts;
 mod security;
 
@@ -23,7 +24,7 @@ use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
 use swarm_model::{AssignedTask, NetworkId, NodeId, Platform, ServicePort};
-use swarm_spec::{EngineTooOld, Field, Mount, MountType, ParseError, Style, TaskTemplate};
+use swarm_spec::{EngineTooOld, Field, Mount, ParseError, Style, TaskTemplate};
 
 /// The paths at which programs expect the engine's socket.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -59,6 +60,8 @@ pub struct ContainerFile {
     pub source: String,
     /// The absolute path in the container.
     pub target: String,
+    /// True if the engine must give it an SELinux label.
+    pub needs_label: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -79,6 +82,8 @@ pub enum RequestError {
     Expand(#[from] FieldError),
     #[error("invalid ContainerSpec.{0}: expected NAME=VALUE without NUL bytes")]
     Env(String),
+    #[error("the Docker engine cannot give {0:?} an SELinux label; use a path without a colon")]
+    CannotLabel(String),
     #[error(transparent)]
     Engine(#[from] EngineTooOld),
 }
@@ -113,7 +118,7 @@ pub fn container_request(
     }
     config.labels.extend(task_labels(task, host, &name));
     redirect_engine_socket(&mut config.host.mounts, host);
-    config.host.mounts.extend(files.iter().map(file_mount));
+    file_mounts::add_file_mounts(&mut config.host, files)?;
     mounts::use_older_forms(&mut config.host, host.api_version);
     publish(&task.host_ports, &mut config);
     let mut endpoints =
@@ -187,11 +192,6 @@ fn redirect_engine_socket(mounts: &mut [Mount], host: &Host) {
             mount.source.clone_from(&host.docker_socket);
         }
     }
-}
-
-fn file_mount(file: &ContainerFile) -> Mount {
-    let (source, target) = (file.source.clone(), file.target.clone());
-    Mount { kind: Some(MountType::Bind), source, target, read_only: true, ..Mount::default() }
 }
 
 /// Publishes ports on this host only.

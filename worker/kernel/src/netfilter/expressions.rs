@@ -5,7 +5,7 @@
 use super::transaction::SetRef;
 use crate::netlink::uapi::*;
 use crate::netlink::wire::Messages;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use swarm_model::Protocol;
 
 /// `include/uapi/linux/netfilter/nf_tables.h`
@@ -76,6 +76,7 @@ pub(super) struct Field {
 impl Field {
     pub(super) const SOURCE: Self = Self { header: nf::NETWORK_HEADER, offset: 12, length: 4 };
     pub(super) const DESTINATION: Self = Self { header: nf::NETWORK_HEADER, offset: 16, length: 4 };
+    pub(super) const DESTINATION_V6: Self = Self { header: nf::NETWORK_HEADER, offset: 24, length: 16 };
     pub(super) const SOURCE_PORT: Self = Self { header: nf::TRANSPORT_HEADER, offset: 0, length: 2 };
     pub(super) const DESTINATION_PORT: Self = Self { header: nf::TRANSPORT_HEADER, offset: 2, length: 2 };
     pub(super) const TCP_FLAGS: Self = Self { header: nf::TRANSPORT_HEADER, offset: 13, length: 1 };
@@ -93,6 +94,7 @@ pub(super) enum Meta {
     Mark = 3,
     InputInterface = 6,
     OutputInterface = 7,
+    Family = 15,
     Protocol = 16,
 }
 
@@ -219,13 +221,18 @@ impl Expressions {
 
     /// Makes the value the flow's destination address.
     pub(super) fn dnat(&mut self) -> &mut Self {
-        self.nat(&[(nf::NAT_ADDRESS_FROM, VALUE)])
+        self.nat(NFT_FAMILY_IPV4, &[(nf::NAT_ADDRESS_FROM, VALUE)])
     }
 
-    pub(super) fn dnat_to(&mut self, target: SocketAddrV4) -> &mut Self {
-        self.load_constant(Data::Address(*target.ip()));
+    pub(super) fn dnat_to(&mut self, target: impl Into<SocketAddr>) -> &mut Self {
+        let target: SocketAddr = target.into();
+        let family = if target.is_ipv4() { NFT_FAMILY_IPV4 } else { NFT_FAMILY_IPV6 };
+        match target.ip() {
+            IpAddr::V4(ip) => self.load_constant(Data::Address(ip)),
+            IpAddr::V6(ip) => self.load_constant(Data::Bytes(&ip.octets())),
+        };
         self.immediate(PORT, Data::Bytes(&target.port().to_be_bytes()));
-        self.nat(&[(nf::NAT_ADDRESS_FROM, VALUE), (nf::NAT_PORT_FROM, PORT)])
+        self.nat(family, &[(nf::NAT_ADDRESS_FROM, VALUE), (nf::NAT_PORT_FROM, PORT)])
     }
 
     pub(super) fn set_timeouts(&mut self, object: &str) -> &mut Self {
@@ -234,9 +241,9 @@ impl Expressions {
         })
     }
 
-    fn nat(&mut self, registers: &[(u16, u32)]) -> &mut Self {
+    fn nat(&mut self, family: u8, registers: &[(u16, u32)]) -> &mut Self {
         self.add("nat", |m| {
-            numbers(m, &[(nf::NAT_TYPE, nf::DNAT), (nf::NAT_FAMILY, NFT_FAMILY_IPV4.into())]);
+            numbers(m, &[(nf::NAT_TYPE, nf::DNAT), (nf::NAT_FAMILY, family.into())]);
             numbers(m, registers);
         })
     }

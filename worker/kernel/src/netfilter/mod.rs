@@ -7,6 +7,7 @@ pub mod filter;
 pub mod guard_loader;
 pub mod guard_sets;
 pub mod nft;
+pub mod owned_redirects;
 pub mod redirect;
 pub mod renewal;
 pub mod rule_trace;

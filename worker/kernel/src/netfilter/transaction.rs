@@ -1,4 +1,5 @@
-//! Builds the netlink messages that create or delete one nftables table of family `ip`, and sends them as one transaction.
+//! Builds the netlink messages that create or delete one nftables table, and sends them as one transaction. The table has
+//! the family `ip` unless a function says otherwise.
 
 use super::expressions::{Data, Expressions, number};
 use super::filter::{begin_batch, end_batch, header};
@@ -17,10 +18,13 @@ mod nf {
     pub const DEL_TABLE: u16 = 2;
     pub const NEW_CHAIN: u16 = 3;
     pub const NEW_RULE: u16 = 6;
+    pub const DEL_RULE: u16 = 8;
     pub const NEW_SET: u16 = 9;
     pub const NEW_OBJECT: u16 = 18;
     /// The first attribute of every message.
     pub const TABLE_NAME: u16 = 1;
+    pub const TABLE_FLAGS: u16 = 2;
+    pub const OWNED: u32 = 2;
     pub const CHAIN_NAME: u16 = 3;
     pub const CHAIN_HOOK: u16 = 4;
     pub const CHAIN_TYPE: u16 = 7;
@@ -72,6 +76,7 @@ const ANONYMOUS: &str = "__map%d";
 
 pub(super) struct Transaction<'t> {
     messages: Messages,
+    family: u8,
     table: &'t str,
     /// How many sets were added. A set's number identifies it within the transaction.
     sets: u32,
@@ -107,13 +112,26 @@ impl<'t> Transaction<'t> {
         transaction.commit("load")
     }
 
+    /// Creates a table of family `inet` that lasts as long as the socket `owner`, or deletes its rules if it exists. `fill` adds its contents.
+    pub(super) fn refill_owned(
+        owner: &mut NetlinkSocket,
+        table: &'t str,
+        fill: impl FnOnce(&mut Self),
+    ) -> Result<(), KernelError> {
+        let mut transaction = Self { family: NFT_FAMILY_INET, ..Self::begin(table) };
+        number(transaction.message(nf::NEW_TABLE, CREATE), nf::TABLE_FLAGS, nf::OWNED);
+        transaction.message(nf::DEL_RULE, 0);
+        fill(&mut transaction);
+        transaction.commit_on(owner, "load")
+    }
+
     /// Deletes the table if it exists.
     pub(super) fn delete(table: &'t str) -> Result<(), KernelError> {
         Self::begin_with_deletion(table).commit("remove")
     }
 
     fn begin(table: &'t str) -> Self {
-        Self { messages: begin_batch(), table, sets: 0 }
+        Self { messages: begin_batch(), family: NFT_FAMILY_IPV4, table, sets: 0 }
     }
 
     /// Creating the table first makes the deletion work if it does not exist.
@@ -129,16 +147,18 @@ impl<'t> Transaction<'t> {
     }
 
     fn commit(self, verb: &str) -> Result<(), KernelError> {
+        self.commit_on(&mut NetlinkSocket::filter()?, verb)
+    }
+
+    fn commit_on(self, socket: &mut NetlinkSocket, verb: &str) -> Result<(), KernelError> {
         let (messages, last) = end_batch(self.messages);
-        let first_failure = NetlinkSocket::filter()?.transact(messages, last)?.into_iter().next();
+        let first_failure = socket.transact(messages, last)?.into_iter().next();
         first_failure
             .map_or(Ok(()), |failure| Err(failure.into_error(format!("{verb} the table {}", self.table))))
     }
 
     fn message(&mut self, kind: u16, flags: u16) -> &mut Messages {
-        self.messages
-            .begin(NFT | kind, flags, &header(NFT_FAMILY_IPV4, 0))
-            .attr_text(nf::TABLE_NAME, self.table)
+        self.messages.begin(NFT | kind, flags, &header(self.family, 0)).attr_text(nf::TABLE_NAME, self.table)
     }
 
     /// Adds a chain. It must be added before the rules and maps that lead to it.

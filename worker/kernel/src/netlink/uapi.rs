@@ -206,6 +206,7 @@ pub const NFT_OBJECT_TIMEOUTS: u32 = 7;
 pub const NFT_FAMILY_INET: u8 = 1;
 pub const NFT_FAMILY_IPV4: u8 = 2;
 pub const NFT_FAMILY_BRIDGE: u8 = 7;
+pub const NFT_FAMILY_IPV6: u8 = 10;
 pub const NFTA_RULE_TABLE: u16 = 1;
 pub const NFTA_RULE_USERDATA: u16 = 7;
 pub const NFTA_ELEMS_TABLE: u16 = 1;

@@ -4,6 +4,7 @@
 
 use super::open::NetlinkScope;
 use super::{announce, entries, fast_path, forwarding, ports};
+use crate::netfilter::translation::load_with_fallback;
 use crate::netfilter::{conntrack, nft};
 use crate::netlink::messages;
 use crate::netlink::query::{addresses, index_of, link_of};
@@ -66,8 +67,9 @@ impl NetlinkScope {
             Act::SetVxlan(vxlan) => self.set_vxlan(vxlan),
             Act::DeleteVxlan => self.delete_vxlan(),
             Act::LoadRules { gateway_settings, allowed, admitted } => {
-                let creation = rules::creation(self.scope, *gateway_settings, allowed, admitted.as_ref());
-                self.load_rules(|removal| nft::replace(removal, &creation))?;
+                let (scope, admitted) = (self.scope, admitted.as_ref());
+                let creation = |form| rules::creation(scope, *gateway_settings, allowed, admitted, form);
+                self.load_rules(|removal| load_with_fallback(|form| nft::replace(removal, &creation(form))))?;
                 if let Some(gateway_settings) = gateway_settings {
                     conntrack::delete_untranslated_flows(gateway_settings.gateway_cidr);
                 }

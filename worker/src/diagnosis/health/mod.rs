@@ -8,6 +8,7 @@ mod encryption;
 mod engine;
 mod host;
 mod sandboxes;
+mod socket_mounts;
 
 pub(crate) use control_ports::check_control_ports;
 pub(crate) use data_path::check_data_path;
@@ -15,6 +16,7 @@ pub(crate) use encryption::check_encryption;
 pub(crate) use engine::check_engine;
 pub(crate) use host::{check_host, first_difference};
 pub(crate) use sandboxes::check_sandboxes;
+pub(crate) use socket_mounts::check_socket_mounts;
 
 use std::time::Duration;
 use swarm_health::NodeRef;
