@@ -1,24 +1,31 @@
 //! The client of the engine's API: one function for each request.
+//!
+//! The engine answers most requests from memory, and those have a deadline. Others wait for a volume plugin, a registry or the lock of a
+//! container. Their duration says nothing about the engine, so pings tell a slow request from an engine that hangs.
+
+pub mod images;
+mod pull;
 
 use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
-    DisconnectContainer, EngineNetwork, EngineVersion, EngineVolume, Event, ImageDetails, PullProgress,
+    DisconnectContainer, EngineNetwork, EngineVersion, EngineVolume, Event,
 };
 use crate::info::EngineInfo;
 use crate::process::EngineProcess;
-use crate::registry::{RegistryImage, resolve_image};
-use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse, request_without_body};
-use hyper::{Method, StatusCode};
+use crate::transport::{DockerError, Lines, Pieces, Target, Transport, parse};
+use hyper::Method;
+use hyper::body::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::timeout;
 
 /// The newest version of the API whose changes are known not to matter here (Docker 29).
-pub const NEWEST: Version = (1, 53);
+pub const NEWEST: Version = (1, 56);
 
 /// The last version that shows the `--mac-address` of a stopped container.
 const SHOWS_CHOSEN_MAC: Version = (1, 51);
@@ -27,8 +34,9 @@ const CONNECTS_WITH_MAC: Version = (1, 54);
 
 pub type Version = (u32, u32);
 
-/// A pull is considered stalled if the registry sends nothing for this long.
-const PULL_SILENCE: Duration = Duration::from_secs(120);
+/// The engine locks a container while it mounts or unmounts its volumes, and gives a plugin up to two minutes for each. The limit keeps
+/// repeated requests about a container that hangs from piling up.
+const LOCK_WAIT: Duration = Duration::from_secs(300);
 
 /// A client of one engine. It uses a version of the API that both know.
 #[derive(Debug, Clone)]
@@ -39,10 +47,11 @@ pub struct DockerClient {
     oldest_offered: Version,
     newest_offered: Version,
     engine_run: Arc<str>,
+    lock_wait: Duration,
 }
 
 impl DockerClient {
-    /// `deadline` applies to each later request, too.
+    /// `deadline` also applies to pings, and to each later request that the engine answers from memory.
     pub async fn connect(engine: &EngineProcess, deadline: Duration) -> Result<Self, DockerError> {
         let transport = Transport { target: Target::Running(Arc::new(engine.clone())), deadline };
         let path = "/version";
@@ -54,7 +63,13 @@ impl DockerClient {
             oldest_offered: parse_version(&offered.oldest).unwrap_or_default(),
             newest_offered: parse_version(&offered.newest).unwrap_or_default(),
             engine_run: engine.run.as_str().into(),
+            lock_wait: LOCK_WAIT,
         })
+    }
+
+    /// Sets how long a request waits for a container or an image that is busy.
+    pub fn with_lock_wait(self, lock_wait: Duration) -> Self {
+        Self { lock_wait, ..self }
     }
 
     /// See [`EngineProcess::run`].
@@ -79,7 +94,7 @@ impl DockerClient {
     pub async fn events(&self, kinds: &[&str]) -> Result<Events, DockerError> {
         let path = self.path(&format!("/events?{}", filter("type", kinds)));
         let lines = self.transport.stream(&path).await?;
-        Ok(Events { path, lines })
+        Ok(Events::new(path, lines))
     }
 
     /// The signal and start events of containers during the last `within`, oldest first. Engines remember a few hundred events.
@@ -108,7 +123,7 @@ impl DockerClient {
     }
 
     pub async fn inspect_container(&self, id: &str) -> Result<ContainerDetails, DockerError> {
-        self.get(&format!("/containers/{}/json", checked_id(id)?)).await
+        self.get_locked(&format!("/containers/{}/json", checked_id(id)?)).await
     }
 
     /// Like [`Self::inspect_container`], and with the container's `--mac-address` even if it is stopped.
@@ -116,8 +131,10 @@ impl DockerClient {
         self.nearest(SHOWS_CHOSEN_MAC).inspect_container(id).await
     }
 
+    /// Has no deadline, because the engine has its own for each volume.
     pub async fn start_container(&self, id: &str) -> Result<(), DockerError> {
-        self.post(&format!("/containers/{}/start", checked_id(id)?), String::new()).await
+        let path = self.path(&format!("/containers/{}/start", checked_id(id)?));
+        self.transport.slow_request(Method::POST, &path, String::new()).await.map(drop)
     }
 
     /// Reads a container's log. `query`: as in the engine's API.
@@ -129,104 +146,33 @@ impl DockerClient {
         self.transport.pieces(&self.path(&format!("/containers/{}/logs?{query}", checked_id(id)?))).await
     }
 
-    /// Returns the container's ID. `body`: as in the engine's API.
+    /// Returns the container's ID. `body`: as in the engine's API. Has no deadline, because the engine creates and fills the volumes.
     pub async fn create_container(&self, name: &str, body: &Value) -> Result<String, DockerError> {
         let path = self.path(&format!("/containers/create?name={}", checked_id(name)?));
-        let response = self.transport.request(Method::POST, &path, body.to_string()).await?;
+        let response = self.transport.slow_request(Method::POST, &path, body.to_string()).await?;
         Ok(parse::<CreatedContainer>(&path, &response)?.id)
     }
 
     /// Stops a container with its own stop signal and timeout, and returns when it has exited. That may take as long as its grace period.
     pub async fn stop_container(&self, id: &str) -> Result<(), DockerError> {
         let path = self.path(&format!("/containers/{}/stop", checked_id(id)?));
-        let (head, body) =
-            self.transport.exchange(request_without_body(Method::POST, &path, None)?).await?.into_parts();
-        // 304: the container has already stopped.
-        if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
-            return Ok(());
-        }
-        Err(DockerError::refused(head.status, &body))
+        self.transport.slow_request(Method::POST, &path, String::new()).await.map(drop)
     }
 
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {
-        self.post(
-            &format!("/containers/{}/rename?name={}", checked_id(id)?, checked_id(name)?),
-            String::new(),
-        )
-        .await
+        let path = format!("/containers/{}/rename?name={}", checked_id(id)?, checked_id(name)?);
+        self.post_locked(&path, String::new()).await
     }
 
     /// Removes a container with its anonymous volumes. A running container is killed.
     pub async fn remove_container(&self, id: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/containers/{}?force=true&v=true", checked_id(id)?));
-        self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
-    }
-
-    /// `None` if the host does not have the image.
-    pub async fn inspect_image(&self, image: &str) -> Result<Option<ImageDetails>, DockerError> {
-        self.find(&format!("/images/{}/json", utf8_percent_encode(image, NON_ALPHANUMERIC))).await
+        let path = format!("/containers/{}?force=true&v=true", checked_id(id)?);
+        self.request_locked(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
     /// `None` if there is no such volume.
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, DockerError> {
         self.find(&format!("/volumes/{}", checked_id(name)?)).await
-    }
-
-    /// `within`: how long the registry may take.
-    pub async fn resolve_image(
-        &self,
-        image: &str,
-        login: Option<&str>,
-        within: Duration,
-    ) -> Result<RegistryImage, DockerError> {
-        resolve_image(&Transport { deadline: within, ..self.transport.clone() }, image, login).await
-    }
-
-    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, DockerError> {
-        match self.get(path).await {
-            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
-            found => found.map(Some),
-        }
-    }
-
-    /// Pulls an image from its registry. `login`: the value of `X-Registry-Auth`. `start_within`: how long the registry may take to begin.
-    pub async fn pull_image(
-        &self,
-        image: &str,
-        login: Option<&str>,
-        start_within: Duration,
-    ) -> Result<(), DockerError> {
-        // Without a tag the engine would pull all tags.
-        let last_segment = image.rsplit('/').next().unwrap_or(image);
-        let has_tag_or_digest = last_segment.contains([':', '@']);
-        let tag = if has_tag_or_digest { "" } else { "&tag=latest" };
-        let image = utf8_percent_encode(image, NON_ALPHANUMERIC);
-        let path = self.path(&format!("/images/create?fromImage={image}{tag}"));
-        let begin_pull = async {
-            let mut lines =
-                self.transport.exchange_lines(request_without_body(Method::POST, &path, login)?).await?;
-            let first_line = lines.next().await?;
-            Ok::<_, DockerError>((lines, first_line))
-        };
-        let (mut lines, mut line) =
-            timeout(start_within, begin_pull).await.map_err(|_| DockerError::Timeout(start_within))??;
-        // The engine responds with 200 before it pulls, so an error arrives as the last line.
-        while let Some(progress) = line {
-            if let Ok(PullProgress { error }) = serde_json::from_slice(&progress)
-                && !error.is_empty()
-            {
-                return Err(DockerError::Refused { status: 500, message: error });
-            }
-            let next = timeout(PULL_SILENCE, lines.next()).await;
-            line = next.map_err(|_| DockerError::Timeout(PULL_SILENCE))??;
-        }
-        Ok(())
-    }
-
-    /// The engine rejects this while a container uses the image.
-    pub async fn remove_image(&self, image: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/images/{}", utf8_percent_encode(image, NON_ALPHANUMERIC)));
-        self.transport.request(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
     pub async fn list_networks(&self) -> Result<Vec<EngineNetwork>, DockerError> {
@@ -244,7 +190,8 @@ impl DockerClient {
     }
 
     pub async fn create_network(&self, network: &CreateNetwork) -> Result<(), DockerError> {
-        self.post("/networks/create", json!(network).to_string()).await
+        let path = self.path("/networks/create");
+        self.transport.request(Method::POST, &path, json!(network).to_string()).await.map(drop)
     }
 
     pub async fn connect_container(
@@ -253,7 +200,7 @@ impl DockerClient {
         container: &ConnectContainer,
     ) -> Result<(), DockerError> {
         let path = format!("/networks/{}/connect", checked_id(network)?);
-        self.nearest(CONNECTS_WITH_MAC).post(&path, json!(container).to_string()).await
+        self.nearest(CONNECTS_WITH_MAC).post_locked(&path, json!(container).to_string()).await
     }
 
     /// False if the engine ignores the MAC address in [`Self::connect_container`].
@@ -269,7 +216,7 @@ impl DockerClient {
         endpoint: &Value,
     ) -> Result<(), DockerError> {
         let body = json!({ "Container": container, "EndpointConfig": endpoint });
-        self.post(&format!("/networks/{}/connect", checked_id(network)?), body.to_string()).await
+        self.post_locked(&format!("/networks/{}/connect", checked_id(network)?), body.to_string()).await
     }
 
     pub async fn disconnect_container(
@@ -277,8 +224,11 @@ impl DockerClient {
         network: &str,
         container: &DisconnectContainer,
     ) -> Result<(), DockerError> {
-        self.post(&format!("/networks/{}/disconnect", checked_id(network)?), json!(container).to_string())
-            .await
+        self.post_locked(
+            &format!("/networks/{}/disconnect", checked_id(network)?),
+            json!(container).to_string(),
+        )
+        .await
     }
 
     pub async fn remove_network(&self, id: &str) -> Result<(), DockerError> {
@@ -297,8 +247,27 @@ impl DockerClient {
         self.get::<Option<Vec<T>>>(path).await.map(Option::unwrap_or_default)
     }
 
-    async fn post(&self, path: &str, body: String) -> Result<(), DockerError> {
-        self.transport.request(Method::POST, &self.path(path), body).await.map(drop)
+    /// Sends a request that has to wait while its object is busy.
+    async fn request_locked(&self, method: Method, path: &str, body: String) -> Result<Bytes, DockerError> {
+        let path = self.path(path);
+        let response = timeout(self.lock_wait, self.transport.slow_request(method, &path, body)).await;
+        response.map_err(|_| DockerError::Timeout(self.lock_wait))?
+    }
+
+    async fn get_locked<T: DeserializeOwned>(&self, path: &str) -> Result<T, DockerError> {
+        let response = self.request_locked(Method::GET, path, String::new()).await?;
+        parse(&self.path(path), &response)
+    }
+
+    async fn post_locked(&self, path: &str, body: String) -> Result<(), DockerError> {
+        self.request_locked(Method::POST, path, body).await.map(drop)
+    }
+
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, DockerError> {
+        match self.get_locked(path).await {
+            Err(DockerError::Refused { status: 404, .. }) => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     fn path(&self, path: &str) -> String {
@@ -307,14 +276,19 @@ impl DockerClient {
     }
 }
 
-pub struct Events {
+pub struct Events<E = Event> {
     path: String,
     lines: Lines,
+    event: PhantomData<E>,
 }
 
-impl Events {
+impl<E: DeserializeOwned> Events<E> {
+    fn new(path: String, lines: Lines) -> Self {
+        Self { path, lines, event: PhantomData }
+    }
+
     /// `None` when the engine has ended the stream. Canceling the wait loses nothing.
-    pub async fn next(&mut self) -> Result<Option<Event>, DockerError> {
+    pub async fn next(&mut self) -> Result<Option<E>, DockerError> {
         while let Some(line) = self.lines.next().await? {
             if !line.trim_ascii().is_empty() {
                 return parse(&self.path, &line).map(Some);
@@ -359,7 +333,8 @@ fn chosen_version_is_one_that_the_engine_has() {
     };
     assert_eq!(choose("1.41", "1.12"), Some((1, 41)));
     assert_eq!(choose("1.41", ""), Some((1, 41)));
-    assert_eq!(choose("1.54", "1.44"), Some(NEWEST));
+    assert_eq!(choose("1.56", "1.44"), Some((1, 56)));
+    assert_eq!(choose("1.99", "1.44"), Some(NEWEST));
     assert_eq!(choose("1.99", "1.60"), Some((1, 60)));
     assert_eq!(choose("", "1.44"), None);
 }

@@ -62,6 +62,16 @@ impl DockerError {
         matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
     }
 
+    /// True if a pull has failed because of the image, its registry or the disk, and not because the engine is unavailable.
+    pub fn is_pull_failure(&self) -> bool {
+        matches!(self, Self::Refused { .. } | Self::Stalled { .. } | Self::Invalid(_))
+    }
+
+    pub fn is_out_of_space(&self) -> bool {
+        let phrases = ["no space left on device", "disk quota exceeded"];
+        matches!(self, Self::Refused { message, .. } if phrases.iter().any(|phrase| message.contains(phrase)))
+    }
+
     /// True if a registry rejected a pull because credentials are missing or wrong.
     pub fn needs_registry_login(&self) -> bool {
         let text = self.to_string().to_ascii_lowercase();

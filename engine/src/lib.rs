@@ -4,6 +4,7 @@
 
 pub mod api;
 pub mod client;
+pub mod disk;
 pub mod failure;
 pub mod info;
 pub mod log;

@@ -3,6 +3,7 @@
 use crate::transport::{DockerError, Transport, parse, request_without_body};
 use hyper::Method;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 /// The image that a tag points to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +31,7 @@ struct Descriptor {
     digest: String,
 }
 
-/// `login` is the value of `X-Registry-Auth`.
+/// `login` is the value of `X-Registry-Auth`. The registry has the time of the transport's deadline.
 pub async fn resolve_image(
     transport: &Transport,
     image: &str,
@@ -43,7 +44,10 @@ pub async fn resolve_image(
         return Err(DockerError::Invalid(image.to_owned()));
     }
     let path = format!("/distribution/{image}/json");
-    let response = transport.exchange(request_without_body(Method::GET, &path, login)?).await?;
+    let exchange = transport.exchange(request_without_body(Method::GET, &path, login)?);
+    let response = timeout(transport.deadline, exchange)
+        .await
+        .map_err(|_| DockerError::Timeout(transport.deadline))??;
     if !response.status().is_success() {
         return Err(DockerError::refused(response.status(), response.body()));
     }

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::UnixStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::bytes::BytesMut;
 use tokio_util::codec::{AnyDelimiterCodec, Decoder};
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +25,8 @@ pub const MAX_ANSWER: usize = 64 << 20;
 pub const MAX_LINE: usize = 1 << 20;
 /// The length limit of an error message shown to operators, in characters.
 const MAX_MESSAGE: usize = 2000;
+/// How often the engine is pinged during a slow request, in relation to the deadline.
+const PINGS_PER_DEADLINE: u32 = 3;
 
 /// Why a request to the engine failed.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +39,9 @@ pub enum DockerError {
     Http(#[from] hyper::Error),
     #[error("the engine did not respond within {0:?}")]
     Timeout(Duration),
+    /// A pull has made no progress.
+    #[error("{cause} for {silence:?}")]
+    Stalled { cause: &'static str, silence: Duration },
     /// The engine's own message.
     #[error("the engine returned status {status}: {message}")]
     Refused { status: u16, message: String },
@@ -90,6 +95,38 @@ impl Transport {
         timeout(self.deadline, response).await.map_err(|_| DockerError::Timeout(self.deadline))?
     }
 
+    /// Like [`Self::request`], but waits for as long as the engine responds to pings.
+    pub(crate) async fn slow_request(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<Bytes, DockerError> {
+        self.while_alive(async { self.send(method, path, body).await?.read().await }).await
+    }
+
+    /// Runs `work` until it finishes, or until the engine hangs or stops.
+    pub(crate) async fn while_alive<T>(
+        &self,
+        work: impl Future<Output = Result<T, DockerError>>,
+    ) -> Result<T, DockerError> {
+        tokio::select! {
+            result = work => result,
+            error = self.ping_until_lost() => Err(error),
+        }
+    }
+
+    async fn ping_until_lost(&self) -> DockerError {
+        loop {
+            sleep(self.deadline / PINGS_PER_DEADLINE).await;
+            // Other errors, such as a lack of file descriptors, do not mean that the engine is gone.
+            let pinged = self.request(Method::GET, "/_ping", String::new()).await;
+            if let Err(error @ (DockerError::Timeout(_) | DockerError::Stopped)) = pinged {
+                return error;
+            }
+        }
+    }
+
     /// Returns the response line by line, for as long as the engine sends.
     pub async fn stream(&self, path: &str) -> Result<Lines, DockerError> {
         Ok(Lines::new(self.open(path).await?))
@@ -130,7 +167,7 @@ impl Transport {
         let request = request.body(Full::<Bytes>::from(body));
         let request = request.map_err(|_| DockerError::Invalid(path.to_owned()))?;
         let (head, response) = self.begin(request).await?;
-        // The engine responds with 304 if it is asked to start a container that already runs.
+        // The engine responds with 304 if it is asked to start a running container, or to stop a stopped one.
         if head.status.is_success() || head.status == StatusCode::NOT_MODIFIED {
             return Ok(response);
         }

@@ -129,6 +129,45 @@ async fn hanging_engine_is_a_timeout() {
     assert!(matches!(client.events(&[]).await, Err(DockerError::Timeout(_))));
 }
 
+/// A response after a silence of 200 pauses.
+fn late(answer: Answer) -> Answer {
+    std::iter::repeat_n(String::new(), 200).chain(answer).collect()
+}
+
+#[tokio::test]
+async fn slow_container_outlives_the_deadline_while_the_engine_responds_to_pings() {
+    let done = || whole("204 No Content", "");
+    let answers = [whole("201 Created", r#"{"Id":"a"}"#), done(), whole("200 OK", "{}"), done()];
+    let engine = MockEngine::start(answers.map(late).into());
+    let client = engine.client(PAUSE * 100).await;
+    assert_eq!(client.create_container("web", &json!({})).await.unwrap(), "a");
+    client.start_container("a").await.unwrap();
+    client.inspect_container("a").await.unwrap();
+    client.remove_container("a").await.unwrap();
+}
+
+#[tokio::test]
+async fn slow_request_times_out_when_the_engine_freezes() {
+    let engine = MockEngine::start(vec![Answer::new(); 3]);
+    let client = engine.client(PAUSE * 50).await;
+    engine.freeze();
+    assert!(matches!(client.start_container("a").await, Err(DockerError::Timeout(_))));
+    assert!(matches!(client.stop_container("a").await, Err(DockerError::Timeout(_))));
+    assert!(matches!(client.pull_image("app", None, None).await, Err(DockerError::Timeout(_))));
+}
+
+#[tokio::test]
+async fn waits_for_a_lock_or_a_registry_have_their_own_limits() {
+    let engine = MockEngine::start(vec![Answer::new(); 3]);
+    let client = engine.client(DEADLINE).await.with_lock_wait(PAUSE);
+    let inspected = client.inspect_container("a").await;
+    assert!(matches!(inspected, Err(DockerError::Timeout(limit)) if limit == PAUSE), "{inspected:?}");
+    let resolved = client.resolve_image("app", None, PAUSE).await;
+    assert!(matches!(resolved, Err(DockerError::Timeout(limit)) if limit == PAUSE), "{resolved:?}");
+    let error = client.pull_image("app", None, Some(PAUSE)).await.unwrap_err();
+    assert_eq!(error.to_string(), "the registry did not respond for 5ms");
+}
+
 #[tokio::test]
 async fn invalid_json_and_truncated_responses_are_errors() {
     let cut = vec!["HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n{".to_owned()];

@@ -4,6 +4,7 @@
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::process::EngineSearch;
@@ -11,6 +12,7 @@ use swarm_netns::NetNs;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub const DEADLINE: Duration = Duration::from_secs(20);
@@ -23,12 +25,13 @@ pub type Answer = Vec<String>;
 pub struct MockEngine {
     dir: TempDir,
     pub requests: Arc<Mutex<Vec<String>>>,
+    is_frozen: Arc<AtomicBool>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl MockEngine {
     /// Answers the first connection with the engine's version, and each later connection with the next of these responses. A connection is
-    /// accepted only after the client has closed the one before.
+    /// answered only after the client has closed the one before. Pings are answered at once, and are not recorded.
     pub fn start(answers: Vec<Answer>) -> Self {
         Self::with_version("1.41", answers)
     }
@@ -40,10 +43,12 @@ impl MockEngine {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let seen = requests.clone();
         let version = whole("200 OK", &format!(r#"{{"ApiVersion":"{newest}","MinAPIVersion":"1.12"}}"#));
-        let serving = async move {
+        let is_frozen = Arc::new(AtomicBool::new(false));
+        let (accepted, mut waiting) = mpsc::channel::<(UnixStream, String)>(1);
+        let accepting = accept(listener, accepted, is_frozen.clone());
+        let answering = async move {
             for answer in std::iter::once(version).chain(answers) {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let request = read_request(&mut stream).await;
+                let (mut stream, request) = waiting.recv().await.unwrap();
                 seen.lock().push(request);
                 for piece in answer {
                     // A client that has read enough closes the connection.
@@ -53,7 +58,18 @@ impl MockEngine {
                 let _ = stream.read_to_end(&mut Vec::new()).await;
             }
         };
-        Self { dir, requests, _task: AbortOnDropHandle::new(tokio::spawn(serving)) }
+        let serving = async move {
+            tokio::select! {
+                () = accepting => {}
+                () = answering => {}
+            }
+        };
+        Self { dir, requests, is_frozen, _task: AbortOnDropHandle::new(tokio::spawn(serving)) }
+    }
+
+    /// Stops answering pings.
+    pub fn freeze(&self) {
+        self.is_frozen.store(true, Ordering::SeqCst);
     }
 
     pub fn socket(&self) -> PathBuf {
@@ -71,18 +87,37 @@ impl MockEngine {
     }
 }
 
-async fn read_request(stream: &mut UnixStream) -> String {
+/// Answers pings, and passes on all other requests.
+async fn accept(
+    listener: UnixListener,
+    accepted: mpsc::Sender<(UnixStream, String)>,
+    is_frozen: Arc<AtomicBool>,
+) {
+    loop {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let Some(request) = read_request(&mut stream).await else { continue };
+        if !request.starts_with("GET /_ping ") {
+            let _ = accepted.send((stream, request)).await;
+        } else if is_frozen.load(Ordering::SeqCst) {
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        } else {
+            let _ = stream.write_all(whole("200 OK", "OK").concat().as_bytes()).await;
+        }
+    }
+}
+
+/// `None` if the client closes the connection first.
+async fn read_request(stream: &mut UnixStream) -> Option<String> {
     let mut request = String::new();
     loop {
         if let Some((head, body)) = request.split_once("\r\n\r\n") {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             if body.len() >= length.map_or(0, |length| length.parse().unwrap()) {
-                return request;
+                return Some(request);
             }
         }
         let mut buffer = [0; 4096];
-        let read = stream.read(&mut buffer).await.unwrap();
-        assert!(read > 0, "the client closed the connection before its request was complete: {request}");
+        let read = stream.read(&mut buffer).await.ok().filter(|read| *read > 0)?;
         request.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
     }
 }
