@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 /// Longer than a manager waits for a registry.
-const DEADLINE: Duration = Duration::from_secs(45);
+const DEADLINE: Duration = Duration::from_secs(70);
 const MAX_PARALLEL_LOOKUPS: usize = 8;
 
 /// An image to look up.
@@ -122,7 +122,7 @@ async fn resolve(client: &Client, image: &str, lookup: &Lookup) -> Result<v1::Im
         return Ok(resolution);
     }
     Ok(match docker_socket(client).await? {
-        Some(socket) => resolve_on_this_host(&socket, &request).await,
+        Some(socket) => resolve_on_this_host(&Transport { deadline: DEADLINE, ..socket }, &request).await,
         None => unresolved("the manager runs an older release, which cannot look it up".into(), false),
     })
 }

@@ -8,8 +8,8 @@ use swarm_services::{check_login, login_for};
 use swarm_state::State;
 use tonic::Status;
 
-/// How long a registry may take.
-const REGISTRY_DEADLINE_MS: u64 = 30_000;
+/// How long a registry may take. The engine itself gives up on an unreachable one sooner, and its error says more.
+const REGISTRY_DEADLINE_MS: u64 = 55_000;
 /// How many other nodes are asked, one after the other, if this host has no engine.
 const MAX_OTHER_NODES: usize = 3;
 
