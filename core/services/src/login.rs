@@ -29,6 +29,17 @@ pub fn check_login(login: &RegistryLogin, image: &str) -> Result<(), OtherRegist
     }
 }
 
+/// Like [`check_login`], for any image of a task. A login that names no registry is for the image of the task's container.
+pub fn check_task_login(
+    login: &RegistryLogin,
+    task: &TaskTemplate,
+    image: &str,
+) -> Result<(), OtherRegistry> {
+    let login = named_registry(login).unwrap_or_else(|| Registry::of_image(&task.container.image));
+    let image = Registry::of_image(image);
+    if login == image { Ok(()) } else { Err(OtherRegistry { login, image }) }
+}
+
 /// The form in which a client's login for this image is stored.
 pub(crate) fn bind_login(login: RegistryLogin, image: &str) -> Result<RegistryLogin, OtherRegistry> {
     check_login(&login, image)?;
@@ -151,6 +162,15 @@ mod tests {
     fn update_back_to_a_registry_gets_its_earlier_login() {
         let [a, b] = ["a.example", "b.example"].map(|host| spec(&format!("{host}/app"), Some(login(host))));
         assert_eq!(updated(&b, &[a], "a.example/app"), (Some(login("a.example")), false));
+    }
+
+    #[test]
+    fn login_is_not_sent_to_the_registry_of_a_mounted_image() {
+        let task = TaskTemplate::parse(r#"{"ContainerSpec":{"Image":"a.example/app"}}"#).unwrap();
+        for login in [login("a.example"), login("")] {
+            let is_sent = |image: &str| check_task_login(&login, &task, image).is_ok();
+            assert_eq!(["a.example/data", "b.example/data"].map(is_sent), [true, false]);
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Follows one engine while it runs: gives it the cluster's networks, and updates its containers.
 
 use super::api::{CreateNetwork, DisconnectContainer, EngineNetwork, Event};
-use super::client::DockerClient;
+use super::client::{DockerClient, Events};
 use super::containers::Containers;
 use super::health::LONGEST_STOP;
 use super::names::DEFAULT_NETWORK;
@@ -14,17 +14,16 @@ use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY, offers, reconnect};
 use crate::context::WorkerContext;
 use crate::service_tasks::{self, TASK_LABEL, task_networks};
-use futures::future::OptionFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::EngineTrouble;
 use swarm_model::{Network, NetworkId, NodeId};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long to wait for each answer of the engine.
+/// How long the engine may take for a ping, and for a request that it answers from memory.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The engine keeps a network for this time after its last task. Usually the next task comes soon, as in an update.
 const KEPT_AFTER_TASK: Duration = Duration::from_secs(15);
@@ -59,10 +58,10 @@ async fn serve(
     host: &Arc<WorkerContext>,
     engine: &EngineProcess,
     restarts: &Restarts,
-    mut offered: watch::Receiver<Option<Vec<Network>>>,
+    offered: watch::Receiver<Option<Vec<Network>>>,
 ) -> Result<(), DockerError> {
     let docker = DockerClient::connect(engine, DEADLINE).await?;
-    let mut events = docker.events(&["network", "container"]).await?;
+    let events = docker.events(&["network", "container"]).await?;
     restarts.set_engine(Some(docker.clone()));
     tracing::info!(
         "providing the cluster's attachable networks to the Docker engine at {}",
@@ -70,7 +69,15 @@ async fn serve(
     );
     let (containers, swarm_leave) = (Containers::new(host, &docker), SwarmLeave::default());
     let kept = BTreeMap::new();
-    let mut follower = Follower { host, docker: docker.clone(), containers, swarm_leave, kept };
+    let networks_synced = &Notify::new();
+    let follower = Follower {
+        host,
+        docker: docker.clone(),
+        containers: &containers,
+        swarm_leave,
+        kept,
+        networks_synced,
+    };
     // Some containers may have been told to stop while this daemon was not reading the engine's events.
     match docker.past_signals(LONGEST_STOP).await {
         Ok(events) => events.iter().for_each(|Event { action, actor, .. }| {
@@ -78,15 +85,28 @@ async fn serve(
         }),
         Err(e) => tracing::debug!("cannot get the stopping containers from the Docker engine: {e}"),
     }
-    let mut refusals = host.engine.refusals.subscribe();
-    let mut wanted_check = host.engine.wanted_check.subscribe();
-    // When to next sync the networks, check all containers, and start failed ones (`None`: none has failed).
-    let mut networks_at = Instant::now();
-    let mut check_at = Instant::now();
-    let mut start_at = Some(Instant::now());
-    let mut networks_pause = RetryPause::default();
     let supervisor = service_tasks::run_while_member(host.clone(), docker.clone());
     let _supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
+    // Starting a container or removing an image can take minutes, which must not delay events.
+    tokio::select! {
+        ended = follow_changes(follower, events, offered) => ended,
+        ended = reconnect::revive_stopped(host, &docker, &containers, networks_synced) => ended,
+        ended = host.task_board.images.keep_clean(&docker, host.as_ref()) => ended,
+    }
+}
+
+/// Handles the engine's events, and keeps its networks and the names of its containers up to date.
+async fn follow_changes(
+    mut follower: Follower<'_>,
+    mut events: Events,
+    mut offered: watch::Receiver<Option<Vec<Network>>>,
+) -> Result<(), DockerError> {
+    let host = follower.host;
+    let mut wanted_check = host.engine.wanted_check.subscribe();
+    // When to next sync the networks, and check all containers.
+    let mut networks_at = Instant::now();
+    let mut check_at = Instant::now();
+    let mut networks_pause = RetryPause::default();
     let (mut revisions, mut task_network_ids) =
         (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
     loop {
@@ -107,13 +127,6 @@ async fn serve(
                 let is_done = follower.containers.check_all().await?;
                 let pause = if is_done { RECHECK } else { RETRY };
                 check_at = Instant::now() + pause;
-            }
-            Some(()) = OptionFuture::from(start_at.map(sleep_until)) => {
-                start_at = follower.containers.start_failed().await?.map(|pause| Instant::now() + pause);
-            }
-            Ok(()) = refusals.changed() => {
-                let retry_at = Instant::now() + *refusals.borrow_and_update();
-                start_at = Some(start_at.map_or(retry_at, |next| next.min(retry_at)));
             }
             Ok(()) = offered.changed() => networks_at = Instant::now(),
             Ok(()) = wanted_check.changed() => {
@@ -137,10 +150,11 @@ async fn serve(
 struct Follower<'h> {
     host: &'h Arc<WorkerContext>,
     docker: DockerClient,
-    containers: Containers,
+    containers: &'h Containers,
     swarm_leave: SwarmLeave,
     /// The networks that tasks have needed, and until when the engine keeps them.
     kept: BTreeMap<NetworkId, Instant>,
+    networks_synced: &'h Notify,
 }
 
 impl Follower<'_> {
@@ -202,7 +216,7 @@ impl Follower<'_> {
             }
         }
         self.host.engine.set_troubles(troubles);
-        reconnect::reconnect_stopped(&self.docker).await?;
+        self.networks_synced.notify_one();
         self.swarm_leave.reconnect(&self.docker).await?;
         Ok(is_done)
     }
@@ -256,7 +270,9 @@ impl Follower<'_> {
 
 /// Stops and removes the containers of this node's tasks.
 pub(super) async fn remove_tasks(engine: &EngineProcess, node: NodeId) -> Result<(), DockerError> {
-    service_tasks::remove_all(&DockerClient::connect(engine, DEADLINE).await?, node).await
+    // A container that hangs must not keep the host in the cluster. The engine completes a removal that has timed out.
+    let docker = DockerClient::connect(engine, DEADLINE).await?.with_lock_wait(DEADLINE);
+    service_tasks::remove_all(&docker, node).await
 }
 
 /// Disconnects all containers from the cluster's networks, and removes these from the engine. Returns the containers' names.

@@ -4,11 +4,40 @@
 use super::DRIVER;
 use super::api::{ContainerDetails, ContainerSummary, EngineNetwork};
 use super::client::DockerClient;
+use super::containers::Containers;
 use super::swarm_leave::connect;
 use super::transport::DockerError;
+use crate::context::WorkerContext;
+use futures::future::OptionFuture;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+/// Reconnects such containers after each sync of the networks, and starts those that the plugin had to refuse. Returns only an error.
+pub(super) async fn revive_stopped(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    containers: &Containers,
+    networks_synced: &Notify,
+) -> Result<(), DockerError> {
+    let mut refusals = host.engine.refusals.subscribe();
+    // `None` if no container has failed to start.
+    let mut start_at = Some(Instant::now());
+    loop {
+        tokio::select! {
+            () = networks_synced.notified() => reconnect_stopped(docker).await?,
+            Some(()) = OptionFuture::from(start_at.map(sleep_until)) => {
+                start_at = containers.start_failed().await?.map(|pause| Instant::now() + pause);
+            }
+            Ok(()) = refusals.changed() => {
+                let retry_at = Instant::now() + *refusals.borrow_and_update();
+                start_at = Some(start_at.map_or(retry_at, |next| next.min(retry_at)));
+            }
+        }
+    }
+}
 
 /// Connects each such container to the new network of the same name, and starts it if it should be running.
-pub(super) async fn reconnect_stopped(docker: &DockerClient) -> Result<(), DockerError> {
+async fn reconnect_stopped(docker: &DockerClient) -> Result<(), DockerError> {
     let networks = docker.list_networks().await?;
     let stopped = docker.all_containers("status", &["created", "exited"]).await?;
     for (container, network) in outdated(&stopped, &networks) {

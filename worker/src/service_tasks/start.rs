@@ -3,16 +3,19 @@
 use super::containers::free_container_name;
 use super::{networks, secrets_and_configs};
 use crate::WorkerError;
-use crate::cluster::task_board::EngineOffer;
+use crate::cluster::task_board::{EngineOffer, ImageRequest, NeededImages};
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform};
-use swarm_services::{ContainerRequest, Host, TaskTemplate, check_login, container_request};
+use swarm_services::{
+    ContainerRequest, Host, OtherRegistry, TaskTemplate, check_task_login, container_request,
+};
 
 /// After this time a starting container returns its permit, so that the next one can start.
 const LONGEST_TURN: Duration = Duration::from_secs(5);
@@ -67,25 +70,63 @@ pub(super) async fn prepare(
     task: &AssignedTask,
 ) -> Result<(), StartError> {
     check_host_access(host, task)?;
-    fetch_image(host, docker, task).await
+    fetch_images(host, docker, task).await
 }
 
-async fn fetch_image(
+async fn fetch_images(
     host: &WorkerContext,
     docker: &DockerClient,
     task: &AssignedTask,
 ) -> Result<(), StartError> {
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
-    let image = template.container.image.as_str();
-    let other_registry = task.login.as_ref().and_then(|login| check_login(login, image).err());
-    // A login is never sent to a registry that it is not meant for.
-    let login = if other_registry.is_some() { None } else { task.login.as_deref() };
-    host.task_board.images.fetch(docker, (image, template.force_update), login).await.map_err(|e| {
-        let failure =
-            if e.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
-        let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
-        StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({}){hint}", e.reason()))
-    })
+    let is_first_fetch = task.status.container.is_empty() && !task.status.is_prepared;
+    let mut warnings = Vec::new();
+    let images: Vec<&str> = template.images().collect();
+    for name in images {
+        let other_registry =
+            task.login.as_ref().and_then(|login| check_task_login(login, &template, name).err());
+        // A login is never sent to a registry that it is not meant for.
+        let login = if other_registry.is_some() { None } else { task.login.as_deref() };
+        let (service, force_update) = (task.service, template.force_update);
+        let request = ImageRequest { name, login, service, force_update, is_first_fetch };
+        let fetched = host.task_board.images.fetch(docker, &request, host).await;
+        warnings.extend(fetched.map_err(|e| pull_failure(name, e, other_registry))?);
+    }
+    if is_first_fetch {
+        host.task_board.with(task.id, |known| known.image_warning = warnings.join("; "));
+    }
+    Ok(())
+}
+
+fn pull_failure(image: &str, error: DockerError, other_registry: Option<OtherRegistry>) -> StartError {
+    if !error.is_pull_failure() {
+        return StartError::Engine(error);
+    }
+    let failure =
+        if error.needs_registry_login() { FailureReason::RegistryLogin } else { FailureReason::ImagePull };
+    let hint = other_registry.map(|other| format!("; {other}")).unwrap_or_default();
+    StartError::Refused(failure, format!("{NO_IMAGE}: {image} ({}){hint}", error.reason()))
+}
+
+impl NeededImages for WorkerContext {
+    fn needed_images(&self) -> Option<BTreeSet<String>> {
+        // An assignment read from disk may lack tasks.
+        if !self.cluster.assignments.is_from_manager() {
+            return None;
+        }
+        self.cluster.assignments.read(|assigned| {
+            let mut needed = BTreeSet::new();
+            for task in assigned.tasks.values() {
+                match TaskTemplate::parse(&task.template) {
+                    Ok(template) => needed.extend(template.images().map(str::to_owned)),
+                    // A locked manager lacks the specs of its tasks.
+                    Err(_) if task.wanted && task.template.is_empty() => return None,
+                    Err(_) => {}
+                }
+            }
+            Some(needed)
+        })
+    }
 }
 
 /// Makes a new container, starts it and returns its id. The one before it is kept for its output.
@@ -105,7 +146,7 @@ pub(super) async fn start(
     let node = this_host(host, docker);
     let files = secrets_and_configs::provide(host, task, &node).await?;
     let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
-    fetch_image(host, docker, task).await?;
+    fetch_images(host, docker, task).await?;
     in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
 }
 

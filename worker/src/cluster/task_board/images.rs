@@ -1,182 +1,175 @@
-//! Makes sure that the image of a task is on this host, and removes those that no task needs anymore.
+//! Makes sure that the images of a task are on this host, and removes those that no task needs anymore.
 
+mod cleanup;
+mod disk;
+mod own_pulls;
+mod record;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use cleanup::NeededImages;
+
+use crate::store::now_ms;
+use cleanup::Urgency;
+use disk::Disk;
+use own_pulls::OwnPulls;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use record::Record;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_engine::api::ImageDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::RegistryLogin;
-use swarm_services::LocalImage;
+use swarm_model::{RegistryLogin, ServiceId};
+use swarm_services::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, canonical_image};
 
-/// How long to wait for a registry to begin its answer when checking for a newer version of a local image. This is short: the client could
-/// not reach the registry either when it created the service. Otherwise the image would have a digest, and would not be pulled again.
-const REFRESH_WAIT: Duration = Duration::from_millis(500);
-/// How long to wait for a registry to begin its answer when the image is not on this host.
-const REGISTRY_WAIT: Duration = Duration::from_secs(60);
 /// The minimum time between two checks for a newer version of an image, unless an update is forced.
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(crate) struct Images {
-    /// By image. The inner lock is held during a pull, so one image is never pulled twice at a time.
-    checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Checks>>>>,
-    /// The images that this node has pulled for tasks. Others belong to the host's users, and are never removed.
-    pulled: Mutex<Pulled>,
-    /// Has a line `NAME ID` for each pulled image. Older releases write only the name.
-    file: PathBuf,
+    /// By canonical name. The inner lock is held during a pull, so one image is never pulled twice at a time.
+    checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Check>>>>>,
+    own_pulls: OwnPulls,
+    record: Record,
+    disk: Disk,
+    /// Held from the decision to remove an image until it is gone.
+    removal: tokio::sync::Mutex<()>,
 }
 
-#[derive(Default)]
-struct Checks {
-    /// When the registry was last asked for a newer version.
-    last: Option<Instant>,
-    /// The `ForceUpdate` of the tasks so far. A new value means that an operator has just forced an update.
-    force_updates: BTreeSet<u64>,
+/// The last time that the registry was asked for an image.
+struct Check {
+    at: Instant,
+    /// Set if the node kept its copy because the pull failed.
+    warning: Option<String>,
 }
 
-/// By name.
-type Pulled = BTreeMap<String, PulledImage>;
-
-#[derive(Debug, Default, PartialEq, Eq)]
-struct PulledImage {
-    id: String,
-    /// True if no task needed the image at the last call of `remove_unneeded`.
-    was_unneeded: bool,
+/// A task's request for one of its images.
+pub(crate) struct ImageRequest<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) login: Option<&'a RegistryLogin>,
+    pub(crate) service: ServiceId,
+    /// From the task's template.
+    pub(crate) force_update: u64,
+    /// False if the task has had the image before.
+    pub(crate) is_first_fetch: bool,
 }
 
-impl PulledImage {
-    fn new(id: &str) -> Self {
-        Self { id: id.to_owned(), was_unneeded: false }
-    }
+struct Pull<'a> {
+    request: &'a ImageRequest<'a>,
+    /// The host's image of that name.
+    local: Option<LocalImage>,
+    image_use: ImageUse,
 }
 
 impl Images {
     pub(crate) fn load(file: PathBuf) -> Self {
-        let text = std::fs::read_to_string(&file).unwrap_or_default();
-        let lines = text.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
-        let pulled = lines.map(|(name, id)| (name.to_owned(), PulledImage::new(id))).collect();
-        Self { checks: Mutex::default(), pulled: Mutex::new(pulled), file }
+        Self {
+            checks: Mutex::default(),
+            own_pulls: OwnPulls::default(),
+            record: Record::load(file),
+            disk: Disk::default(),
+            removal: tokio::sync::Mutex::default(),
+        }
     }
 
-    /// Pulls the image if it is missing, or if a newer version may exist. `force_update` comes from the task's template.
+    /// Pulls the image if it is missing, or if a newer version may exist. Returns a warning if the task gets a copy that may be outdated.
     pub(crate) async fn fetch(
         &self,
         docker: &DockerClient,
-        (image, force_update): (&str, u64),
-        login: Option<&RegistryLogin>,
+        request: &ImageRequest<'_>,
+        tasks: &impl NeededImages,
+    ) -> Result<Option<String>, DockerError> {
+        let image = canonical_image(request.name);
+        let last_check = self.checks.lock().entry(image.clone()).or_default().clone();
+        let is_being_pulled = last_check.try_lock().is_err();
+        if request.is_first_fetch {
+            // A removal that has begun before the task was assigned may be about this image.
+            drop(self.removal.lock().await);
+        } else if is_being_pulled && inspect(docker, request.name).await?.is_some() {
+            // A restart does not wait for another task's pull.
+            return Ok(None);
+        }
+        let mut last_check = last_check.lock().await;
+        let update = ForcedUpdate { service: request.service, counter: request.force_update, image };
+        let image_use = self.record.read(|pulled| pulled.image_use(&update, request.is_first_fetch));
+        let is_forced = image_use == ImageUse::ForcedUpdate;
+        let pull = Pull { request, local: inspect(docker, request.name).await?, image_use };
+        if let Some(local) = &pull.local {
+            if !self.record.read(|pulled| pulled.may_refresh(request.name, local, image_use)) {
+                return Ok(None);
+            }
+            if let Some(check) = last_check.as_ref().filter(|check| !is_forced && check.at.elapsed() < FRESH)
+            {
+                return Ok(check.warning.clone());
+            }
+        }
+        let warning = match self.pull_with_room(docker, &pull, tasks).await {
+            Ok(()) => None,
+            Err(e) if pull.local.is_some() && e.is_pull_failure() => Some(warn_of_copy(request.name, &e)),
+            Err(e) => return Err(e),
+        };
+        *last_check = Some(Check { at: Instant::now(), warning: warning.clone() });
+        if is_forced {
+            self.record.change(|pulled| pulled.note_forced_update(update)).await;
+        }
+        Ok(warning)
+    }
+
+    /// Removes unneeded images first if the disk is nearly full, and tries again if that helps after the disk was too full.
+    async fn pull_with_room(
+        &self,
+        docker: &DockerClient,
+        pull: &Pull<'_>,
+        tasks: &impl NeededImages,
     ) -> Result<(), DockerError> {
-        let checks = self.checks.lock().entry(image.to_owned()).or_default().clone();
-        let mut checks = checks.lock().await;
-        // Each forced update of a service increments this counter, which starts at 0.
-        let is_new_value = checks.force_updates.insert(force_update);
-        let is_forced = is_new_value && force_update > 0;
-        let login = login.map(|login| login.0.as_str());
-        if let Some(found) = docker.inspect_image(image).await? {
-            let is_fresh = !is_forced && checks.last.is_some_and(|last| last.elapsed() < FRESH);
-            let pulled_id = self.pulled_id(image);
-            if is_fresh || !local(image, &found).may_refresh(pulled_id.as_deref(), is_forced) {
-                return Ok(());
-            }
-            match docker.pull_image(image, login, REFRESH_WAIT).await {
-                Ok(()) if pulled_id.is_some() => self.note_pulled(docker, image).await?,
-                // A user pulled this image first, so it is not recorded and never removed.
-                Ok(()) => {}
-                Err(e) => tracing::info!("using the local copy of image \"{image}\": {e}"),
-            }
-        } else {
-            docker.pull_image(image, login, REGISTRY_WAIT).await?;
-            self.note_pulled(docker, image).await?;
+        self.make_room(docker, tasks).await;
+        let result = self.pull(docker, pull).await;
+        let is_out_of_space = result.as_ref().is_err_and(DockerError::is_out_of_space);
+        if is_out_of_space && self.clean_up(docker, tasks, Urgency::DiskIsFull).await > 0 {
+            return self.pull(docker, pull).await;
         }
-        checks.last = Some(Instant::now());
-        Ok(())
+        result
     }
 
-    fn pulled_id(&self, image: &str) -> Option<String> {
-        self.pulled.lock().get(image).map(|pulled| pulled.id.clone())
-    }
-
-    async fn note_pulled(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
-        if let Some(found) = docker.inspect_image(image).await? {
-            self.change_and_save(|pulled| pulled.insert(image.to_owned(), PulledImage::new(&found.id)));
+    async fn pull(&self, docker: &DockerClient, pull: &Pull<'_>) -> Result<(), DockerError> {
+        let (name, replaced) = (pull.request.name, pull.local.as_ref());
+        let login = pull.request.login.map(|login| login.0.as_str());
+        let begin_within = replaced.and(pull.image_use.registry_wait());
+        // The host may have the image under another name, or without one.
+        let ids_before = docker.image_ids().await;
+        let own_pull = self.own_pulls.begin(name, now_ms());
+        let result = docker.pull_image(name, login, begin_within).await;
+        if result.is_ok()
+            && let Some(LocalImage { id, .. }) = inspect(docker, name).await?
+        {
+            let is_new = ids_before.is_ok_and(|ids| !ids.contains(&id));
+            let completed = CompletedPull { name, replaced, id: &id, is_new };
+            self.record.change(|pulled| pulled.note_pull(completed, now_ms())).await;
         }
-        Ok(())
-    }
-
-    /// Call this now and then. Removes the images that no task has needed since the last call.
-    pub(crate) async fn remove_unneeded(&self, docker: &DockerClient, needed: &BTreeSet<String>) {
-        self.checks.lock().retain(|image, _| needed.contains(image));
-        let unneeded = unneeded(&mut self.pulled.lock(), needed);
-        for image in unneeded {
-            match self.remove(docker, &image).await {
-                Ok(()) => self.change_and_save(|pulled| pulled.remove(&image)),
-                // For example, another container uses the image.
-                Err(e) => tracing::debug!("could not remove image \"{image}\": {e}"),
-            }
+        // A successful pull causes one event. Any other is a user's.
+        if own_pull.end() > usize::from(result.is_ok()) {
+            self.claim(docker, name, u64::MAX).await;
         }
-    }
-
-    /// Leaves the image alone if a user has given its name to another one.
-    async fn remove(&self, docker: &DockerClient, image: &str) -> Result<(), DockerError> {
-        let found = docker.inspect_image(image).await?;
-        let (Some(found), Some(pulled_id)) = (found, self.pulled_id(image)) else { return Ok(()) };
-        if local(image, &found).is_pulled(&pulled_id) {
-            docker.remove_image(image).await?;
-            tracing::info!("removed image \"{image}\", which no task needs");
-        }
-        Ok(())
-    }
-
-    fn change_and_save(&self, change: impl FnOnce(&mut Pulled) -> Option<PulledImage>) {
-        let mut pulled = self.pulled.lock();
-        change(&mut pulled);
-        let lines: String = pulled.iter().map(|(name, image)| format!("{name} {}\n", image.id)).collect();
-        if let Err(e) = std::fs::write(&self.file, lines) {
-            tracing::warn!("cannot write {}: {e}", self.file.display());
-        }
+        result
     }
 }
 
-fn local<'a>(name: &'a str, found: &'a ImageDetails) -> LocalImage<'a> {
-    LocalImage { name, id: &found.id, repo_digests: &found.repo_digests }
+async fn inspect(docker: &DockerClient, image: &str) -> Result<Option<LocalImage>, DockerError> {
+    Ok(docker.inspect_image(image).await?.map(|found| LocalImage {
+        sources: found.sources(),
+        tagged_ms: found.tagged_ms(),
+        id: found.id,
+        tags: found.repo_tags,
+        digests: found.repo_digests,
+    }))
 }
 
-/// Records which images are unneeded now. Returns those that were also unneeded at the previous check.
-fn unneeded(pulled: &mut Pulled, needed: &BTreeSet<String>) -> Vec<String> {
-    let mut unneeded = Vec::new();
-    for (image, PulledImage { was_unneeded, .. }) in pulled {
-        let is_unneeded = !needed.contains(image);
-        if *was_unneeded && is_unneeded {
-            unneeded.push(image.clone());
-        }
-        *was_unneeded = is_unneeded;
-    }
-    unneeded
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn image_is_removed_once_no_task_has_needed_it_for_a_while() {
-        let mut pulled: Pulled = ["a", "b"].map(|name| (name.to_owned(), PulledImage::default())).into();
-        let needed = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-        assert!(unneeded(&mut pulled, &needed(&["a"])).is_empty());
-        assert_eq!(unneeded(&mut pulled, &needed(&["a"])), ["b"]);
-        assert!(unneeded(&mut pulled, &needed(&["b"])).is_empty(), "b is needed again, a only just not");
-        assert_eq!(unneeded(&mut pulled, &needed(&[])), ["a"]);
-    }
-
-    #[test]
-    fn pulled_images_are_known_after_a_restart_or_an_upgrade() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("pulled-images");
-        std::fs::write(&file, "redis:7\n").unwrap();
-        Images::load(file.clone())
-            .change_and_save(|pulled| pulled.insert("nginx:1.27".into(), PulledImage::new("sha256:1")));
-        let images = Images::load(file);
-        assert_eq!(["nginx:1.27", "redis:7"].map(|name| images.pulled_id(name).unwrap()), ["sha256:1", ""]);
-    }
+fn warn_of_copy(image: &str, error: &DockerError) -> String {
+    let warning = format!(
+        "started with the node's copy of image \"{image}\", which may be outdated: {}",
+        error.reason()
+    );
+    tracing::warn!("a task {warning}");
+    warning
 }

@@ -1,0 +1,101 @@
+use super::*;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use swarm_engine_mock::{Answer, DEADLINE, MockEngine, whole};
+use tempfile::TempDir;
+
+impl NeededImages for &str {
+    fn needed_images(&self) -> Option<BTreeSet<String>> {
+        Some(self.split_whitespace().map(str::to_owned).collect())
+    }
+}
+
+/// `record` has a line `NAME ID` for each pulled image.
+fn images_with(record: &str) -> (Images, TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("pulled-images"), record).unwrap();
+    (Images::load(directory.path().join("pulled-images")), directory)
+}
+
+fn ok(body: &Value) -> Answer {
+    whole("200 OK", &format!("{body}\n"))
+}
+
+fn image(id: &str, tags: &[&str]) -> Answer {
+    ok(&json!({ "Id": id, "RepoTags": tags }))
+}
+
+/// The responses to the requests before an engine's first pull: its description, which names no disk, and its images.
+fn before_pull() -> [Answer; 2] {
+    [ok(&json!({})), ok(&json!([]))]
+}
+
+fn request(force_update: u64) -> ImageRequest<'static> {
+    let service = ServiceId::from_random([1; 16]);
+    ImageRequest { name: "app:1", login: None, service, force_update, is_first_fetch: true }
+}
+
+fn removals(engine: &MockEngine) -> Vec<String> {
+    let requests = engine.requests.lock();
+    let paths = requests.iter().filter_map(|request| request.strip_prefix("DELETE /v1.41/images/"));
+    paths.map(|path| path.split(' ').next().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn unreachable_registry_is_asked_once_and_all_replicas_show_a_warning() {
+    let (images, _directory) = images_with("app:1 old\n");
+    let [info, list] = before_pull();
+    let refused = whole("500 Internal Server Error", r#"{"message":"connection refused"}"#);
+    let local = || image("old", &["app:1"]);
+    let engine = MockEngine::start(vec![local(), info, list, refused, local()]);
+    let docker = engine.client(DEADLINE).await;
+    for _replica in 0..2 {
+        let warning = images.fetch(&docker, &request(1), &"app:1").await.unwrap().unwrap();
+        assert!(warning.ends_with("\"app:1\", which may be outdated: connection refused"), "{warning}");
+    }
+}
+
+#[tokio::test]
+async fn pull_that_runs_out_of_space_removes_unneeded_images_and_is_repeated() {
+    let (images, directory) = images_with("unused:1 unused\n");
+    let [info, list] = before_pull();
+    let missing = || whole("404 Not Found", "{}");
+    let full = ok(&json!({ "errorDetail": { "message": "write /data: no space left on device" } }));
+    let first_pull = [missing(), info, list.clone(), full];
+    let cleanup = [missing(), image("unused", &["unused:1"]), missing(), ok(&json!([]))];
+    let second_pull = [list, ok(&json!({})), image("new", &["app:1"])];
+    let engine = MockEngine::start(first_pull.into_iter().chain(cleanup).chain(second_pull).collect());
+    assert_eq!(images.fetch(&engine.client(DEADLINE).await, &request(0), &"app:1").await.unwrap(), None);
+    assert_eq!(removals(&engine), ["unused"]);
+    let restarted = Images::load(directory.path().join("pulled-images"));
+    assert_eq!(restarted.record.read(|pulled| pulled.unneeded(&BTreeSet::new())), ["new"]);
+}
+
+#[tokio::test]
+async fn image_that_a_task_needs_under_another_name_stays() {
+    let (images, _directory) = images_with("app:1 one\nother:1 two\n");
+    let engine =
+        MockEngine::start(vec![image("one", &["app:1"]), image("two", &["other:1"]), ok(&json!([]))]);
+    images.clean_up(&engine.client(DEADLINE).await, &"app@sha256:d", Urgency::DiskIsFull).await;
+    assert_eq!(removals(&engine), ["two"]);
+}
+
+#[tokio::test]
+async fn image_with_two_own_tags_is_removed_by_its_names() {
+    let (images, _directory) = images_with("a:1 one\nb:1 one\n");
+    let (found, done) = (|| image("one", &["a:1", "b:1"]), || ok(&json!([])));
+    let engine =
+        MockEngine::start(vec![found(), whole("409 Conflict", "{}"), found(), done(), found(), done()]);
+    images.clean_up(&engine.client(DEADLINE).await, &"", Urgency::DiskIsFull).await;
+    assert_eq!(removals(&engine), ["one", "a%3A1", "b%3A1"]);
+}
+
+#[test]
+fn only_events_during_a_pull_are_counted_for_it() {
+    let pulls = OwnPulls::default();
+    let pull = pulls.begin("docker.io/library/app", 10);
+    let events = [("app:latest", 9), ("app:1", 11), ("app:latest", 11)];
+    assert_eq!(events.map(|(image, at_ms)| pulls.count_event(image, at_ms)), [false, false, true]);
+    assert_eq!(pull.end(), 1);
+    assert!(!pulls.count_event("app:latest", 12));
+}
