@@ -14,6 +14,8 @@ pub struct Interface {
     pub has_carrier: bool,
     /// Made by swarmd.
     pub is_ours: bool,
+    /// The sysctl `disable_ipv6` is set.
+    pub is_ipv6_disabled: bool,
     pub addresses: Vec<IpNet>,
     /// The addresses that the kernel does not use, because another machine had them already. Only IPv6 has
     /// this.

@@ -254,3 +254,26 @@ fn sandboxes_follow_the_underlay_mtu() {
         }
     }
 }
+
+#[test]
+fn interface_with_ipv6_disabled_keeps_ipv4_and_is_left_alone() {
+    let Pair { mut world, a, .. } = pair();
+    let inside = world.in_sandbox(0, a);
+    must(&inside, "sysctl -qw net.ipv6.conf.all.disable_ipv6=1");
+    let second = world.network(2, &["10.0.2.0/24", "fd00:2::/64"], |_| {});
+    world.attach(0, second, a, &["10.0.2.2/24", "fd00:2::2/64"]);
+    world.apply_all();
+    assert_eq!(world.hosts[0].reconciler.counters().failures, 0);
+    must(&inside, "ping -c 1 -W 2 10.0.1.3");
+
+    // After a restart, the first pass reads the kernel.
+    let steps_after_restart = |world: &mut World| {
+        world.hosts[0].restart();
+        world.apply_all();
+        world.hosts[0].reconciler.counters().steps
+    };
+    assert_eq!(steps_after_restart(&mut world), 0);
+    must(&inside, "sysctl -qw net.ipv6.conf.eth0.disable_ipv6=0");
+    assert!(steps_after_restart(&mut world) > 0);
+    must(&inside, "ping -c 1 -W 2 fd00:1::3");
+}

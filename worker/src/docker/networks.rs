@@ -5,6 +5,10 @@ use super::{DRIVER, NETWORK_OPTION};
 use std::collections::{BTreeSet, HashMap};
 use swarm_model::{Network, NetworkId};
 
+/// The network option that says how often the engine announces a new interface's addresses. Docker 28 fails to start a container if it
+/// cannot announce an IPv6 address, as on an interface with IPv6 disabled. swarmd announces addresses itself.
+const ANNOUNCEMENTS_OPTION: &str = "com.docker.network.advertise_addr_nmsgs";
+
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
     /// The engine's ids of networks to remove.
@@ -53,15 +57,20 @@ fn request(network: &Network) -> CreateNetwork {
         .subnets
         .iter()
         .map(|subnet| IpamConfig { subnet: subnet.cidr.to_string(), gateway: subnet.gateway.to_string() });
+    let enable_ipv6 = network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv6());
+    let mut options = id_option();
+    if enable_ipv6 {
+        options.insert(ANNOUNCEMENTS_OPTION.to_owned(), "0".to_owned());
+    }
     CreateNetwork {
         name: network.name().to_string(),
         driver: DRIVER.into(),
         internal: network.spec.internal,
         // An engine that leaves its swarm disconnects all containers from attachable networks (see `swarm_leave`).
         attachable: false,
-        enable_ipv6: network.subnets.iter().any(|subnet| subnet.cidr.addr().is_ipv6()),
+        enable_ipv6,
         ipam: Ipam { driver: DRIVER.into(), config: config.collect(), options: id_option() },
-        options: id_option(),
+        options,
         labels: network.spec.labels.clone().into_iter().collect(),
     }
 }

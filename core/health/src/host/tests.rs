@@ -10,6 +10,7 @@ fn healthy() -> HostReading {
         is_up: true,
         has_carrier: true,
         is_ours: false,
+        is_ipv6_disabled: false,
         refused: vec![],
         gateways: vec![],
         addresses: vec!["10.88.0.1/24".parse().unwrap()],

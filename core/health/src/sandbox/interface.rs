@@ -2,7 +2,7 @@
 //!
 //! swarmd restores its own interfaces within two seconds. If two readings in a row find them changed, another program
 //! keeps changing them, and only then the check fires. An address of another endpoint fires on any interface, and
-//! clears when it is removed.
+//! clears when it is removed. A sandbox that has disabled IPv6 on an interface needs no IPv6 address there.
 
 use super::SandboxReading;
 use crate::commands::remove_foreign_address;
@@ -68,7 +68,9 @@ fn check_given(node: &NodeRef, reading: &SandboxReading, given: &GivenInterface)
         None => "is gone".into(),
         Some(interface) if !interface.is_up => "is down".into(),
         Some(interface) => {
-            let missing = addresses.iter().find(|address| interface.address(address.addr()).is_none())?;
+            let mut needed =
+                addresses.iter().filter(|address| address.addr().is_ipv4() || !interface.is_ipv6_disabled);
+            let missing = needed.find(|address| interface.address(address.addr()).is_none())?;
             format!("lacks its address {}", missing.addr())
         }
     };
@@ -108,6 +110,17 @@ mod tests {
         assert!(state(|read| read.interfaces[0].name = "other".into()).contains("is gone"));
         assert!(state(|read| read.interfaces[0].is_up = false).contains("is down"));
         assert!(state(|read| read.interfaces[0].addresses.clear()).contains("lacks its address 10.0.1.5"));
+    }
+
+    #[test]
+    fn interface_with_ipv6_disabled_needs_only_its_ipv4_address() {
+        let mut read = healthy();
+        read.given[0].addresses.push("fd00::5/64".parse().unwrap());
+        assert!(check(&node(), &read)[0].what.contains("lacks its address fd00::5"));
+        read.interfaces[0].is_ipv6_disabled = true;
+        assert!(check(&node(), &read).is_empty());
+        read.interfaces[0].addresses.clear();
+        assert!(check(&node(), &read)[0].what.contains("lacks its address 10.0.1.5"));
     }
 
     #[test]

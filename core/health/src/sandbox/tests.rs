@@ -9,6 +9,7 @@ pub(super) fn healthy() -> SandboxReading {
         is_up: true,
         has_carrier: true,
         is_ours: true,
+        is_ipv6_disabled: false,
         refused: vec![],
         gateways: vec![],
         addresses: vec![address.parse().unwrap()],

@@ -19,6 +19,8 @@ pub struct InterfaceState {
     pub has_carrier: bool,
     /// swarmd created this interface.
     pub is_ours: bool,
+    /// The sysctl `disable_ipv6` is set.
+    pub is_ipv6_disabled: bool,
     pub addresses: Vec<IpNet>,
     /// The addresses that the kernel does not use, because another machine had them already.
     pub refused: Vec<IpAddr>,
@@ -55,6 +57,7 @@ pub fn interfaces() -> Result<Vec<InterfaceState>, KernelError> {
         is_up: link.up,
         has_carrier: link.operational,
         is_ours: link.name == GATEWAY_BRIDGE || link.alias.starts_with("swarmd "),
+        is_ipv6_disabled: link.is_ipv6_disabled,
         addresses: addresses.remove(&link.index).unwrap_or_default(),
         refused: refused.remove(&link.index).unwrap_or_default(),
         routes: routes.remove(&link.index).unwrap_or_default(),
@@ -91,7 +94,7 @@ mod tests {
         // The kernel processes a carrier change in the background, up to a second later.
         let script = "ip link add a0 type veth peer name a1; ip addr add 192.0.2.1/24 dev a0; ip link set a0 up; \
                       ip link set a1 up alias 'swarmd x'; ip route add 198.51.100.0/24 via 192.0.2.9; ip route add default via 192.0.2.8; \
-                      ip link add d0 type bridge; \
+                      ip link add d0 type bridge; sysctl -qw net.ipv6.conf.d0.disable_ipv6=1; \
                       timeout 20 sh -c 'until ip link show up | grep -q \"a0@.*state UP\"; do sleep 0.1; done'";
         let all = listed(script);
         let a0 = of(&all, "a0");
@@ -100,6 +103,7 @@ mod tests {
         assert!(a0.routes.contains(&"198.51.100.0/24".parse().unwrap()), "{a0:?}");
         assert_eq!(a0.gateways, ["192.0.2.8".parse::<IpAddr>().unwrap()]);
         assert!(of(&all, "a1").is_ours && !of(&all, "d0").is_up);
+        assert!(of(&all, "d0").is_ipv6_disabled && !a0.is_ipv6_disabled);
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct Link {
     pub no_arp: bool,
     /// The link can send: the carrier is on and the kernel has processed that.
     pub operational: bool,
+    /// The sysctl `disable_ipv6` is set, so the link can have no IPv6 address or route.
+    pub is_ipv6_disabled: bool,
     pub master: Option<u32>,
     /// Index of a veth's other end, or of a macvlan interface's parent, in that interface's namespace.
     pub peer: Option<u32>,
@@ -90,10 +92,17 @@ pub fn link(body: &[u8]) -> Option<Link> {
             IFLA_MASTER => link.master = u32_at(value, 0),
             IFLA_LINK => link.peer = u32_at(value, 0),
             IFLA_LINKINFO => link_info(&mut link, value),
+            IFLA_AF_SPEC => link.is_ipv6_disabled = is_ipv6_disabled(value),
             _ => {}
         }
     }
     Some(link)
+}
+
+fn is_ipv6_disabled(families: &[u8]) -> bool {
+    let settings = attr(families, 0, AF_INET6.into()).and_then(|ipv6| attr(ipv6, 0, INET6_CONF));
+    let value = settings.and_then(|all| u32_at(all, DEVCONF_DISABLE_IPV6 * size_of::<u32>()));
+    value.is_some_and(|value| value != 0)
 }
 
 fn link_info(link: &mut Link, info: &[u8]) {

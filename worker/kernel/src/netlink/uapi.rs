@@ -83,6 +83,10 @@ pub const INFO_DATA: u16 = 2;
 pub const INFO_SLAVE_KIND: u16 = 4;
 pub const INFO_SLAVE_DATA: u16 = 5;
 pub const VETH_PEER: u16 = 1;
+/// The IPv6 settings of a link, as an array of 32-bit numbers.
+pub const INET6_CONF: u16 = 2;
+/// An index in [`INET6_CONF`].
+pub const DEVCONF_DISABLE_IPV6: usize = 26;
 pub const INET6_ADDR_GEN_MODE: u16 = 8;
 /// `IN6_ADDR_GEN_MODE_NONE`.
 pub const GEN_MODE_NONE: u8 = 1;

@@ -107,8 +107,7 @@ impl NetlinkScope {
             return port_without_addresses(host_end_only);
         };
         self.inner.insert(name, (path.clone(), link.index));
-        let addresses = observed.addresses.get(&link.index).cloned().unwrap_or_default();
-        let routes = observed.routes.get(&link.index).cloned().unwrap_or_default();
+        let (addresses, routes) = observed.addresses_and_routes(link, context.want.ports.get(&name));
         let tap = if name.tap().is_some()
             && let Ok(sandbox) = self.sandbox(path)
         {

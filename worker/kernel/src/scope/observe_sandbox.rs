@@ -8,14 +8,15 @@ use crate::netlink::read::Link;
 use crate::netlink::socket::NetlinkSocket;
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_overlay::{NetnsPath, Route, Segment};
+use std::sync::Arc;
+use swarm_overlay::{NetnsPath, Port, Route, Segment};
 
 /// The interfaces, addresses and routes of one sandbox.
 pub struct ObservedSandbox {
     pub links: Vec<Link>,
     pub loopback_up: bool,
-    pub addresses: BTreeMap<u32, BTreeSet<IpNet>>,
-    pub routes: BTreeMap<u32, BTreeSet<Route>>,
+    addresses: BTreeMap<u32, BTreeSet<IpNet>>,
+    routes: BTreeMap<u32, BTreeSet<Route>>,
 }
 
 impl ObservedSandbox {
@@ -23,6 +24,26 @@ impl ObservedSandbox {
         let links = links(route)?;
         let loopback_up = links.iter().any(|l| l.loopback && l.up);
         Ok(Self { links, loopback_up, addresses: addresses(route)?, routes: own_routes(route)? })
+    }
+
+    /// The addresses and routes of the inner end of a port.
+    ///
+    /// A sandbox may disable IPv6 on its interface. The wanted IPv6 addresses and routes then count as present, so that the port
+    /// matches. They are added by the first audit after IPv6 is enabled again.
+    pub fn addresses_and_routes(
+        &self,
+        link: &Link,
+        wanted: Option<&Arc<Port>>,
+    ) -> (BTreeSet<IpNet>, BTreeSet<Route>) {
+        let mut addresses = self.addresses.get(&link.index).cloned().unwrap_or_default();
+        let mut routes = self.routes.get(&link.index).cloned().unwrap_or_default();
+        if link.is_ipv6_disabled
+            && let Some(wanted) = wanted
+        {
+            addresses.extend(wanted.addresses.iter().copied().filter(|address| address.addr().is_ipv6()));
+            routes.extend(wanted.routes.iter().copied().filter(|route| route.to.addr().is_ipv6()));
+        }
+        (addresses, routes)
     }
 }
 

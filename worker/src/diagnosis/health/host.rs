@@ -137,8 +137,18 @@ impl BlockingReads {
 }
 
 pub(super) fn interface(read: InterfaceState) -> Interface {
-    let InterfaceState { name, is_up, has_carrier, is_ours, addresses, refused, routes, gateways } = read;
-    Interface { name, is_up, has_carrier, is_ours, addresses, refused, routes, gateways }
+    let InterfaceState {
+        name,
+        is_up,
+        has_carrier,
+        is_ours,
+        is_ipv6_disabled,
+        addresses,
+        refused,
+        routes,
+        gateways,
+    } = read;
+    Interface { name, is_up, has_carrier, is_ours, is_ipv6_disabled, addresses, refused, routes, gateways }
 }
 
 /// `None` if the file system does not answer.

@@ -113,6 +113,9 @@ fn is_done(act: &Act, errno: Errno) -> bool {
         Act::DeleteAddress(..) | Act::DeleteRoute(..) => {
             matches!(errno, Errno::ENOENT | Errno::ENODEV | Errno::ESRCH | Errno::EADDRNOTAVAIL)
         }
+        // The sandbox has disabled IPv6 on this interface.
+        Act::AddAddress(_, _, address) if errno == Errno::EACCES => address.addr().is_ipv6(),
+        Act::PutRoute(_, _, route) if errno == Errno::EACCES => route.to.addr().is_ipv6(),
         // Deleting an address may delete our route with it, so the route is added again after the address. If our route still exists, it is
         // the desired one, because a different route would have been deleted before.
         Act::PutRoute(..) => errno == Errno::EEXIST,

@@ -79,7 +79,7 @@ pub fn observe(netlink: &mut NetlinkScope, want: &Segment) -> Result<Segment, Ke
     for (path, sandbox) in &observed {
         for (name, link) in own_interfaces(&sandbox.links) {
             netlink.inner.insert(name, (path.clone(), link.index));
-            let wanted = want.ports.get(&name).map(|port| &port.link);
+            let wanted = want.ports.get(&name);
             segment.ports.insert(name, Arc::new(port(path, sandbox, link, &parents, wanted)));
         }
     }
@@ -131,8 +131,10 @@ fn port(
     observed: &ObservedSandbox,
     link: &Link,
     parents: &[Link],
-    wanted: Option<&PortLink>,
+    wanted: Option<&Arc<Port>>,
 ) -> Port {
+    let (addresses, routes) = observed.addresses_and_routes(link, wanted);
+    let wanted = wanted.map(|port| &port.link);
     let inside = Inside { sandbox: path.clone(), ifname: Arc::from(link.name.as_str()) };
     let parent = parents.iter().find(|parent| Some(parent.index) == link.peer);
     let parent = parent.zip(link.macvlan).map(|(p, mode)| Parent { ifname: p.name.clone(), mode });
@@ -145,8 +147,8 @@ fn port(
         _ => found.mac,
     };
     Port {
-        addresses: observed.addresses.get(&link.index).cloned().unwrap_or_default(),
-        routes: observed.routes.get(&link.index).cloned().unwrap_or_default(),
+        addresses,
+        routes,
         allowed: Default::default(),
         link: PortLink { mtu, host_mtu: mtu, mac, parent, up: link.up && observed.loopback_up, ..found },
     }
