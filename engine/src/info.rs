@@ -4,7 +4,7 @@ use crate::api::null_as_default;
 use serde::Deserialize;
 use std::path::PathBuf;
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineInfo {
     #[serde(deserialize_with = "null_as_default")]
@@ -27,6 +27,15 @@ pub struct EngineInfo {
     /// For example, `name=userns` or `name=seccomp,profile=builtin`.
     #[serde(deserialize_with = "null_as_default")]
     pub security_options: Vec<String>,
+    /// Pairs of a name and a value that describe the image store.
+    #[serde(deserialize_with = "null_as_default")]
+    pub driver_status: Vec<Vec<String>>,
+    /// Engines before 27 do not send this.
+    #[serde(deserialize_with = "null_as_default")]
+    pub containerd: ContainerdInfo,
+    /// Empty if the engine uses its built-in pools.
+    #[serde(deserialize_with = "null_as_default")]
+    pub default_address_pools: Vec<AddressPool>,
 }
 
 impl EngineInfo {
@@ -34,12 +43,31 @@ impl EngineInfo {
     pub fn is_in_swarm_mode(&self) -> bool {
         !matches!(self.swarm.local_node_state.as_str(), "" | "inactive")
     }
+
+    /// True if containerd stores the images and the containers' files.
+    pub fn has_containerd_store(&self) -> bool {
+        self.driver_status.iter().any(|pair| *pair == ["driver-type", "io.containerd.snapshotter.v1"])
+    }
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct SwarmInfo {
     pub local_node_state: String,
     /// The engine is a manager of its swarm.
     pub control_available: bool,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ContainerdInfo {
+    /// The path of containerd's socket.
+    pub address: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct AddressPool {
+    /// In CIDR format.
+    pub base: String,
 }

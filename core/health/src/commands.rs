@@ -356,6 +356,11 @@ pub fn remove_docker_network(name: &str) -> String {
     format!("{DOCKER} network rm {}", quote(name))
 }
 
+/// Shows how much space the engine's images, containers and volumes use. It deletes nothing.
+pub fn show_docker_disk_usage() -> String {
+    format!("{DOCKER} system df")
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Traffic {
     Udp(u16),

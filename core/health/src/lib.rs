@@ -17,6 +17,7 @@ pub mod control_ports;
 pub mod data_path;
 mod encryption;
 mod engine;
+pub mod engine_network;
 mod examination;
 mod finding;
 pub mod firewall;

@@ -206,3 +206,16 @@ fn chain_that_accepts_both_directions_does_not_block_sandboxes() {
         assert!(!accepts(rules), "{rules:?} do not accept everything");
     }
 }
+
+#[test]
+fn only_ipv4_nat_tables_of_other_programs_can_masquerade() {
+    let table = |name: &str, kind: &str| {
+        format!(
+            "table {name} {{\n\tchain out {{\n\t\ttype {kind} hook postrouting priority srcnat; policy accept;\n\t}}\n}}\n"
+        )
+    };
+    let tables =
+        [("ip docker-bridges", "nat"), ("ip6 nat", "nat"), ("inet swarmd", "nat"), ("ip mangle", "filter")];
+    let chains = Chains::read(&tables.map(|(name, kind)| table(name, kind)).concat());
+    assert_eq!(chains.source_nat_tables(), BTreeSet::from(["ip docker-bridges"]));
+}

@@ -45,6 +45,7 @@ pub use netlink::routes::host_routes;
 pub use notifications::arrival::InterfaceArrival;
 pub use notifications::cached::CachedReading;
 pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
+pub use packets::echo::answers_ping;
 pub use packets::path_socket::{PathSocket, is_dropped_here};
 pub use scope::execute::FailedOp;
 pub use scope::open::NetlinkScope;

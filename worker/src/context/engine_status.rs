@@ -1,8 +1,10 @@
 //! The state of the Docker engine on this host.
 
+use super::engine_setup::EngineSetup;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use swarm_health::EngineTrouble;
@@ -29,6 +31,7 @@ pub(crate) struct EngineStatus {
     pub(crate) last_check: watch::Sender<u64>,
     /// True while there is an engine whose containers can join the cluster's networks.
     is_served: AtomicBool,
+    setup: Mutex<Option<Arc<EngineSetup>>>,
 }
 
 /// The state of a running container.
@@ -103,6 +106,15 @@ impl EngineStatus {
 
     pub(crate) fn set_served(&self, is_served: bool) {
         self.is_served.store(is_served, Ordering::Relaxed);
+    }
+
+    /// The last reading of the engine. It outlasts the engine, which may have stopped because its disk is full.
+    pub(crate) fn setup(&self) -> Option<Arc<EngineSetup>> {
+        self.setup.lock().clone()
+    }
+
+    pub(crate) fn set_setup(&self, setup: EngineSetup) {
+        *self.setup.lock() = Some(Arc::new(setup));
     }
 
     pub(crate) fn set_troubles(&self, latest: Vec<EngineTrouble>) {

@@ -12,7 +12,7 @@ use alloc::string::String;
 /// A full disk under the Raft log. It has its own code, because `crate::merge` leaves it out if the quorum is lost: the
 /// finding `quorum-lost` already names the full disks.
 pub const MANAGER_DISK_FULL: &str = "manager-disk-full";
-const MIB: u64 = 1 << 20;
+pub(super) const MIB: u64 = 1 << 20;
 /// `RESERVE_BYTES` of `manager/raft`.
 const MANAGER_BYTES: u64 = 64 * MIB;
 const WORKER_BYTES: u64 = 4 * MIB;

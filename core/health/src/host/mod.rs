@@ -5,6 +5,7 @@ mod clock;
 mod conntrack;
 mod disk;
 mod duplicate;
+mod engine_disk;
 mod kernel;
 mod lost;
 mod mounts;
@@ -19,12 +20,14 @@ pub use conntrack::TrackedConnections;
 pub use disk::{Disk, MANAGER_DISK_FULL};
 pub(crate) use duplicate::DUPLICATE_ADDRESS;
 pub use duplicate::{AddressProbe, ProbedNode};
+pub use engine_disk::LowEngineDisk;
 pub(crate) use kernel::NEEDS_MODULES;
 pub use kernel::Repairs;
 pub use lost::{IpVersions, LostInterface, ShadowedPort, UnusablePeer};
 pub use mounts::Mounts;
 pub use obstacle::Obstacle;
 pub use resolver::Resolver;
+pub(crate) use route::SUBNET_OVERLAP;
 pub use route::UsedNetwork;
 pub(crate) use translated::TRANSLATED;
 
@@ -54,6 +57,8 @@ pub struct HostReading {
     pub resolvers: Vec<Resolver>,
     pub clock: Option<Clock>,
     pub disk: Option<Disk>,
+    /// `None` unless the engine has so little space that swarmd removes its unused images early.
+    pub engine_disk: Option<LowEngineDisk>,
     /// `None` if the daemon is in the host's mount namespace.
     pub mounts: Option<Mounts>,
     pub kernel: KernelReading,
@@ -97,6 +102,7 @@ pub struct HostCheck {
     conntrack: conntrack::ConntrackCheck,
     disk: disk::DiskCheck,
     duplicate: duplicate::DuplicateCheck,
+    engine_disk: engine_disk::EngineDiskCheck,
     repairs: kernel::RepairCheck,
 }
 
@@ -119,7 +125,9 @@ impl HostCheck {
         found.extend(self.conntrack.check(node, reading.connections));
         found.extend(resolver::check(node, &reading.resolvers));
         found.extend(self.clock.check(node, reading.clock.as_ref()));
-        found.extend(self.disk.check(node, reading.disk.as_ref()));
+        let mut own_disk = self.disk.check(node, reading.disk.as_ref());
+        found.extend(self.engine_disk.check(node, reading.engine_disk.as_ref(), own_disk.as_mut()));
+        found.extend(own_disk);
         found.extend(mounts::check(node, reading.mounts.as_ref()));
         let kernel = &reading.kernel;
         found.extend(kernel::check_difference(node, &kernel.difference));

@@ -12,6 +12,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use ipnet::IpNet;
 
+pub(crate) const SUBNET_OVERLAP: &str = "subnet-overlap";
+
 /// A network that sandboxes of this host are on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedNetwork {
@@ -69,7 +71,7 @@ impl<'a> Overlap<'a> {
                     remove_route(route, interface)
                 ),
             },
-            ..Finding::on(node, "subnet-overlap", Severity::Risk)
+            ..Finding::on(node, SUBNET_OVERLAP, Severity::Risk)
         }
     }
 }

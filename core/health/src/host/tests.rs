@@ -28,6 +28,7 @@ fn healthy() -> HostReading {
         resolvers: vec![Resolver { address: "10.88.0.253".into(), answers: true }],
         clock: Some(Clock { ahead_ms: 12, manager: None }),
         disk: Some(Disk { free_bytes: 5 << 30, all_bytes: 40 << 30, ..Disk::default() }),
+        engine_disk: None,
         mounts: None,
         kernel: KernelReading { lacks_encryption: "no ESP".into(), ..KernelReading::default() },
         lost: vec![],

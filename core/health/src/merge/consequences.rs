@@ -2,9 +2,11 @@
 
 use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
-use crate::host::{DUPLICATE_ADDRESS, TRANSLATED};
+use crate::engine_network::DOCKER_SUBNET_OVERLAP;
+use crate::host::{DUPLICATE_ADDRESS, SUBNET_OVERLAP, TRANSLATED};
 use crate::{Finding, Severity};
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::NodeId;
 
@@ -22,6 +24,10 @@ pub(crate) fn cut_off_node(finding: &Finding) -> Option<NodeId> {
 fn pair(finding: &Finding) -> Option<[NodeId; 2]> {
     let (first, second) = (finding.node.as_ref()?.id, finding.other.as_ref()?.id);
     Some([first.min(second), first.max(second)])
+}
+
+fn node_and_object(finding: &Finding) -> Option<(NodeId, String)> {
+    Some((finding.node.as_ref()?.id, finding.object.clone()))
 }
 
 /// True if a route or a setting of a host loses all its packets to another host, not only those of the data path.
@@ -82,12 +88,16 @@ struct Causes {
     blocked: BTreeSet<NodeId>,
     /// Pairs of nodes between which all packets are lost.
     separated: BTreeSet<[NodeId; 2]>,
+    /// Nodes with the names of cluster networks that a Docker network overlaps. The host has a route to that Docker network.
+    overlapped: BTreeSet<(NodeId, String)>,
 }
 
 impl Causes {
     fn find(findings: &[Finding]) -> Self {
         let at_manager_port = findings.iter().filter(|finding| finding.code == MANAGER_PORT);
+        let overlaps = findings.iter().filter(|finding| finding.code == DOCKER_SUBNET_OVERLAP);
         Self {
+            overlapped: overlaps.filter_map(node_and_object).collect(),
             cut_off: findings.iter().filter_map(cut_off_node).collect(),
             blocked: at_manager_port.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect(),
             separated: findings.iter().filter(|finding| loses_all(finding)).filter_map(pair).collect(),
@@ -100,6 +110,9 @@ impl Causes {
         };
         if finding.code == "no-session" {
             return involves(&self.cut_off) || involves(&self.blocked);
+        }
+        if finding.code == SUBNET_OVERLAP {
+            return node_and_object(finding).is_some_and(|network| self.overlapped.contains(&network));
         }
         let is_about_path = finding.other.is_some();
         let is_at_control_port = [GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT].contains(&finding.code.as_str());
@@ -132,6 +145,16 @@ mod tests {
         );
         let unrelated = vec![found("no-session"), between("data-path-silent")];
         assert_eq!(without_consequences(unrelated.clone()), unrelated);
+    }
+
+    #[test]
+    fn route_to_an_overlapping_docker_network_is_left_out() {
+        let found = |code: &str, network: &str| Finding {
+            object: network.into(),
+            ..Finding::on(&node(), code, Severity::Risk)
+        };
+        let kept = vec![found(DOCKER_SUBNET_OVERLAP, "web"), found(SUBNET_OVERLAP, "db")];
+        assert_eq!(without_consequences([kept.clone(), vec![found(SUBNET_OVERLAP, "web")]].concat()), kept);
     }
 
     #[test]

@@ -154,9 +154,10 @@ fn delete_jumps(foreign: ForeignTable, listing: &Listing) -> String {
 /// The output of `nft list chains`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chains {
-    /// All chains, as pairs of table and chain. `dropping` has the same form.
+    /// All chains, as pairs of table and chain. The other sets have the same form.
     all: BTreeSet<(String, String)>,
     dropping: BTreeSet<(String, String)>,
+    source_nat: BTreeSet<(String, String)>,
 }
 
 impl Chains {
@@ -171,6 +172,8 @@ impl Chains {
                 chains.all.insert((table.to_owned(), chain.to_owned()));
             } else if is_dropping(line) {
                 chains.dropping.insert((table.to_owned(), chain.to_owned()));
+            } else if line.starts_with("type nat hook postrouting ") {
+                chains.source_nat.insert((table.to_owned(), chain.to_owned()));
             }
         }
         chains
@@ -183,13 +186,25 @@ impl Chains {
     /// Chains in unknown tables that drop forwarded packets by their policy, as pairs of table and chain.
     /// Their rules may still accept the packets of sandboxes: see [`Listing::accepts_sandboxes`].
     pub fn unknown(&self) -> impl Iterator<Item = (&str, &str)> {
-        let ours = |table: &str| table.split(' ').nth(1).is_some_and(|name| name.starts_with(TABLE));
-        let is_ip_table = |table: &str| ["ip ", "inet "].iter().any(|family| table.starts_with(family));
         // firewalld has a second table for a moment while it reloads.
         let known = |table: &str| {
             KNOWN_TABLES.iter().any(|foreign| foreign.table == table) || table == "inet firewalld_policy_drop"
         };
         let dropping = self.dropping.iter().map(|(table, chain)| (table.as_str(), chain.as_str()));
-        dropping.filter(move |(table, _)| is_ip_table(table) && !ours(table) && !known(table))
+        dropping.filter(move |(table, _)| is_foreign_ipv4(table) && !known(table))
     }
+
+    /// The tables of other programs that can masquerade IPv4 packets.
+    pub fn source_nat_tables(&self) -> BTreeSet<&str> {
+        self.source_nat
+            .iter()
+            .map(|(table, _)| table.as_str())
+            .filter(|table| is_foreign_ipv4(table))
+            .collect()
+    }
+}
+
+/// True if the table belongs to another program and sees IPv4 packets.
+fn is_foreign_ipv4(table: &str) -> bool {
+    matches!(table.split_once(' '), Some(("ip" | "inet", name)) if !name.starts_with(TABLE))
 }

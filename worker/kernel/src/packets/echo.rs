@@ -1,14 +1,17 @@
-//! Sends the ICMP echo requests that test a security association, and reads their replies.
+//! Sends ICMP echo requests, and reads their replies.
 //!
-//! The requests carry a packet mark. The IPsec policy for that mark selects the association.
+//! Requests that test a security association carry a packet mark. The IPsec policy for that mark selects the association.
 
 use crate::KernelError;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, SockaddrIn6, bind, recv, sendto,
     setsockopt, socket, sockopt,
 };
-use std::net::{IpAddr, SocketAddrV4, SocketAddrV6};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, SocketAddrV6};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::{Duration, Instant};
 use swarm_overlay::esp::Mark;
 
 /// Random for each probe: only a node that can decrypt the probe can answer it.
@@ -21,6 +24,24 @@ const REPLY_V4: u8 = 0;
 const REQUEST_V6: u8 = 128;
 const REPLY_V6: u8 = 129;
 const RECEIVE_BYTES: usize = 2048;
+const PROBE_IDENTIFIER: [u8; 2] = *b"SW";
+const PING_ATTEMPTS: usize = 3;
+/// How long [`answers_ping`] waits after each request.
+const PING_WAIT: Duration = Duration::from_millis(200);
+const PING_PAYLOAD: Nonce = *b"swarmd ping test";
+
+/// Pings a nearby address from the calling thread's namespace. Blocks until the reply arrives, or all attempts have timed out.
+pub fn answers_ping(to: Ipv4Addr) -> Result<bool, KernelError> {
+    // With an earlier identifier, connection tracking would treat the ping by the NAT rules of that time.
+    static NEXT_IDENTIFIER: AtomicU16 = AtomicU16::new(1);
+    let identifier = NEXT_IDENTIFIER.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    let socket = ProbeSocket::prepared(Ipv4Addr::UNSPECIFIED.into(), Mark(0))
+        .map_err(|e| KernelError::io("open a socket for pings", e.into()))?;
+    Ok((0..PING_ATTEMPTS).any(|_| {
+        socket.send_request(to.into(), identifier, &PING_PAYLOAD);
+        socket.receives_before(Instant::now() + PING_WAIT, &PING_PAYLOAD)
+    }))
+}
 
 pub struct ProbeSocket {
     from: IpAddr,
@@ -36,16 +57,16 @@ impl AsRawFd for ProbeSocket {
 impl ProbeSocket {
     /// Opens the socket in the calling thread's namespace.
     pub fn open(from: IpAddr) -> Result<Self, KernelError> {
-        Self::prepared(from).map_err(|e| KernelError::io("open a socket for probes", e.into()))
+        Self::prepared(from, Mark::PROBE).map_err(|e| KernelError::io("open a socket for probes", e.into()))
     }
 
-    fn prepared(from: IpAddr) -> nix::Result<Self> {
+    fn prepared(from: IpAddr, mark: Mark) -> nix::Result<Self> {
         let (family, protocol) = match from {
             IpAddr::V4(_) => (AddressFamily::Inet, SockProtocol::Icmp),
             IpAddr::V6(_) => (AddressFamily::Inet6, SockProtocol::IcmpV6),
         };
         let fd = socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, protocol)?;
-        setsockopt(&fd, sockopt::Mark, &Mark::PROBE.0)?;
+        setsockopt(&fd, sockopt::Mark, &mark.0)?;
         match from {
             IpAddr::V4(ip) => bind(fd.as_raw_fd(), &SockaddrIn::from(SocketAddrV4::new(ip, 0)))?,
             IpAddr::V6(ip) => bind(fd.as_raw_fd(), &SockaddrIn6::from(SocketAddrV6::new(ip, 0, 0, 0)))?,
@@ -59,9 +80,12 @@ impl ProbeSocket {
 
     /// Sends one probe. If that fails there will be no reply, so an error is only logged.
     pub fn send(&self, to: IpAddr, nonce: &Nonce) {
+        self.send_request(to, PROBE_IDENTIFIER, nonce);
+    }
+
+    fn send_request(&self, to: IpAddr, [high, low]: [u8; 2], nonce: &Nonce) {
         let kind = if to.is_ipv4() { REQUEST_V4 } else { REQUEST_V6 };
-        // The identifier is "SW" in ASCII.
-        let mut packet = vec![kind, 0, 0, 0, 0x53, 0x57, 0, 0];
+        let mut packet = vec![kind, 0, 0, 0, high, low, 0, 0];
         packet.extend_from_slice(nonce);
         let sum = checksum(&packet).to_be_bytes();
         // For ICMPv6 the kernel fills in the checksum.
@@ -94,6 +118,20 @@ impl ProbeSocket {
         let mut buffer = [0; RECEIVE_BYTES];
         let length = recv(self.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
         Ok(nonce_of_reply(buffer.get(..length).unwrap_or_default(), self.from.is_ipv4()))
+    }
+
+    /// True if the reply with this nonce arrives before the deadline.
+    fn receives_before(&self, deadline: Instant, nonce: &Nonce) -> bool {
+        while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+            let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
+            if poll(&mut [PollFd::new(self.fd.as_fd(), PollFlags::POLLIN)], timeout) == Ok(0) {
+                return false;
+            }
+            if self.receive().is_ok_and(|reply| reply == Some(*nonce)) {
+                return true;
+            }
+        }
+        false
     }
 }
 

@@ -5,6 +5,7 @@
 use super::{CONFIRM, CONFIRM_NOW, INTERVAL, duplicates, node_ref};
 use crate::config::{OuterDataPath, WorkerConfig};
 use crate::context::WorkerContext;
+use crate::context::engine_setup::EngineSetup;
 use crate::context::health_board::{Due, ms};
 use crate::host::other_firewalls;
 use crate::store::{Origin, Sandbox};
@@ -13,12 +14,15 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use swarm_engine::disk::EngineDisk;
+use swarm_engine::info::EngineInfo;
 use swarm_health::host::{
-    Clock, Disk, HostCheck, HostReading, IpVersions, KernelReading, Mounts, NodeAddresses, Repairs,
-    TrackedConnections, UnusablePeer, UsedNetwork, WayOut,
+    Clock, Disk, HostCheck, HostReading, IpVersions, KernelReading, LowEngineDisk, Mounts, NodeAddresses,
+    Repairs, TrackedConnections, UnusablePeer, UsedNetwork, WayOut,
 };
 use swarm_health::{Area, Confirmation, Interface};
 use swarm_kernel::{CachedReading, InterfaceState};
@@ -62,10 +66,12 @@ pub(crate) async fn check_host(host: Arc<WorkerContext>) {
 }
 
 async fn read(host: &WorkerContext, interfaces: &InterfaceCache, due: Due, begun: Instant) -> HostReading {
-    let (config, interfaces) = (host.config.clone(), interfaces.clone());
+    let (config, interfaces, engine) = (host.config.clone(), interfaces.clone(), host.engine.setup());
     let is_manager = host.cluster.managers.watch_own_manager().borrow().is_some();
     // One reading at a time: a file system that hangs holds this check up, and nothing else.
-    let reading = tokio::task::spawn_blocking(move || BlockingReads::read(&config, &interfaces, is_manager));
+    let reading = tokio::task::spawn_blocking(move || {
+        BlockingReads::read(&config, &interfaces, is_manager, engine.as_deref())
+    });
     let blocking = reading.await.unwrap_or_default();
     if due == Due::Examination {
         other_firewalls::check(&host.kernel).await;
@@ -96,6 +102,7 @@ async fn read(host: &WorkerContext, interfaces: &InterfaceCache, due: Due, begun
         resolvers,
         clock: clock(host),
         disk: blocking.disk,
+        engine_disk: blocking.engine_disk,
         mounts: blocking.mounts,
         kernel: kernel(host),
         lost: host.sandboxes.lost.missing.borrow().clone(),
@@ -111,12 +118,18 @@ struct BlockingReads {
     interfaces: Option<Vec<Interface>>,
     connections: Option<TrackedConnections>,
     disk: Option<Disk>,
+    engine_disk: Option<LowEngineDisk>,
     mounts: Option<Mounts>,
     is_forwarding: bool,
 }
 
 impl BlockingReads {
-    fn read(config: &WorkerConfig, interfaces: &InterfaceCache, is_manager: bool) -> Self {
+    fn read(
+        config: &WorkerConfig,
+        interfaces: &InterfaceCache,
+        is_manager: bool,
+        engine: Option<&EngineSetup>,
+    ) -> Self {
         let interfaces = interfaces.lock().get(swarm_kernel::interfaces);
         if let Err(error) = &interfaces {
             tracing::warn!("cannot check this host's interfaces: {error}");
@@ -130,6 +143,7 @@ impl BlockingReads {
             interfaces: interfaces.ok().map(|all| all.into_iter().map(interface).collect()),
             connections: tracked(),
             disk: disk(config, is_manager),
+            engine_disk: engine.and_then(|engine| low_engine_disk(config, &engine.info)),
             mounts: mounts(),
             is_forwarding: swarm_kernel::is_gateway_forwarding(),
         }
@@ -165,6 +179,19 @@ fn disk(config: &WorkerConfig, is_manager: bool) -> Option<Disk> {
         all_files: system.files(),
         is_read_only: system.flags().contains(FsFlags::ST_RDONLY),
         refuses_writes: refuses_writes(&config.assignment_file()),
+    })
+}
+
+/// `None` if the engine has enough room, or its file system does not answer.
+fn low_engine_disk(config: &WorkerConfig, info: &EngineInfo) -> Option<LowEngineDisk> {
+    let disk = EngineDisk::fullest(info).ok().filter(EngineDisk::is_nearly_full)?;
+    Some(LowEngineDisk {
+        directory: disk.path.display().to_string(),
+        total_bytes: disk.total_bytes,
+        available_bytes: disk.available_bytes,
+        total_inodes: disk.total_inodes,
+        available_inodes: disk.available_inodes,
+        is_shared: std::fs::metadata(&config.state_dir).is_ok_and(|own| own.dev() == disk.device),
     })
 }
 

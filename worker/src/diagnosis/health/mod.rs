@@ -6,6 +6,7 @@ mod data_path;
 mod duplicates;
 mod encryption;
 mod engine;
+mod engine_egress;
 mod host;
 mod sandboxes;
 

@@ -1,0 +1,217 @@
+//! Compares the engine's address pools and networks with the cluster's.
+//!
+//! The engine allocates a subnet to which the host has no route. The host has no routes to cluster networks, so the engine may take
+//! their subnets. It then rejects each container that needs both networks. Overlapping pools are a risk, and overlapping networks are
+//! broken.
+
+use super::{CONFIG_FILE, ClusterNetwork, DEFAULT_NETWORK, DockerNetwork, GATEWAY_NETWORK};
+use crate::commands::remove_docker_network;
+use crate::{Finding, NodeRef, Severity};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use ipnet::IpNet;
+use swarm_model::overlaps;
+
+pub(crate) const DOCKER_SUBNET_OVERLAP: &str = "docker-subnet-overlap";
+/// The pools of an engine that has none configured.
+const BUILT_IN_POOLS: [&str; 5] =
+    ["172.17.0.0/16", "172.18.0.0/15", "172.20.0.0/14", "172.24.0.0/13", "192.168.0.0/16"];
+
+/// The addresses that the engine and the cluster use on one host.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct AddressPlan<'a> {
+    /// The engine's `default-address-pools`. Empty if none are configured.
+    pub engine_pools: &'a [IpNet],
+    pub engine_networks: &'a [DockerNetwork],
+    /// Empty if the managers are too old to send them.
+    pub cluster_pools: &'a [IpNet],
+    pub cluster_networks: &'a [ClusterNetwork],
+    /// The subnet of `swarm_gwbridge`, while a sandbox uses that bridge.
+    pub gateway: Option<IpNet>,
+}
+
+impl AddressPlan<'_> {
+    pub fn findings(&self, node: &NodeRef) -> Vec<Finding> {
+        let networks = self.cluster_networks.iter().filter_map(|network| self.check_network(node, network));
+        networks.chain(self.check_gateway(node)).chain(self.check_pools(node)).collect()
+    }
+
+    fn check_pools(&self, node: &NodeRef) -> Option<Finding> {
+        let built_in: Vec<IpNet> = BUILT_IN_POOLS.iter().filter_map(|pool| pool.parse().ok()).collect();
+        let pools = if self.engine_pools.is_empty() { built_in.as_slice() } else { self.engine_pools };
+        let (of_engine, of_cluster) = first_overlap(pools, self.cluster_pools)?;
+        let host = &node.hostname;
+        Some(Finding {
+            what: format!(
+                "The address pool {of_engine} of the Docker engine on {host} overlaps the cluster's address pool {of_cluster}."
+            ),
+            breaks: format!(
+                "A Docker network on {host} can get the subnet of a cluster network. Containers that need both then fail to start."
+            ),
+            fix: format!("{}.", set_pools(of_cluster)),
+            ..Finding::on(node, "docker-pool-overlap", Severity::Risk)
+        })
+    }
+
+    /// Names one overlap of the network. An overlap with the engine's gateway network comes first, because it affects all containers.
+    fn check_network(&self, node: &NodeRef, network: &ClusterNetwork) -> Option<Finding> {
+        // The engine connects a task to `ingress` only if the task has no other network.
+        let shares_containers = |local: &&DockerNetwork| !network.is_ingress || local.name == GATEWAY_NETWORK;
+        let (local, (of_engine, of_cluster)) = self
+            .engine_networks
+            .iter()
+            .filter(shares_containers)
+            .filter_map(|local| Some((local, first_overlap(&local.subnets, &network.subnets)?)))
+            .min_by_key(|(local, _)| local.name != GATEWAY_NETWORK)?;
+        let (host, name, local) = (&node.hostname, &network.name, local.name.as_str());
+        Some(Finding {
+            object: name.clone(),
+            what: format!(
+                "The subnet {of_engine} of Docker network \"{local}\" on {host} overlaps the subnet {of_cluster} of cluster network \"{name}\"."
+            ),
+            breaks: match local {
+                GATEWAY_NETWORK => {
+                    format!("Containers with outbound access cannot start on network \"{name}\" on {host}.")
+                }
+                _ => format!("Containers on {host} that need both \"{local}\" and \"{name}\" cannot start."),
+            },
+            fix: move_network(local, self.pool_around(of_cluster)),
+            ..Finding::on(node, DOCKER_SUBNET_OVERLAP, Severity::Broken)
+        })
+    }
+
+    /// `swarm_gwbridge` moves to a free subnet by itself, so it overlaps only if there is none.
+    fn check_gateway(&self, node: &NodeRef) -> Option<Finding> {
+        let gateway = self.gateway?;
+        let mut bridges = self.engine_networks.iter().filter(|local| local.is_bridge);
+        let (local, (of_engine, _)) =
+            bridges.find_map(|local| Some((&local.name, first_overlap(&local.subnets, &[gateway])?)))?;
+        let host = &node.hostname;
+        Some(Finding {
+            object: "swarm_gwbridge".into(),
+            what: format!(
+                "The subnet {of_engine} of Docker network \"{local}\" on {host} overlaps the subnet {gateway} of swarm_gwbridge."
+            ),
+            breaks: format!("Outbound traffic and published ports on {host} can fail."),
+            fix: move_network(local, gateway),
+            ..Finding::on(node, DOCKER_SUBNET_OVERLAP, Severity::Broken)
+        })
+    }
+
+    /// The cluster's pool that contains the subnet, or the subnet itself if an operator chose it elsewhere.
+    fn pool_around(&self, subnet: IpNet) -> IpNet {
+        self.cluster_pools.iter().copied().find(|pool| pool.contains(&subnet)).unwrap_or(subnet)
+    }
+}
+
+fn first_overlap(of_engine: &[IpNet], of_cluster: &[IpNet]) -> Option<(IpNet, IpNet)> {
+    of_engine.iter().find_map(|one| Some((*one, *of_cluster.iter().find(|other| overlaps(one, other))?)))
+}
+
+fn set_pools(avoid: IpNet) -> String {
+    format!(
+        "Set \"default-address-pools\" in {CONFIG_FILE} to ranges outside {avoid}, and restart the engine"
+    )
+}
+
+/// Says how the engine's network gets another subnet. The engine keeps a network's subnet when its pools change.
+fn move_network(name: &str, avoid: IpNet) -> String {
+    let remove = remove_docker_network(name);
+    match name {
+        DEFAULT_NETWORK => {
+            format!("Set \"bip\" in {CONFIG_FILE} to a subnet outside {avoid}, and restart the engine.")
+        }
+        GATEWAY_NETWORK => format!(
+            "{}. Then stop the containers that use \"{name}\", and remove it so that the engine creates it again: `{remove}`",
+            set_pools(avoid)
+        ),
+        _ => format!(
+            "Remove the containers that use \"{name}\", run `{remove}`, and create the network again with a subnet outside {avoid}. The engine \
+             chooses subnets from \"default-address-pools\" in {CONFIG_FILE}."
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{codes, node};
+
+    fn nets(all: &[&str]) -> Vec<IpNet> {
+        all.iter().map(|net| net.parse().unwrap()).collect()
+    }
+
+    fn bridge(name: &str, subnet: &str) -> DockerNetwork {
+        DockerNetwork { name: name.into(), is_bridge: true, subnets: nets(&[subnet]) }
+    }
+
+    /// The findings in a cluster with the default pool and two networks.
+    fn found(engine_networks: &[DockerNetwork]) -> Vec<Finding> {
+        let network = |name: &str, subnets: &[&str]| ClusterNetwork {
+            name: name.into(),
+            is_ingress: name == "ingress",
+            subnets: nets(subnets),
+        };
+        let plan = AddressPlan {
+            engine_pools: &[],
+            engine_networks,
+            cluster_pools: &nets(&["10.0.0.0/8"]),
+            cluster_networks: &[
+                network("ingress", &["10.0.0.0/24"]),
+                network("web", &["10.0.1.0/24", "fd00::/64"]),
+            ],
+            gateway: "172.18.0.0/16".parse().ok(),
+        };
+        plan.findings(&node())
+    }
+
+    #[test]
+    fn defaults_of_engine_and_cluster_do_not_overlap() {
+        assert_eq!(
+            found(&[bridge("bridge", "172.17.0.0/16"), bridge("docker_gwbridge", "172.19.0.0/16")]),
+            []
+        );
+    }
+
+    #[test]
+    fn overlapping_pools_are_a_risk() {
+        let severities = |engine: &[&str], cluster: &[&str]| -> Vec<Severity> {
+            let (engine, cluster) = (nets(engine), nets(cluster));
+            let plan =
+                AddressPlan { engine_pools: &engine, cluster_pools: &cluster, ..AddressPlan::default() };
+            plan.findings(&node()).iter().map(|finding| finding.severity).collect()
+        };
+        assert_eq!(severities(&["100.64.0.0/16", "10.200.0.0/16"], &["10.0.0.0/8"]), [Severity::Risk]);
+        assert_eq!(severities(&[], &["172.16.0.0/12"]), [Severity::Risk], "the built-in pools count");
+        assert_eq!(severities(&["10.0.0.0/8"], &["172.16.0.0/12"]), []);
+    }
+
+    #[test]
+    fn overlapping_network_is_broken_and_names_its_setting() {
+        for (name, subnet, setting) in [
+            ("bridge", "10.0.0.0/16", "\"bip\""),
+            ("docker_gwbridge", "10.0.1.0/24", "network rm docker_gwbridge`"),
+            ("shop_default", "fd00::/48", "network rm shop_default`"),
+        ] {
+            let all = found(&[bridge(name, subnet)]);
+            assert_eq!(codes(&all), [DOCKER_SUBNET_OVERLAP], "{name}");
+            assert_eq!((all[0].severity, all[0].object.as_str()), (Severity::Broken, "web"));
+            assert!(all[0].fix.contains(setting), "{all:?}");
+        }
+    }
+
+    #[test]
+    fn gateway_network_is_named_first_and_alone_conflicts_with_ingress() {
+        let all = found(&[bridge("bridge", "10.0.0.0/16"), bridge("docker_gwbridge", "10.0.0.0/23")]);
+        assert_eq!(all.len(), 2, "{all:?}");
+        assert!(all.iter().all(|one| one.what.contains("docker_gwbridge") && one.fix.contains("10.0.0.0/8")));
+    }
+
+    #[test]
+    fn only_a_bridge_conflicts_with_swarm_gwbridge() {
+        let wide = bridge("wide", "172.16.0.0/12");
+        assert_eq!(found(core::slice::from_ref(&wide))[0].object, "swarm_gwbridge");
+        assert_eq!(found(&[DockerNetwork { is_bridge: false, ..wide }]), []);
+    }
+}
