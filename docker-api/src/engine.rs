@@ -126,7 +126,11 @@ impl HostEngine {
             // Not cached, so that a starting engine is noticed at once.
             Ok(Err(_)) => return EngineFacts::default(),
             // Cached, so that an engine that hangs does not delay every request.
-            Err(_timeout) => EngineFacts::default(),
+            Err(_timeout) => {
+                // A client that is offered a newer version than a slow engine has would be rejected by it.
+                let offer = cached_facts.as_ref().map(|(_, facts)| facts.offer).unwrap_or_default();
+                EngineFacts { offer, version: None }
+            }
         };
         *cached_facts = Some((Instant::now(), facts.clone()));
         facts

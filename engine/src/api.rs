@@ -35,16 +35,6 @@ pub struct EngineVolume {
     pub options: HashMap<String, String>,
 }
 
-/// An image on the host.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct ImageDetails {
-    pub id: String,
-    /// Each is `REPOSITORY@DIGEST`.
-    #[serde(deserialize_with = "null_as_default")]
-    pub repo_digests: Vec<String>,
-}
-
 /// A container in a list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -257,6 +247,22 @@ pub struct EngineNetwork {
     /// Keyed by container ID. Lists of networks leave them out.
     #[serde(deserialize_with = "null_as_default")]
     pub containers: HashMap<String, ConnectedContainer>,
+    #[serde(rename = "IPAM", deserialize_with = "null_as_default")]
+    pub ipam: NetworkSubnets,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct NetworkSubnets {
+    #[serde(deserialize_with = "null_as_default")]
+    pub config: Vec<NetworkSubnet>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct NetworkSubnet {
+    /// In CIDR format.
+    pub subnet: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -319,14 +325,6 @@ pub struct Ipam {
 pub struct IpamConfig {
     pub subnet: String,
     pub gateway: String,
-}
-
-/// One line of the engine's response to a pull.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct PullProgress {
-    /// Why the pull has failed; empty in all other lines.
-    pub error: String,
 }
 
 /// The engine's response to a request for a new container.

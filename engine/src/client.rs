@@ -160,8 +160,7 @@ impl DockerClient {
     }
 
     pub async fn kill_container(&self, id: &str) -> Result<(), DockerError> {
-        let path = self.path(&format!("/containers/{}/kill", checked_id(id)?));
-        self.transport.request(Method::POST, &path, String::new()).await.map(drop)
+        self.post_locked(&format!("/containers/{}/kill", checked_id(id)?), String::new()).await
     }
 
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {

@@ -1,7 +1,9 @@
 //! Conversions of assignments and their parts.
 
 use crate::cluster::{lineage, past};
-use crate::convert::{ConvertError, ID, IP, NAME, SOCKET, each, inner, narrow, parse, required};
+use crate::convert::{
+    CIDR, ConvertError, ID, IP, NAME, SOCKET, each, inner, narrow, parse, parse_all, required,
+};
 use crate::enums::{enum_field, enum_field_or_none};
 use crate::v1;
 use std::net::Ipv4Addr;
@@ -88,6 +90,7 @@ impl From<&model::WorkerSettings> for v1::DriverDefaults {
             roots,
             gossip_keys,
             feature_level,
+            address_pools,
         } = settings;
         Self {
             data_path_port: (*data_path_port).into(),
@@ -97,6 +100,7 @@ impl From<&model::WorkerSettings> for v1::DriverDefaults {
             roots: roots.clone(),
             gossip_keys: gossip_keys.iter().map(Into::into).collect(),
             feature_level: *feature_level,
+            address_pools: address_pools.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -116,6 +120,7 @@ impl TryFrom<v1::DriverDefaults> for model::WorkerSettings {
             roots: model::pem::certificates(&defaults.roots),
             gossip_keys: each("gossip_keys", defaults.gossip_keys)?,
             feature_level: defaults.feature_level,
+            address_pools: parse_all("address_pools", &defaults.address_pools, CIDR)?,
         })
     }
 }

@@ -230,6 +230,7 @@ fn worker_settings() -> impl Strategy<Value = WorkerSettings> {
     let keys = vec(any::<(u64, [u8; 32])>(), 0..3);
     (any::<(u16, u64, u64, u32)>(), past, roots(), keys).prop_map(
         |((data_path_port, heartbeat_ms, epoch, feature_level), past, roots, keys)| WorkerSettings {
+            address_pools: vec!["10.0.0.0/8".parse().unwrap()],
             feature_level,
             data_path_port,
             heartbeat_ms,

@@ -14,6 +14,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 /// One node's assignment: its networks, every endpoint on them, and the nodes of those endpoints.
@@ -68,6 +69,9 @@ pub struct WorkerSettings {
     /// The cluster's feature level. 0 below `SLOTS_LEVEL`.
     #[serde(default)]
     pub feature_level: u32,
+    /// The pools that subnets are allocated from. Empty below `SLOTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub address_pools: Vec<Ipv4Net>,
 }
 
 /// The address of a manager.

@@ -42,8 +42,8 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError};
 pub use health::{Health, HealthFacts};
-pub use local_image::LocalImage;
-pub use login::{OtherRegistry, check_login, inherit_login, login_for};
+pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages};
+pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};
 pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
@@ -53,6 +53,7 @@ pub use ownership::{
 };
 pub use redact::redacted_document;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
+pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
 pub use unprivileged::describe_host_access;
 pub use work::{

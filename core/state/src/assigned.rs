@@ -136,8 +136,13 @@ impl State {
             lineage: cluster.lineage(),
             roots: cluster.roots(),
             gossip_keys: cluster.ring.gossip_keys(),
-            // Managers below `SLOTS_LEVEL` do not send this field, and managers of all releases must send the same assignment.
+            // Managers below `SLOTS_LEVEL` do not send these fields, and managers of all releases must send the same assignment.
             feature_level: if self.has_slots() { cluster.feature_level } else { 0 },
+            address_pools: if self.has_slots() {
+                cluster.settings.default_addr_pools.clone()
+            } else {
+                Vec::new()
+            },
         })
     }
 

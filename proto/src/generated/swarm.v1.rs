@@ -6984,6 +6984,9 @@ pub struct DriverDefaults {
     /// of the cluster; 0 below 10
     #[prost(uint32, tag = "7")]
     pub feature_level: u32,
+    /// CIDRs; none below level 10
+    #[prost(string, repeated, tag = "8")]
+    pub address_pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A task of a service, for the node that runs it.
 #[derive(Clone, PartialEq, ::prost::Message)]

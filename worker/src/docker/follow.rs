@@ -14,6 +14,7 @@ use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY, offers, reconnect, standby};
 use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
+use crate::context::engine_setup::EngineSetup;
 use crate::service_tasks::{self, task_networks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -189,6 +190,7 @@ impl Follower<'_> {
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
             wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
         let existing = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
+        self.host.engine.set_setup(EngineSetup::new(&self.docker, &info, &existing, &usable));
         let Plan { remove, create, taken } = plan(&usable, &existing);
         let has_networks = !create.is_empty() || existing.iter().any(|network| network.driver == DRIVER);
         standby::note_networks(&self.host.config.state_dir, has_networks);
@@ -270,7 +272,10 @@ impl Follower<'_> {
 }
 
 /// Stops and removes the containers of this node's tasks.
-pub(super) async fn remove_tasks(engine: &EngineProcess, record: &ContainerRecord) -> Result<(), DockerError> {
+pub(super) async fn remove_tasks(
+    engine: &EngineProcess,
+    record: &ContainerRecord,
+) -> Result<(), DockerError> {
     // A container that hangs must not keep the host in the cluster. The engine completes a removal that has timed out.
     let docker = DockerClient::connect(engine, DEADLINE).await?.with_lock_wait(DEADLINE);
     service_tasks::remove_all(&docker, record).await

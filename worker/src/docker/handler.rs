@@ -181,6 +181,8 @@ impl PluginHandler {
         mac: Option<MacAddr>,
         mac_option: Option<MacAddr>,
     ) -> Result<Value, WorkerError> {
+        // Engines since 28 request no IPv6 address for a container that has disabled IPv6. The next endpoint need not wait for that.
+        self.pending_ipv6.lock().take_if(|pending| pending.ipv4 == address);
         let given =
             sandbox::confirm_endpoint(self.host.clone(), address, endpoint, mac.or(mac_option)).await?;
         // The engine reports an error if the answer repeats a MAC address that the engine has chosen itself.

@@ -120,7 +120,7 @@ fn held(id: &str, network: &Network) -> EngineNetwork {
     let made = plan(&[network], &[]).create.remove(0);
     let (id, containers) = (id.to_owned(), Default::default());
     let CreateNetwork { name, driver, attachable, options, .. } = made;
-    EngineNetwork { id, name, driver, attachable, options, containers }
+    EngineNetwork { id, name, driver, attachable, options, containers, ..EngineNetwork::default() }
 }
 
 #[test]

@@ -9,14 +9,12 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, TaskId};
-use swarm_services::{EngineErrors, TaskTemplate};
+use swarm_services::EngineErrors;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The pause after a request to the engine has failed, and while the engine is in swarm mode.
 pub(super) const RETRY: Duration = Duration::from_secs(3);
-/// How often the supervisor looks for images that no task needs anymore.
-const IMAGES_CHECK: Duration = Duration::from_secs(600);
 
 type Running = BTreeMap<TaskId, RunnerHandle>;
 
@@ -34,10 +32,8 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     let mut is_recovered = false;
     host.task_board.set_engine_client(&docker);
     revisions.mark_changed();
-    let mut images_check = tokio::time::interval(IMAGES_CHECK);
     loop {
         tokio::select! {
-            _ = images_check.tick() => remove_unneeded_images(&host, &docker).await,
             Ok(()) = revisions.changed() => {}
             Ok(()) = engine.changed() => {}
             () = tokio::time::sleep(RETRY), if cleaned_up_for.is_none() => {}
@@ -117,16 +113,6 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         engine_errors: EngineErrors::default(),
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
-}
-
-async fn remove_unneeded_images(host: &WorkerContext, docker: &DockerClient) {
-    let assignments = &host.cluster.assignments;
-    if !assignments.is_from_manager() {
-        return;
-    }
-    let image = |task: &AssignedTask| Some(TaskTemplate::parse(&task.template).ok()?.container.image);
-    let needed = assignments.read(|assigned| assigned.tasks.values().filter_map(image).collect());
-    host.task_board.images.remove_unneeded(docker, &needed).await;
 }
 
 /// Stops and removes the containers of tasks that are no longer assigned to this node.

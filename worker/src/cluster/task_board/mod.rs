@@ -6,6 +6,7 @@ mod images;
 mod report;
 
 pub(crate) use containers::ContainerRecord;
+pub(crate) use images::{ImageRequest, NeededImages};
 pub(crate) use report::Outdated;
 
 use crate::{ServicesMode, WorkerConfig};
@@ -20,7 +21,7 @@ use std::time::{Duration, Instant};
 use swarm_engine::client::DockerClient;
 use swarm_engine::info::EngineInfo;
 use swarm_engine::outline::ContainerOutline;
-use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskStatus};
+use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskState, TaskStatus};
 use swarm_services::{EngineRun, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -69,6 +70,8 @@ pub(crate) enum EngineOffer {
 pub(crate) struct KnownTask {
     pub(crate) history: TaskHistory,
     status: Option<TaskStatus>,
+    /// Says why the task's first container may have an outdated image. Usually empty.
+    pub(crate) image_warning: String,
     /// Notified when the engine reports something about a container of the task.
     pub(crate) container_changed: Arc<Notify>,
     /// The task's container when its runner last inspected it; `None` if the container was not running.
@@ -107,7 +110,10 @@ impl TaskBoard {
         act(self.tasks.lock().entry(task).or_default())
     }
 
-    pub(crate) fn set_status(&self, task: TaskId, status: TaskStatus) {
+    pub(crate) fn set_status(&self, task: TaskId, mut status: TaskStatus) {
+        if status.state == TaskState::Running && status.message.is_empty() && status.exit_code.is_none() {
+            status.message = self.with(task, |known| known.image_warning.clone());
+        }
         let before = self.with(task, |known| known.status.replace(status.clone()));
         if before != Some(status) {
             self.changes.send_replace(());
