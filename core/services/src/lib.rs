@@ -48,7 +48,7 @@ pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;
 pub use output::last_lines;
 pub use ownership::{
-    ContainerRole, LabeledContainer, NODE_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
+    ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
     free_container_name, previous_container_name, role_by_name,
 };
 pub use redact::redacted_document;

@@ -2,12 +2,13 @@
 //!
 //! Labels do not show that: `docker commit` copies them to an image, and tools that recreate a container copy its name too. So the node
 //! records the IDs. A name counts only where the record cannot have the ID: for a container whose creation was interrupted, and once after
-//! the record was lost or a release without one has run.
+//! the record was lost or restored from a backup, or a release without one has run.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use swarm_model::TaskId;
 
@@ -15,6 +16,8 @@ use swarm_model::TaskId;
 pub const NODE_LABEL: &str = "com.docker.swarm.node.id";
 pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
 pub const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
+/// Has [`TaskContainers::serial`] at the creation of the container. A copy inherits it, so only the node can exceed the recorded number.
+pub const SERIAL_LABEL: &str = "swarm.container-serial";
 
 const PREVIOUS_SUFFIX: &str = ".previous";
 /// How many unfinished creations of tasks that are gone stay in the record, because the engine may still complete them.
@@ -29,6 +32,8 @@ pub struct LabeledContainer<'a> {
     pub created: i64,
     pub task: TaskId,
     pub task_name: &'a str,
+    /// 0 without a [`SERIAL_LABEL`].
+    pub serial: u64,
 }
 
 impl LabeledContainer<'_> {
@@ -51,6 +56,7 @@ pub struct TaskContainers {
     by_id: BTreeMap<String, (TaskId, ContainerRole)>,
     /// The names of the containers that the engine was asked to create, until their IDs are known.
     creating: BTreeMap<TaskId, String>,
+    serial: u64,
     is_complete: bool,
 }
 
@@ -60,6 +66,10 @@ impl TaskContainers {
         let mut record = Self { is_complete: true, ..Self::default() };
         for line in text.lines() {
             let (kind, rest) = line.split_once(' ')?;
+            if kind == "serial" {
+                record.serial = rest.parse().ok()?;
+                continue;
+            }
             let (task, container) = rest.split_once(' ')?;
             let (task, container): (TaskId, _) = (task.parse().ok()?, container.to_owned());
             if kind == "creating" {
@@ -83,10 +93,16 @@ impl TaskContainers {
         found.map(|(id, _)| id.as_str())
     }
 
+    /// How many creations the node has begun.
+    pub fn serial(&self) -> u64 {
+        self.serial
+    }
+
     /// Call this, and save the record, before the engine creates a container. No container may have the name by then.
     pub fn note_creating(&mut self, task: TaskId, name: &str) {
         self.retire_current(task);
         self.creating.insert(task, name.to_owned());
+        self.serial = self.serial.saturating_add(1);
     }
 
     pub fn note_created(&mut self, task: TaskId, id: &str) {
@@ -115,6 +131,11 @@ impl TaskContainers {
     /// container IDs in the statuses of the node's tasks.
     pub fn recover(&mut self, listed: &[LabeledContainer<'_>], reported: &BTreeSet<String>) {
         self.claim_created(listed);
+        // The record is older than these containers, for example because it was restored from a backup.
+        let newer: Vec<_> =
+            listed.iter().copied().filter(|container| container.serial > self.serial).collect();
+        self.claim_by_name(&newer, reported);
+        self.serial = newer.iter().map(|container| container.serial).max().unwrap_or(self.serial);
         // A release without a record has run since this one was written.
         let is_outdated = listed.iter().any(|container| {
             container.role_by_name().is_some()
@@ -159,6 +180,7 @@ impl TaskContainers {
 
 impl fmt::Display for TaskContainers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "serial {}", self.serial)?;
         for (id, (task, role)) in &self.by_id {
             writeln!(f, "{} {task} {id}", role.keyword())?;
         }

@@ -2,6 +2,7 @@
 
 use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use swarm_engine::api::{ContainerDetails, ContainerSummary};
@@ -9,7 +10,7 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::TaskId;
 use swarm_services::{
-    ContainerRequest, ContainerRole, LabeledContainer, NODE_LABEL, TASK_LABEL, TASK_NAME_LABEL,
+    ContainerRequest, ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL,
     free_container_name, previous_container_name,
 };
 
@@ -29,6 +30,7 @@ fn labeled_container(container: &ContainerSummary) -> Option<LabeledContainer<'_
         created: container.created,
         task: container.labels.get(TASK_LABEL)?.parse().ok()?,
         task_name: container.labels.get(TASK_NAME_LABEL)?,
+        serial: container.labels.get(SERIAL_LABEL).and_then(|serial| serial.parse().ok()).unwrap_or(0),
     })
 }
 
@@ -73,8 +75,12 @@ pub(super) async fn create(
     let record = &host.task_board.containers;
     let name = prepare_creation(docker, record, task, &request.name).await?;
     host.task_board.with(task, |known| known.container_name.clone_from(&name));
+    let mut body = request.body.clone();
+    if let Some(Value::Object(labels)) = body.get_mut("Labels") {
+        labels.insert(SERIAL_LABEL.to_owned(), record.serial().to_string().into());
+    }
     record.save().await;
-    let id = docker.create_container(&name, &request.body).await?;
+    let id = docker.create_container(&name, &body).await?;
     record.change(|containers| containers.note_created(task, &id));
     record.save().await;
     Ok(id)
@@ -150,7 +156,7 @@ pub(super) async fn inspect_current(
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
     use swarm_engine_mock::{DEADLINE, MockEngine, whole};
     use swarm_model::NodeId;
 

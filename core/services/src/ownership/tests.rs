@@ -3,7 +3,6 @@
 use super::ContainerRole::{Current, Previous};
 use super::*;
 use alloc::string::ToString;
-use alloc::vec::Vec;
 
 const NAME: &str = "web.1.t";
 
@@ -19,6 +18,7 @@ fn listed<'a>(containers: &[(&'a str, &'a str)]) -> Vec<LabeledContainer<'a>> {
         created,
         task: task(),
         task_name: NAME,
+        serial: 0,
     };
     (0..).zip(containers).map(labeled).collect()
 }
@@ -72,6 +72,20 @@ fn containers_of_an_older_release_are_recognized_after_a_downgrade() {
     let outdated = saved(|record| record.note_created(task(), "a"));
     let containers = [("b", "web.1.t.previous"), ("c", NAME), ("d", "mine")];
     assert_eq!(roles(outdated, &containers, "c"), [Some(Previous), Some(Current), None]);
+}
+
+#[test]
+fn restored_record_gains_newer_containers_without_a_manager_but_no_copies() {
+    let mut record = saved(|record| {
+        record.note_creating(task(), NAME);
+        record.note_created(task(), "a");
+    });
+    let mut recover = |id, serial| {
+        let container = LabeledContainer { serial, ..listed(&[(id, NAME)])[0] };
+        record.recover(&[container], &BTreeSet::new());
+        record.current(task()) == Some(id)
+    };
+    assert_eq!([recover("copy of a", 1), recover("b", 3), recover("copy of b", 3)], [false, true, false]);
 }
 
 #[test]

@@ -54,6 +54,10 @@ impl ContainerRecord {
         self.containers.lock().current(task).map(str::to_owned)
     }
 
+    pub(crate) fn serial(&self) -> u64 {
+        self.containers.lock().serial()
+    }
+
     /// The next [`Self::save`] writes the change.
     pub(crate) fn change(&self, change: impl FnOnce(&mut TaskContainers)) {
         change(&mut self.containers.lock());
