@@ -96,12 +96,13 @@ impl Images {
         let is_forced = image_use == ImageUse::ForcedUpdate;
         let pull = Pull { request, local: inspect(docker, request.name).await?, image_use };
         if let Some(local) = &pull.local {
-            if !self.record.read(|pulled| pulled.may_refresh(request.name, local, image_use)) {
-                return Ok(None);
-            }
+            // This comes first, because the warning of a forced update also applies to an image that only such an update refreshes.
             if let Some(check) = last_check.as_ref().filter(|check| !is_forced && check.at.elapsed() < FRESH)
             {
                 return Ok(check.warning.clone());
+            }
+            if !self.record.read(|pulled| pulled.may_refresh(request.name, local, image_use)) {
+                return Ok(None);
             }
         }
         let warning = match self.pull_with_room(docker, &pull, tasks).await {

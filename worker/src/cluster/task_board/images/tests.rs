@@ -43,10 +43,11 @@ fn removals(engine: &MockEngine) -> Vec<String> {
 
 #[tokio::test]
 async fn unreachable_registry_is_asked_once_and_all_replicas_show_a_warning() {
-    let (images, _directory) = images_with("app:1 old\n");
+    let (images, _directory) = images_with("other:1 other\n");
     let [info, list] = before_pull();
     let refused = whole("500 Internal Server Error", r#"{"message":"connection refused"}"#);
-    let local = || image("old", &["app:1"]);
+    // A user has pulled it, so only the first request of a forced update may refresh it.
+    let local = || ok(&json!({ "Id": "old", "RepoTags": ["app:1"], "RepoDigests": ["app@sha256:d"] }));
     let engine = MockEngine::start(vec![local(), info, list, refused, local()]);
     let docker = engine.client(DEADLINE).await;
     for _replica in 0..2 {
