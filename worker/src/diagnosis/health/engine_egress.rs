@@ -3,7 +3,6 @@
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
 use crate::context::health_board::Due;
-use crate::service_tasks::TASK_LABEL;
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
@@ -45,7 +44,7 @@ impl EgressCheck {
             return;
         }
         self.read_at = Some(Instant::now());
-        match timeout(DEADLINE, read(&setup)).await {
+        match timeout(DEADLINE, read(host, &setup)).await {
             Ok(Ok(bridges)) => self.bridges = bridges,
             Ok(Err(e)) => tracing::debug!("cannot check the outbound traffic of tasks: {e}"),
             Err(_) => tracing::debug!("the check of the outbound traffic of tasks timed out"),
@@ -53,7 +52,7 @@ impl EgressCheck {
     }
 }
 
-async fn read(setup: &EngineSetup) -> Result<Vec<BridgeEgress>, ReadError> {
+async fn read(host: &WorkerContext, setup: &EngineSetup) -> Result<Vec<BridgeEgress>, ReadError> {
     let mut bridges = Vec::new();
     let Some(rules) = spawn_blocking(nat_rules).await?? else { return Ok(bridges) };
     for network in &setup.own_networks {
@@ -62,7 +61,7 @@ async fn read(setup: &EngineSetup) -> Result<Vec<BridgeEgress>, ReadError> {
         if masquerading == Masquerading::Yes {
             continue;
         }
-        let Some(task) = namespace_of_a_task(&setup.docker, &network.name).await? else { continue };
+        let Some(task) = namespace_of_a_task(host, &setup.docker, &network.name).await? else { continue };
         let answered = ping_gateway(&task).await?;
         bridges.push(BridgeEgress { network: network.name.clone(), subnet, masquerading, answered });
     }
@@ -86,17 +85,16 @@ fn nat_rules() -> Result<Option<String>, KernelError> {
 }
 
 /// The network namespace of one running task on this network of the engine.
-async fn namespace_of_a_task(docker: &DockerClient, network: &str) -> Result<Option<NetNs>, ReadError> {
+async fn namespace_of_a_task(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    network: &str,
+) -> Result<Option<NetNs>, ReadError> {
     // The description of a container does not list the engine's gateway network.
     let connected = docker.inspect_network(network).await?.containers;
-    if connected.is_empty() {
-        return Ok(None);
-    }
-    let running = docker.running_containers().await?;
-    let task =
-        running.iter().find(|one| one.labels.contains_key(TASK_LABEL) && connected.contains_key(&one.id));
-    let Some(task) = task else { return Ok(None) };
-    let details = docker.inspect_container(&task.id).await?;
+    let is_task = |container: &&String| host.task_board.containers.task_of(container).is_some();
+    let Some(container) = connected.keys().find(is_task) else { return Ok(None) };
+    let details = docker.inspect_container(container).await?;
     Ok(Some(NetNs::open(&details.network_settings.sandbox_key)?))
 }
 
