@@ -7,23 +7,6 @@ use std::collections::VecDeque;
 use swarm_engine::DRIVER;
 use swarm_proto::v1::ClusterEvent;
 
-/// The filters that an engine applies. It ignores all others, so they are rejected here.
-pub const FILTERS: [&str; 14] = [
-    "type",
-    "event",
-    "scope",
-    "label",
-    "node",
-    "network",
-    "service",
-    "secret",
-    "config",
-    "container",
-    "image",
-    "volume",
-    "daemon",
-    "plugin",
-];
 const NS_PER_MS: u64 = 1_000_000;
 
 /// An event of the engine, as clients of the cluster see it.
@@ -49,6 +32,11 @@ pub fn classify(line: &[u8]) -> EngineEvent {
         Some(_) if is_ours => EngineEvent::NamesNetwork,
         _ => EngineEvent::Unchanged,
     }
+}
+
+/// Docker ignores unknown keys in this request, so clients that send some must keep working. The engine rejects malformed filters.
+pub fn filters(text: &str) -> Filters {
+    Filters::parse_any(text).unwrap_or_default()
 }
 
 /// The parameters `since` and `until`, in milliseconds since the epoch.
@@ -122,10 +110,6 @@ pub fn of_cluster(event: &ClusterEvent, filters: &Filters) -> Option<Value> {
 mod tests {
     use super::*;
 
-    fn filters(text: &str) -> Filters {
-        Filters::parse(text, &FILTERS).unwrap()
-    }
-
     #[test]
     fn events_of_the_clusters_networks_are_hidden_or_translated() {
         let event = |action: &str, driver: &str| {
@@ -176,6 +160,8 @@ mod tests {
             (r#"{"node":["h2"]}"#, false),
             (r#"{"container":["h1"]}"#, false),
             (r#"{"scope":["local"]}"#, false),
+            (r#"{"status":["start"]}"#, true),
+            (r#"{"status":["start"],"type":["container"]}"#, false),
             (r#"{"label":["name=h1","availability.new"]}"#, true),
             (r#"{"label":["availability.new=active"]}"#, false),
         ] {

@@ -46,8 +46,17 @@ impl Query {
 pub struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
-    /// Accepts both forms: `{"name":{"web":true}}` and `{"name":["web"]}`.
+    /// Rejects a key that is not `known`.
     pub fn parse(text: &str, known: &[&str]) -> Result<Self, ApiError> {
+        let filters = Self::parse_any(text)?;
+        if let Some(key) = filters.0.keys().find(|key| !known.contains(&key.as_str())) {
+            return Err(ApiError::bad_request(format!("Invalid filter '{key}'")));
+        }
+        Ok(filters)
+    }
+
+    /// Accepts every key, and both forms: `{"name":{"web":true}}` and `{"name":["web"]}`.
+    pub fn parse_any(text: &str) -> Result<Self, ApiError> {
         if text.is_empty() {
             return Ok(Self::default());
         }
@@ -55,9 +64,6 @@ impl Filters {
         let given: BTreeMap<String, Value> = serde_json::from_str(text).map_err(|_| unreadable())?;
         let mut filters = BTreeMap::new();
         for (key, values) in given {
-            if !known.contains(&key.as_str()) {
-                return Err(ApiError::bad_request(format!("Invalid filter '{key}'")));
-            }
             let values = match values {
                 Value::Object(set) => set.into_iter().map(|(value, _)| value).collect(),
                 Value::Array(list) => {

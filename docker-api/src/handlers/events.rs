@@ -5,7 +5,7 @@ use super::Api;
 use super::networks::all;
 use crate::error::ApiError;
 use crate::event_format::EventFormat;
-use crate::events::{EngineEvent, FILTERS, Period, classify, of_cluster, take_earlier};
+use crate::events::{EngineEvent, Period, classify, filters, of_cluster, take_earlier};
 use crate::filter::Filters;
 use crate::networks::{show_cluster_ids, use_engine_ids};
 use crate::node_role::is_manager;
@@ -32,7 +32,7 @@ const END_OF_PAST: Duration = Duration::from_millis(100);
 
 /// The stream ends at the time in the parameter `until`. Without an engine, a manager shows the cluster's events.
 pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
+    let filters = filters(api_request.query.get("filters"));
     let time = |key| timestamp::parse(api_request.query.get(key), timestamp::now_ms());
     let period = Period { since: time("since"), until: time("until") };
     let mut cluster = None;

@@ -156,13 +156,6 @@ async fn unknown_and_ambiguous_services_have_dockers_errors() {
 }
 
 #[tokio::test]
-async fn event_filter_that_would_be_ignored_is_rejected() {
-    let served = Served::without_engine(&cluster());
-    let rejected = served.call("GET /events?filters=%7B%22stack%22%3A%5B%22a%22%5D%7D", "").await;
-    assert_eq!(rejected, (400, json!({ "message": "Invalid filter 'stack'" }).to_string()));
-}
-
-#[tokio::test]
 async fn secret_reaches_the_cluster_as_bytes() {
     let secret = pb::ServiceFile { id: WEB.into(), name: "s1".into(), ..Default::default() };
     let in_use = Status::invalid_argument("secret 's1' is in use by the following service: web");
