@@ -1,8 +1,8 @@
 //! Compares the engine's address pools and networks with the cluster's.
 //!
 //! The engine allocates a subnet to which the host has no route. The host has no routes to cluster networks, so the engine may take
-//! their subnets. It then rejects each container that needs both networks. Overlapping pools are a risk, and overlapping networks are
-//! broken.
+//! their subnets. It then rejects each container that needs both networks. Nearly all containers need the engine's gateway
+//! network, so an overlap with it is broken. An overlap with a pool or with another network is a risk.
 
 use super::{CONFIG_FILE, ClusterNetwork, DEFAULT_NETWORK, DockerNetwork, GATEWAY_NETWORK};
 use crate::commands::remove_docker_network;
@@ -65,6 +65,7 @@ impl AddressPlan<'_> {
             .filter_map(|local| Some((local, first_overlap(&local.subnets, &network.subnets)?)))
             .min_by_key(|(local, _)| local.name != GATEWAY_NETWORK)?;
         let (host, name, local) = (&node.hostname, &network.name, local.name.as_str());
+        let severity = if local == GATEWAY_NETWORK { Severity::Broken } else { Severity::Risk };
         Some(Finding {
             object: name.clone(),
             what: format!(
@@ -77,7 +78,7 @@ impl AddressPlan<'_> {
                 _ => format!("Containers on {host} that need both \"{local}\" and \"{name}\" cannot start."),
             },
             fix: move_network(local, self.pool_around(of_cluster)),
-            ..Finding::on(node, DOCKER_SUBNET_OVERLAP, Severity::Broken)
+            ..Finding::on(node, DOCKER_SUBNET_OVERLAP, severity)
         })
     }
 
@@ -188,15 +189,15 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_network_is_broken_and_names_its_setting() {
-        for (name, subnet, setting) in [
-            ("bridge", "10.0.0.0/16", "\"bip\""),
-            ("docker_gwbridge", "10.0.1.0/24", "network rm docker_gwbridge`"),
-            ("shop_default", "fd00::/48", "network rm shop_default`"),
+    fn overlapping_network_names_its_setting_and_only_the_gateway_network_is_broken() {
+        for (name, subnet, setting, severity) in [
+            ("bridge", "10.0.0.0/16", "\"bip\"", Severity::Risk),
+            ("docker_gwbridge", "10.0.1.0/24", "network rm docker_gwbridge`", Severity::Broken),
+            ("shop_default", "fd00::/48", "network rm shop_default`", Severity::Risk),
         ] {
             let all = found(&[bridge(name, subnet)]);
             assert_eq!(codes(&all), [DOCKER_SUBNET_OVERLAP], "{name}");
-            assert_eq!((all[0].severity, all[0].object.as_str()), (Severity::Broken, "web"));
+            assert_eq!((all[0].severity, all[0].object.as_str()), (severity, "web"));
             assert!(all[0].fix.contains(setting), "{all:?}");
         }
     }
