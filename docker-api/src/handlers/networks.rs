@@ -32,10 +32,15 @@ const CLOSING_CHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// All networks. Without an engine, only the cluster's.
 pub async fn all(api: &Api) -> Result<Vec<Listed>, ApiError> {
+    Ok(read_all(api).await?.0)
+}
+
+/// Also returns true if this node is a manager with a quorum.
+async fn read_all(api: &Api) -> Result<(Vec<Listed>, bool), ApiError> {
     let (engine, cluster) = tokio::join!(api.engine.read("/networks"), api.calls.networks());
     let cluster = cluster?;
     let engine = engine.ok().and_then(|engine| engine.as_array().cloned()).unwrap_or_default();
-    Ok(merge(&cluster.networks, engine, cluster.is_complete))
+    Ok((merge(&cluster.networks, engine, cluster.is_complete), cluster.is_complete))
 }
 
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -68,7 +73,7 @@ async fn dangling_ids(api: &Api, values: &[String]) -> Result<Vec<String>, ApiEr
 }
 
 pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let mut networks = all(api).await?;
+    let (mut networks, has_quorum) = read_all(api).await?;
     let scope = api_request.query.get("scope");
     // Clients also ask with scope `swarm` for the engines' built-in networks, which services can use on every host.
     let is_usable = |network: &Listed| scope == "swarm" && is_engine_built_in(network);
@@ -85,9 +90,9 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
         // The engine adds the containers on this host.
         set(&mut shown, "Containers", at(&in_engine, "/Containers").clone());
     }
-    if api_request.api_version >= STATUS_SINCE {
+    // Only a manager with a quorum knows all addresses. One without it would wait for a leader again.
+    if has_quorum && api_request.api_version >= STATUS_SINCE {
         let request = pb::GetNetworkRequest { reference: found.id().to_owned() };
-        // Only a manager with a quorum knows all addresses. Other nodes leave the field out.
         if let Ok(details) = api.calls.control().get_network(request).await {
             set(&mut shown, "Status", network_status(details.get_ref()));
         }
