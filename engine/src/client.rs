@@ -1,6 +1,6 @@
 //! The client of the engine's API: one function for each request.
 //!
-//! The engine answers most requests from memory, and those have a deadline. Others wait for a volume plugin, a registry or the lock of a
+//! The engine serves most requests from memory, and those have a deadline. Others wait for a volume plugin, a registry or the lock of a
 //! container. Their duration says nothing about the engine, so pings tell a slow request from an engine that hangs.
 
 pub mod images;
@@ -51,7 +51,7 @@ pub struct DockerClient {
 }
 
 impl DockerClient {
-    /// `deadline` also applies to pings, and to each later request that the engine answers from memory.
+    /// `deadline` also applies to pings, and to each later request that the engine serves from memory.
     pub async fn connect(engine: &EngineProcess, deadline: Duration) -> Result<Self, DockerError> {
         let transport = Transport { target: Target::Running(Arc::new(engine.clone())), deadline };
         let path = "/version";

@@ -139,12 +139,9 @@ fn use_images(engine: &Engine<'_>, registry: &Registry) -> Result<()> {
     ensure!(version == "new", "{version}");
 
     registry.files.lock().clear();
-    swarm(host, "docker service update -d --force web")?.ok()?;
-    eventually("the task runs the node's copy, and says so", || {
-        let shown = host.ctl("service ps web")?.ok()?;
-        ensure!(shown.contains("started with the node's copy"), "{shown}");
-        Ok(())
-    })
+    let update = host.ctl("service update --force web")?;
+    ensure!(update.stderr.contains("started with the node's copy"), "{}", update.stderr);
+    update.ok().map(drop)
 }
 
 fn check_cleanup(engine: &Engine<'_>) -> Result<()> {

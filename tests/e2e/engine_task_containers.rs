@@ -2,7 +2,9 @@
 
 use crate::services::{all_run, container_of, form, swarm};
 use anyhow::{Result, ensure};
+use swarm_health::commands;
 use swarm_tests::docker::{Engine, IMAGE};
+use swarm_tests::fix::Fix;
 use swarm_tests::{Setup, eventually, scenario};
 
 const CREATE: &str = "docker service create -d --no-resolve-image --stop-grace-period 0s";
@@ -68,7 +70,14 @@ fn task_survives_a_pause_and_a_manual_restart_names_its_service() {
         all_run(h1, "web", 1)?;
         let first = container_of(h1, "web", "")?;
         engine.docker(&format!("pause {first}"))?.ok()?;
-        engine.docker(&format!("unpause {first}"))?.ok()?;
+        eventually("the task says that it is paused", || {
+            let shown = h1.ctl("service ps web")?.ok()?;
+            ensure!(shown.contains("the container is paused"), "{shown}");
+            Ok(())
+        })?;
+        let name = inspect(engine, &first, ".Name")?;
+        Fix::new("task-paused", commands::unpause_container(name.trim().trim_start_matches('/')))
+            .clears_finding(h1, h1)?;
         wait_for(engine, &first, ".State.Health.Status", "healthy")?;
 
         engine.docker_args(&["exec", &first, "sh", "-c", "echo > /tmp/broken"])?.ok()?;

@@ -352,6 +352,10 @@ pub fn leave_docker_swarm(is_manager: bool) -> String {
     format!("{DOCKER} swarm leave{}", if is_manager { " --force" } else { "" })
 }
 
+pub fn unpause_container(name: &str) -> String {
+    format!("{DOCKER} unpause {}", quote(name))
+}
+
 pub fn remove_docker_network(name: &str) -> String {
     format!("{DOCKER} network rm {}", quote(name))
 }

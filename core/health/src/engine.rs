@@ -2,7 +2,7 @@
 //!
 //! swarmd asks the engine at least every minute. Its responses are definitive, so each problem is reported at once.
 
-use crate::commands::{leave_docker_swarm, remove_docker_network};
+use crate::commands::{leave_docker_swarm, remove_docker_network, unpause_container};
 use crate::host::NEEDS_MODULES;
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
@@ -44,6 +44,26 @@ pub enum EngineTrouble {
         container: String,
         reason: String,
     },
+}
+
+/// A task whose container is paused. It counts as running, so no other finding reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PausedTask {
+    pub service: String,
+    pub container: String,
+}
+
+impl PausedTask {
+    pub fn finding(&self, node: &NodeRef) -> Finding {
+        let (Self { service, container }, host) = (self, &node.hostname);
+        Finding {
+            object: container.clone(),
+            what: format!("Container \"{container}\" of service \"{service}\" is paused on {host}."),
+            breaks: "The task does not respond, and is not replaced.".into(),
+            fix: format!("Unless a backup has paused it, run `{}`", unpause_container(container)),
+            ..Finding::on(node, "task-paused", Severity::Risk)
+        }
+    }
 }
 
 impl EngineTrouble {

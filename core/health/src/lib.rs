@@ -42,7 +42,7 @@ pub use cluster::{
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;
-pub use engine::{EngineTrouble, IN_SWARM_MODE};
+pub use engine::{EngineTrouble, IN_SWARM_MODE, PausedTask};
 pub use examination::{ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, PRESENCE_MS, Unanswered};
 pub use finding::{Finding, NodeRef, Severity};
 pub use interface::Interface;

@@ -31,7 +31,7 @@ pub struct MockEngine {
 
 impl MockEngine {
     /// Answers the first connection with the engine's version, and each later connection with the next of these responses. A connection is
-    /// answered only after the client has closed the one before. Pings are answered at once, and are not recorded.
+    /// served only after the client has closed the one before. Pings get a response at once, and are not recorded.
     pub fn start(answers: Vec<Answer>) -> Self {
         Self::with_version("1.41", answers)
     }
@@ -67,7 +67,7 @@ impl MockEngine {
         Self { dir, requests, is_frozen, _task: AbortOnDropHandle::new(tokio::spawn(serving)) }
     }
 
-    /// Stops answering pings.
+    /// Stops responding to pings.
     pub fn freeze(&self) {
         self.is_frozen.store(true, Ordering::SeqCst);
     }

@@ -88,7 +88,7 @@ impl Redirect {
     }
 }
 
-/// Makes sockets that were opened earlier follow the rules that lead to `target`. New sockets do so anyway, so an error is only logged. Works
+/// Makes sockets that were opened earlier follow the rules that redirect to `target`. New sockets do so anyway, so an error is only logged. Works
 /// in the calling thread's namespace.
 pub(super) fn forget_bypassing_queries(target: SocketAddrV4) {
     if let Err(e) = delete_bypassing_queries(target) {

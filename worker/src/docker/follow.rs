@@ -25,7 +25,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long the engine may take for a ping, and for a request that it answers from memory.
+/// How long the engine may take for a ping, and for a request that it serves from memory.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The engine keeps a network for this time after its last task. Usually the next task comes soon, as in an update.
 const KEPT_AFTER_TASK: Duration = Duration::from_secs(15);

@@ -12,7 +12,7 @@ use futures::future::OptionFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-/// Reconnects such containers after each sync of the networks, and starts those that the plugin had to refuse. Returns only an error.
+/// Reconnects such containers after each sync of the networks, and starts those that the plugin had to reject. Returns only an error.
 pub(super) async fn revive_stopped(
     host: &WorkerContext,
     docker: &DockerClient,

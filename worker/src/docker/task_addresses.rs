@@ -1,6 +1,6 @@
 //! Keeps the addresses of tasks from containers that users start.
 //!
-//! The engine's requests to the plugin name no container. As in `restarts`, the engine is asked only what it answers without its locks.
+//! The engine's requests to the plugin name no container. As in `restarts`, the engine is asked only what it serves without its locks.
 
 use super::api::{ContainerSummary, EngineNetwork};
 use crate::WorkerError;
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Rejects a container that got a task's address while the task's own container was starting. The engine then releases the address, and the
-/// task's container gets it. Without an answer the container is accepted, because a slow engine must not fail a task.
+/// task's container gets it. Without a response the container is accepted, because a slow engine must not fail a task.
 pub(super) async fn check_join(
     host: &WorkerContext,
     network: &str,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
+use swarm_health::PausedTask;
 use swarm_model::{AssignedTask, FailureReason, TaskId, TaskState, TaskStatus};
 use swarm_services::{
     Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy,
@@ -166,7 +167,11 @@ impl Runner {
         let board = &self.host.task_board;
         let last = inspect_current(&self.docker, &board.containers, task.id).await?;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
-        board.with(task.id, |known| known.inspected = outline);
+        let paused = last.as_ref().filter(|details| details.state.paused).map(|details| PausedTask {
+            service: task.service_name.to_string(),
+            container: details.name.trim_start_matches('/').to_owned(),
+        });
+        board.with(task.id, |known| (known.inspected, known.paused) = (outline, paused));
         let Some(details) = last else { return Ok(None) };
         let last_check = details.state.health.log.last();
         // The output of a health check is plain text without stream headers, like that of a terminal.

@@ -118,7 +118,7 @@ impl NeededImages for WorkerContext {
         }
         self.cluster.assignments.read(|assigned| {
             let mut needed = BTreeSet::new();
-            for task in assigned.tasks.values() {
+            for task in assigned.tasks.values().filter(|task| !is_replaced(task)) {
                 match TaskTemplate::parse(&task.template) {
                     Ok(template) => needed.extend(template.images().map(str::to_owned)),
                     // A locked manager lacks the specs of its tasks.
@@ -129,6 +129,15 @@ impl NeededImages for WorkerContext {
             Some(needed)
         })
     }
+
+    fn is_history(&self, container: &str) -> bool {
+        let Some(task) = self.task_board.containers.task_of(container) else { return false };
+        self.cluster.assignments.read(|assigned| assigned.tasks.get(&task).is_some_and(is_replaced))
+    }
+}
+
+fn is_replaced(task: &AssignedTask) -> bool {
+    !task.wanted && task.status.state.is_final()
 }
 
 /// Makes a new container, starts it and returns its id. The one before it is kept for its output.

@@ -56,12 +56,9 @@ impl AddressPlan<'_> {
 
     /// Names one overlap of the network. An overlap with the engine's gateway network comes first, because it affects all containers.
     fn check_network(&self, node: &NodeRef, network: &ClusterNetwork) -> Option<Finding> {
-        // The engine connects a task to `ingress` only if the task has no other network.
-        let shares_containers = |local: &&DockerNetwork| !network.is_ingress || local.name == GATEWAY_NETWORK;
         let (local, (of_engine, of_cluster)) = self
             .engine_networks
             .iter()
-            .filter(shares_containers)
             .filter_map(|local| Some((local, first_overlap(&local.subnets, &network.subnets)?)))
             .min_by_key(|(local, _)| local.name != GATEWAY_NETWORK)?;
         let (host, name, local) = (&node.hostname, &network.name, local.name.as_str());
@@ -74,6 +71,12 @@ impl AddressPlan<'_> {
             breaks: match local {
                 GATEWAY_NETWORK => {
                     format!("Containers with outbound access cannot start on network \"{name}\" on {host}.")
+                }
+                // No container is on both networks, but tasks route that subnet to `ingress`.
+                _ if network.is_ingress => {
+                    format!(
+                        "Tasks that publish a port on every node cannot reach containers on \"{local}\" by address."
+                    )
                 }
                 _ => format!("Containers on {host} that need both \"{local}\" and \"{name}\" cannot start."),
             },
@@ -203,10 +206,17 @@ mod tests {
     }
 
     #[test]
-    fn gateway_network_is_named_first_and_alone_conflicts_with_ingress() {
+    fn gateway_network_is_named_first() {
         let all = found(&[bridge("bridge", "10.0.0.0/16"), bridge("docker_gwbridge", "10.0.0.0/23")]);
         assert_eq!(all.len(), 2, "{all:?}");
         assert!(all.iter().all(|one| one.what.contains("docker_gwbridge") && one.fix.contains("10.0.0.0/8")));
+    }
+
+    #[test]
+    fn default_bridge_on_the_subnet_of_ingress_names_bip() {
+        let all = found(&[bridge("bridge", "10.0.0.0/24")]);
+        assert_eq!((all.len(), all[0].object.as_str(), all[0].severity), (1, "ingress", Severity::Risk));
+        assert!(all[0].fix.contains("bip"), "{all:?}");
     }
 
     #[test]

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use swarm_engine::client::DockerClient;
 use swarm_engine::info::EngineInfo;
 use swarm_engine::outline::ContainerOutline;
+use swarm_health::PausedTask;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskState, TaskStatus};
 use swarm_services::{EngineRun, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -72,6 +73,8 @@ pub(crate) struct KnownTask {
     status: Option<TaskStatus>,
     /// Says why the task's first container may have an outdated image. Usually empty.
     pub(crate) image_warning: String,
+    /// Set while the task's container is paused.
+    pub(crate) paused: Option<PausedTask>,
     /// Notified when the engine reports something about a container of the task.
     pub(crate) container_changed: Arc<Notify>,
     /// The task's container when its runner last inspected it; `None` if the container was not running.
@@ -111,8 +114,12 @@ impl TaskBoard {
     }
 
     pub(crate) fn set_status(&self, task: TaskId, mut status: TaskStatus) {
-        if status.state == TaskState::Running && status.message.is_empty() && status.exit_code.is_none() {
-            status.message = self.with(task, |known| known.image_warning.clone());
+        if status.state == TaskState::Running && status.message.is_empty() {
+            status.message = self.with(task, |known| match (&known.paused, status.exit_code) {
+                (Some(_), _) => "the container is paused".to_owned(),
+                (None, None) => known.image_warning.clone(),
+                (None, Some(_)) => String::new(),
+            });
         }
         let before = self.with(task, |known| known.status.replace(status.clone()));
         if before != Some(status) {
@@ -123,6 +130,10 @@ impl TaskBoard {
     /// The status that was set last.
     pub(crate) fn status(&self, task: TaskId) -> Option<TaskStatus> {
         self.tasks.lock().get(&task)?.status.clone()
+    }
+
+    pub(crate) fn paused_tasks(&self) -> Vec<PausedTask> {
+        self.tasks.lock().values().filter_map(|known| known.paused.clone()).collect()
     }
 
     /// Handles an event of the engine about any container.

@@ -36,6 +36,7 @@ fn findings(host: &WorkerContext, egress: &EgressCheck) -> Vec<Finding> {
         host.engine.troubles().iter().map(|trouble| trouble.finding(node)).collect();
     if host.engine.is_served() {
         found.extend(overlaps(host));
+        found.extend(host.task_board.paused_tasks().iter().map(|task| task.finding(node)));
         found.extend(egress.bridges.iter().filter_map(|bridge| bridge.finding(node)));
     }
     found

@@ -1,4 +1,4 @@
-//! Opens the name server that takes the queries for aardvark-dns. It needs no port 53, because a NAT rule leads to it.
+//! Opens the name server that takes the queries for aardvark-dns. It needs no port 53, because a NAT rule redirects to it.
 
 use crate::concurrency::background::BackgroundTasks;
 use crate::dns::server::{Context, serve};

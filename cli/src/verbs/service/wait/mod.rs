@@ -7,10 +7,10 @@ mod status;
 use super::stopping::{Nodes, grace_period, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::stdio::{print, print_error};
+use crate::stdio::{print, print_error, print_warnings};
 use baseline::Baseline;
 use help::next_step;
-use status::{Status, has_started, on_down_nodes, status};
+use status::{Status, has_started, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
@@ -110,6 +110,7 @@ impl<'c> Watch<'c> {
                     // A deploy may wait for a service several times, but the warning is printed once.
                     let is_new = self.print_if_changed(name, text)?;
                     if is_new {
+                        print_warnings(&task_warnings(&service, &tasks));
                         warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
                     }
                     return Ok(Outcome::Converged);

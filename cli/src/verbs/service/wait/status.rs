@@ -67,6 +67,16 @@ pub fn on_down_nodes<'t>(tasks: &'t [v1::Task], nodes: &Nodes) -> Vec<&'t v1::Ta
     tasks.iter().filter(|task| !task.wanted && is_active(task) && !nodes.can_report(&task.node)).collect()
 }
 
+/// The distinct messages of the running tasks. A running task has one only if something is wrong, such as an outdated image.
+pub fn task_warnings(service: &v1::Service, tasks: &[v1::Task]) -> Vec<String> {
+    let current = tasks.iter().filter(|task| task.wanted && task.version == service.version);
+    let running =
+        current.filter_map(|task| task.status.as_ref()).filter(|status| status.state() == TaskState::Running);
+    let messages: BTreeSet<&str> =
+        running.map(|status| status.message.as_str()).filter(|message| !message.is_empty()).collect();
+    messages.into_iter().map(|message| format!("a task of service \"{}\": {message}", service.name)).collect()
+}
+
 /// Containers of an earlier version do not count: during an update, they run all the time.
 pub fn has_started(service: &v1::Service, tasks: &[v1::Task]) -> bool {
     let runs =

@@ -17,14 +17,17 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const FIRST_CLEANUP_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) trait NeededImages: Sync {
-    /// The names of the images of this node's tasks. `None` while the node does not know them all.
+    /// The names of the images of this node's tasks, except replaced ones. `None` while the node does not know them all.
     fn needed_images(&self) -> Option<BTreeSet<String>>;
+
+    /// True for the container of a replaced task, which is kept only for its log.
+    fn is_history(&self, container: &str) -> bool;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Urgency {
     Regular,
-    /// Unneeded images are removed at once.
+    /// Unneeded images are removed at once, with the containers of replaced tasks that use them.
     DiskIsFull,
 }
 
@@ -114,7 +117,7 @@ impl Images {
         };
         let mut removed = 0;
         for id in unneeded {
-            match self.remove_if_unwanted(docker, &id, &mut needed).await {
+            match self.remove_if_unwanted(docker, &id, &mut needed, urgency).await {
                 Ok(is_removed) => removed += usize::from(is_removed),
                 // For example, a container uses the image.
                 Err(e) => tracing::debug!("could not remove image {id}: {e}"),
@@ -129,6 +132,7 @@ impl Images {
         docker: &DockerClient,
         id: &str,
         needed: &mut NeededIds<'_, impl NeededImages>,
+        urgency: Urgency,
     ) -> Result<bool, DockerError> {
         let _removal = self.removal.lock().await;
         let Some(local) = inspect(docker, id).await? else {
@@ -140,7 +144,13 @@ impl Images {
             && needed.current(docker).await.is_some_and(|ids| !ids.contains(id));
         if is_unwanted {
             let names = self.record.read(|pulled| pulled.names(id));
-            remove(docker, id, &names).await?;
+            match remove(docker, id, &names).await {
+                Err(DockerError::Refused { status: 409, .. }) if urgency == Urgency::DiskIsFull => {
+                    remove_history(docker, id, needed.tasks).await?;
+                    remove(docker, id, &names).await?;
+                }
+                removed => removed?,
+            }
             tracing::info!(
                 "removed image \"{}\", which no task needs",
                 names.first().map_or(id, String::as_str)
@@ -160,6 +170,21 @@ async fn remove(docker: &DockerClient, id: &str, names: &[String]) -> Result<(),
     for name in names {
         if docker.inspect_image(name).await?.is_some_and(|found| found.id == id) {
             docker.remove_image(name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the containers of replaced tasks that use the image, unless other containers would keep it anyway.
+async fn remove_history(
+    docker: &DockerClient,
+    image: &str,
+    tasks: &impl NeededImages,
+) -> Result<(), DockerError> {
+    let users = docker.all_containers("ancestor", &[image]).await?;
+    if users.iter().all(|container| tasks.is_history(&container.id)) {
+        for container in users {
+            docker.remove_container(&container.id).await?;
         }
     }
     Ok(())

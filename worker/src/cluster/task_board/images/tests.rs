@@ -8,6 +8,10 @@ impl NeededImages for &str {
     fn needed_images(&self) -> Option<BTreeSet<String>> {
         Some(self.split_whitespace().map(str::to_owned).collect())
     }
+
+    fn is_history(&self, container: &str) -> bool {
+        container == "replaced"
+    }
 }
 
 /// `record` has a line `NAME ID` for each pulled image.
@@ -53,6 +57,24 @@ async fn unreachable_registry_is_asked_once_and_all_replicas_show_a_warning() {
     for _replica in 0..2 {
         let warning = images.fetch(&docker, &request(1), &"app:1").await.unwrap().unwrap();
         assert!(warning.ends_with("\"app:1\", which may be outdated: connection refused"), "{warning}");
+    }
+}
+
+#[tokio::test]
+async fn full_disk_removes_the_containers_of_replaced_tasks_but_no_others() {
+    for (user, removed) in [("replaced", 1), ("of-a-user", 0)] {
+        let (images, _directory) = images_with("old:1 old\n");
+        let (in_use, done) = (whole("409 Conflict", "{}"), ok(&json!([])));
+        let mut responses = vec![image("old", &["old:1"]), in_use.clone(), ok(&json!([{ "Id": user }]))];
+        responses.extend(if removed == 1 { vec![done.clone(), done] } else { vec![in_use] });
+        let engine = MockEngine::start(responses);
+        let docker = engine.client(DEADLINE).await;
+        assert_eq!(images.clean_up(&docker, &"", cleanup::Urgency::DiskIsFull).await, removed);
+        let requests = engine.requests.lock();
+        assert_eq!(
+            requests.iter().filter(|sent| sent.starts_with("DELETE /v1.41/containers")).count(),
+            removed
+        );
     }
 }
 
