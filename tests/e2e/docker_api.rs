@@ -75,7 +75,12 @@ fn docker_swarm_and_docker_node_manage_the_cluster() {
         let log = std::fs::read_to_string(h1.state_dir().join("audit/local.log"))?;
         ensure!(log.contains("Local/Init") && log.contains("local uid 0"), "{log}");
         through(h1, "service ls")?.ok()?;
-        fails_with(through(h1, "secret rm token")?, "secret token not found")?;
+        // Older clients replace the daemon's message if the status is 404.
+        let missing = through(h1, "secret inspect token")?.stderr;
+        ensure!(
+            missing.contains("secret token not found") || missing.contains("No such secret: token"),
+            "{missing}"
+        );
         let is_manager = "is a cluster manager and is a member of the raft cluster";
         fails_with(through(h1, "node rm h1")?, is_manager)?;
         let past = script(h1, "docker events --since 0 --until $(date +%s.%N) --filter node=h2")?.ok()?;
@@ -198,19 +203,20 @@ fn other_commands_of_docker_pass_through_unchanged() {
             Ok(())
         })?;
         // A client that goes away ends its request at the engine. The daemon keeps one connection of its own, for the engine's events.
-        let only_own_connection = || {
+        let only_own_connections = || {
             // The engine closes its end of an attach or exec late. Such a socket has the peer 0.
             let open = host.sh("ss -xH state connected | grep /run/docker.sock | awk '$8 != 0'")?.ok()?;
-            ensure!(open.lines().count() == 1, "open connections:\n{open}");
+            // The daemon follows the events of containers and of images.
+            ensure!(open.lines().count() == 2, "open connections:\n{open}");
             Ok(())
         };
-        eventually("the daemon follows the engine", only_own_connection)?;
+        eventually("the daemon follows the engine", only_own_connections)?;
         script(
             host,
             "for command in events 'logs -f talker' 'stats talker'; do timeout -s KILL 1 docker $command; done; true",
         )?
         .ok()?;
-        eventually("no client's connection to the engine is left", only_own_connection)?;
+        eventually("no client's connection to the engine is left", only_own_connections)?;
         let events = script(
             host,
             "docker events --since 0 --until $(($(date +%s) + 3)) --format '{{.Type}} {{.Action}}' &\n\

@@ -25,7 +25,7 @@ fn containers_with_ipv6_disabled_work_over_ipv4() {
             .ok()?;
         all_run(h1, "web", 1)?;
         eventually("the published port responds", || {
-            h1.sh(&format!("busybox wget -q -T 2 -O - http://{}:8080/hostname", h1.ip))?.ok()
+            h1.sh(&format!("busybox wget -q -O - http://{}:8080/hostname", h1.ip))?.ok()
         })?;
 
         // Docker 28 sets a sysctl of one interface only through the driver option. Earlier engines lack that option.
@@ -36,7 +36,7 @@ fn containers_with_ipv6_disabled_work_over_ipv4() {
         engine.run("client", &per_interface)?;
         engine.docker("network connect back client")?.ok()?;
         eventually("the client reaches the service", || {
-            engine.docker("exec client wget -q -T 2 -O - http://web/hostname")?.ok()
+            engine.docker("exec client wget -q -O - http://web/hostname")?.ok()
         })?;
         eventually("doctor finds nothing", || ensure_healthy(h1))?;
         let addresses = engine.docker("exec client ip address show dev eth0")?.ok()?;

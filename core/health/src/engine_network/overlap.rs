@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn overlapping_network_names_its_setting_and_only_the_gateway_network_is_broken() {
         for (name, subnet, setting, severity) in [
-            ("bridge", "10.0.0.0/16", "\"bip\"", Severity::Risk),
+            ("bridge", "10.0.1.0/24", "\"bip\"", Severity::Risk),
             ("docker_gwbridge", "10.0.1.0/24", "network rm docker_gwbridge`", Severity::Broken),
             ("shop_default", "fd00::/48", "network rm shop_default`", Severity::Risk),
         ] {

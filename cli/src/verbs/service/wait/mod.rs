@@ -42,6 +42,7 @@ pub struct Watch<'c> {
     last_printed: BTreeMap<String, String>,
     /// The services that have failed, so that each failure is reported once.
     failed: BTreeSet<String>,
+    converged: BTreeSet<String>,
     nodes: Nodes,
     /// The state of each service before the command, by service name.
     before: BTreeMap<String, Baseline>,
@@ -65,6 +66,7 @@ impl<'c> Watch<'c> {
             client,
             last_printed: BTreeMap::new(),
             failed: BTreeSet::new(),
+            converged: BTreeSet::new(),
             nodes: Nodes::read(client).await?,
             before,
             rollback_cause: RolloutCause::TaskFailed,
@@ -107,9 +109,9 @@ impl<'c> Watch<'c> {
             assume_cause(&mut service, self.rollback_cause);
             match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
-                    // A deploy may wait for a service several times, but the warning is printed once.
-                    let is_new = self.print_if_changed(name, text)?;
-                    if is_new {
+                    self.print_if_changed(name, text)?;
+                    // A deploy may wait for a service several times, but the warnings are printed once.
+                    if self.converged.insert(name.to_owned()) {
                         print_warnings(&task_warnings(&service, &tasks));
                         warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
                     }
