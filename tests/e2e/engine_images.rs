@@ -105,7 +105,8 @@ fn forced_update_pulls_from_a_slow_registry_and_cleanup_keeps_what_a_user_pulled
         let engines = form(w, 1)?;
         let listener = Space::in_net(&w.host(1).space.net(), || Ok(TcpListener::bind(REGISTRY)?))?;
         listener.set_nonblocking(true)?;
-        let layer = std::fs::read(image(w.dir())?)?;
+        // The padding makes it a new layer. Docker 26 with the containerd store does not list an image whose layer it did not download.
+        let layer = [std::fs::read(image(w.dir())?)?, vec![0; 512]].concat();
         let registry = Registry { layer, files: Mutex::default(), is_closed: AtomicBool::new(false) };
         let (registry, listener) = (&registry, &listener);
         std::thread::scope(|scope| {
