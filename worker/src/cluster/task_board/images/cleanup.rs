@@ -163,9 +163,13 @@ impl Images {
 
 /// Removes by ID, because a name may refer to another image by now. The engine rejects that for an image with several names.
 async fn remove(docker: &DockerClient, id: &str, names: &[String]) -> Result<(), DockerError> {
-    match docker.remove_image(id).await {
-        Err(DockerError::Refused { status: 409, .. }) if names.len() > 1 => {}
+    let conflict = match docker.remove_image(id).await {
+        Err(conflict @ DockerError::Refused { status: 409, .. }) if names.len() > 1 => conflict,
         removed => return removed,
+    };
+    // The engine protects only the last name of an image that a container uses.
+    if !docker.all_containers("ancestor", &[id]).await?.is_empty() {
+        return Err(conflict);
     }
     for name in names {
         if docker.inspect_image(name).await?.is_some_and(|found| found.id == id) {

@@ -107,10 +107,23 @@ async fn image_that_a_task_needs_under_another_name_stays() {
 async fn image_with_two_own_tags_is_removed_by_its_names() {
     let (images, _directory) = images_with("a:1 one\nb:1 one\n");
     let (found, done) = (|| image("one", &["a:1", "b:1"]), || ok(&json!([])));
-    let engine =
-        MockEngine::start(vec![found(), whole("409 Conflict", "{}"), found(), done(), found(), done()]);
+    let (conflict, no_containers) = (whole("409 Conflict", "{}"), ok(&json!([])));
+    let engine = MockEngine::start(vec![found(), conflict, no_containers, found(), done(), found(), done()]);
     images.clean_up(&engine.client(DEADLINE).await, &"", Urgency::DiskIsFull).await;
     assert_eq!(removals(&engine), ["one", "a%3A1", "b%3A1"]);
+}
+
+#[tokio::test]
+async fn image_that_a_container_uses_keeps_all_its_names() {
+    let (images, _directory) = images_with("a:1 one\nb:1 one\n");
+    let (found, containers) = (|| image("one", &["a:1", "b:1"]), ok(&json!([{ "Id": "of-a-user" }])));
+    let engine = MockEngine::start(vec![found(), whole("409 Conflict", "{}"), containers, found()]);
+    let docker = engine.client(DEADLINE).await;
+    for _cleanup in 0..2 {
+        assert_eq!(images.clean_up(&docker, &"", Urgency::Regular).await, 0);
+    }
+    let last = engine.last_request();
+    assert!(last.starts_with("GET /v1.41/containers/json"), "{last}");
 }
 
 #[test]
