@@ -139,7 +139,8 @@ impl Images {
             self.record.change(|pulled| pulled.forget(id)).await;
             return Ok(false);
         };
-        // Tasks may have been assigned since the cleanup began.
+        // Since the cleanup began, tasks may have been assigned, and a pull may have moved a needed tag to this image.
+        needed.forget(&local.tags);
         let is_unwanted = self.record.read(|pulled| pulled.may_remove(&local))
             && needed.current(docker).await.is_some_and(|ids| !ids.contains(id));
         if is_unwanted {
@@ -201,6 +202,11 @@ struct NeededIds<'a, T> {
 }
 
 impl<T: NeededImages> NeededIds<'_, T> {
+    fn forget(&mut self, tags: &[String]) {
+        let tags: BTreeSet<String> = tags.iter().map(|tag| canonical_image(tag)).collect();
+        self.by_name.retain(|name, _| !tags.contains(&canonical_image(name)));
+    }
+
     /// `None` if they are not known.
     async fn current(&mut self, docker: &DockerClient) -> Option<BTreeSet<String>> {
         let names = self.tasks.needed_images()?;

@@ -126,6 +126,14 @@ async fn image_that_a_container_uses_keeps_all_its_names() {
     assert!(last.starts_with("GET /v1.41/containers/json"), "{last}");
 }
 
+#[tokio::test]
+async fn image_that_is_pulled_during_a_cleanup_stays() {
+    let (images, _directory) = images_with("app:1 new\n");
+    let engine = MockEngine::start(["old", "new", "new"].map(|id| image(id, &["app:1"])).into());
+    assert_eq!(images.clean_up(&engine.client(DEADLINE).await, &"app:1", Urgency::DiskIsFull).await, 0);
+    assert!(removals(&engine).is_empty());
+}
+
 #[test]
 fn only_events_during_a_pull_are_counted_for_it() {
     let pulls = OwnPulls::default();
