@@ -24,7 +24,7 @@ use swarm_engine::transport::DockerError;
 use swarm_model::{RegistryLogin, ServiceId};
 use swarm_services::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, canonical_image};
 
-/// The minimum time between two checks for a newer version of an image, unless an update is forced.
+/// How long a check for a newer version of an image is valid.
 const FRESH: Duration = Duration::from_secs(60);
 
 pub(crate) struct Images {
@@ -42,6 +42,20 @@ struct Check {
     at: Instant,
     /// Set if the node kept its copy because the pull failed.
     warning: Option<String>,
+    image_use: ImageUse,
+}
+
+impl Check {
+    /// True if the registry need not be asked again.
+    fn covers(&self, image_use: ImageUse) -> bool {
+        let is_enough = match image_use {
+            ImageUse::Restart => true,
+            // A restart gives up on a slow registry that a new task would wait for.
+            ImageUse::NewTask => self.warning.is_none() || self.image_use != ImageUse::Restart,
+            ImageUse::ForcedUpdate => false,
+        };
+        is_enough && self.at.elapsed() < FRESH
+    }
 }
 
 /// A task's request for one of its images.
@@ -93,12 +107,10 @@ impl Images {
         let mut last_check = last_check.lock().await;
         let update = ForcedUpdate { service: request.service, counter: request.force_update, image };
         let image_use = self.record.read(|pulled| pulled.image_use(&update, request.is_first_fetch));
-        let is_forced = image_use == ImageUse::ForcedUpdate;
         let pull = Pull { request, local: inspect(docker, request.name).await?, image_use };
         if let Some(local) = &pull.local {
             // This comes first, because the warning of a forced update also applies to an image that only such an update refreshes.
-            if let Some(check) = last_check.as_ref().filter(|check| !is_forced && check.at.elapsed() < FRESH)
-            {
+            if let Some(check) = last_check.as_ref().filter(|check| check.covers(image_use)) {
                 return Ok(check.warning.clone());
             }
             if !self.record.read(|pulled| pulled.may_refresh(request.name, local, image_use)) {
@@ -110,8 +122,8 @@ impl Images {
             Err(e) if pull.local.is_some() && e.is_pull_failure() => Some(warn_of_copy(request.name, &e)),
             Err(e) => return Err(e),
         };
-        *last_check = Some(Check { at: Instant::now(), warning: warning.clone() });
-        if is_forced {
+        *last_check = Some(Check { at: Instant::now(), warning: warning.clone(), image_use });
+        if image_use == ImageUse::ForcedUpdate {
             self.record.change(|pulled| pulled.note_forced_update(update)).await;
         }
         Ok(warning)

@@ -143,3 +143,20 @@ fn only_events_during_a_pull_are_counted_for_it() {
     assert_eq!(pull.end(), 1);
     assert!(!pulls.count_event("app:latest", 12));
 }
+
+#[test]
+fn new_task_asks_the_registry_again_after_a_restart_has_given_up() {
+    use ImageUse::{ForcedUpdate, NewTask, Restart};
+    for (image_use, warning, expected) in [
+        (Restart, Some("slow"), [true, false, false]),
+        (Restart, None, [true, true, false]),
+        (NewTask, Some("slow"), [true, true, false]),
+    ] {
+        let check = Check { at: Instant::now(), warning: warning.map(str::to_owned), image_use };
+        assert_eq!(
+            [Restart, NewTask, ForcedUpdate].map(|next| check.covers(next)),
+            expected,
+            "{image_use:?} {warning:?}"
+        );
+    }
+}
