@@ -62,6 +62,13 @@ impl DockerError {
         matches!(self, Self::Refused { status: 404, message } if message.contains("network"))
     }
 
+    /// True if the request has collided with the creation or removal of a container. The engine completes those even if their client has
+    /// disconnected, and reserves a container's name before it lists the container.
+    pub fn is_container_race(&self) -> bool {
+        let phrases = ["is already in use by container", "is already in progress", "No such container"];
+        matches!(self, Self::Refused { status: 404 | 409, message } if phrases.iter().any(|phrase| message.contains(phrase)))
+    }
+
     /// True if a pull has failed because of the image, its registry or the disk, and not because the engine is unavailable.
     pub fn is_pull_failure(&self) -> bool {
         matches!(self, Self::Refused { .. } | Self::Stalled { .. } | Self::Invalid(_))

@@ -22,7 +22,7 @@ const LONGEST_TURN: Duration = Duration::from_secs(5);
 
 /// Why a container could not be started.
 pub(super) enum StartError {
-    /// The engine did not answer.
+    /// The engine did not respond, or is busy with an earlier request.
     Engine(DockerError),
     /// Something that the task needs is not there yet.
     NotYet(String),
@@ -43,6 +43,8 @@ impl From<DockerError> for StartError {
             DockerError::Refused { ref message, .. } if error.is_missing_network() => {
                 Self::NotYet(message.clone())
             }
+            // For example, the engine still fills the volumes of a container that the daemon requested before its restart.
+            _ if error.is_container_race() => Self::Engine(error),
             DockerError::Refused { message, .. } => Self::refused(start_failure_cause(&message)),
             other => Self::Engine(other),
         }
@@ -221,5 +223,20 @@ impl<'h> Starting<'h> {
 impl Drop for Starting<'_> {
     fn drop(&mut self) {
         self.host.task_board.starting.lock().remove(self.container);
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn collision_with_an_unfinished_request_is_no_failure_of_the_task() {
+    for (status, message, is_failure) in [
+        (409, r#"Conflict. The container name "/web.1.t" is already in use by container "0a1b"."#, false),
+        (409, "removal of container 0a1b is already in progress", false),
+        (404, "No such container: 0a1b", false),
+        (409, "create data: volume name must be unique", true),
+        (404, "No such image: app:1", true),
+    ] {
+        let error = StartError::from(DockerError::Refused { status, message: message.into() });
+        assert_eq!(matches!(error, StartError::Refused(..)), is_failure, "{message}");
     }
 }
