@@ -52,9 +52,24 @@ pub struct ContainerSummary {
     pub labels: HashMap<String, String>,
     #[serde(deserialize_with = "null_as_default")]
     pub network_settings: NetworkSettings,
+    #[serde(deserialize_with = "null_as_default")]
+    pub mounts: Vec<ListedMount>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ListedMount {
+    /// Empty for a bind mount or a tmpfs.
+    pub name: String,
 }
 
 impl ContainerSummary {
+    /// Only its random name shows that a volume is anonymous.
+    pub fn has_anonymous_volume(&self) -> bool {
+        let is_random = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        self.mounts.iter().any(|mount| is_random(&mount.name))
+    }
+
     /// Its own name, without the slash. The other names are those of links, such as `/web/db`.
     pub fn name(&self) -> &str {
         let mut names = self.names.iter().map(|name| name.trim_start_matches('/'));

@@ -180,14 +180,15 @@ async fn remove(docker: &DockerClient, id: &str, names: &[String]) -> Result<(),
     Ok(())
 }
 
-/// Removes the containers of replaced tasks that use the image, unless other containers would keep it anyway.
+/// Removes the containers of replaced tasks that use the image, unless other containers would keep it anyway. A container with an
+/// anonymous volume stays, because that volume may have the only copy of the data from before an update.
 async fn remove_history(
     docker: &DockerClient,
     image: &str,
     tasks: &impl NeededImages,
 ) -> Result<(), DockerError> {
     let users = docker.all_containers("ancestor", &[image]).await?;
-    if users.iter().all(|container| tasks.is_history(&container.id)) {
+    if users.iter().all(|container| tasks.is_history(&container.id) && !container.has_anonymous_volume()) {
         for container in users {
             docker.remove_container(&container.id).await?;
         }

@@ -62,10 +62,14 @@ async fn unreachable_registry_is_asked_once_and_all_replicas_show_a_warning() {
 
 #[tokio::test]
 async fn full_disk_removes_the_containers_of_replaced_tasks_but_no_others() {
-    for (user, removed) in [("replaced", 1), ("of-a-user", 0)] {
+    let anonymous = "0a".repeat(32);
+    for (user, volume, removed) in
+        [("replaced", "data", 1), ("replaced", anonymous.as_str(), 0), ("of-a-user", "data", 0)]
+    {
+        let containers = ok(&json!([{ "Id": user, "Mounts": [{ "Name": volume }] }]));
         let (images, _directory) = images_with("old:1 old\n");
         let (in_use, done) = (whole("409 Conflict", "{}"), ok(&json!([])));
-        let mut responses = vec![image("old", &["old:1"]), in_use.clone(), ok(&json!([{ "Id": user }]))];
+        let mut responses = vec![image("old", &["old:1"]), in_use.clone(), containers];
         responses.extend(if removed == 1 { vec![done.clone(), done] } else { vec![in_use] });
         let engine = MockEngine::start(responses);
         let docker = engine.client(DEADLINE).await;
