@@ -101,12 +101,14 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     let listener = tokio::spawn(async move { socket::bind_when_possible(&run_dir).await });
     let metrics_addr = config.metrics_addr;
     let docker_api = docker_api::DockerApi::open(&config);
-    let daemon = Arc::new(Daemon::new(config));
+    let daemon = Arc::new(Daemon::new(config.clone()));
+    let read_only_api = docker_api::read_only::serve(&config.run_dir, daemon.clone());
     membership::resume::resume(&daemon).await?;
     let stop = CancellationToken::new();
     let calls = local_api::calls(&daemon);
     let server = tokio::spawn(local_api::serve(listener, calls.clone(), stop.clone()));
     let docker_api = docker_api.map(|api| api.start(calls.clone(), stop.clone()));
+    let read_only_api = tokio::spawn(read_only_api);
     let metrics_server = metrics_addr.map(|addr| tokio::spawn(metrics::serve(addr, daemon.clone())));
     let watchdog = tokio::spawn(systemd::feed_watchdog());
     systemd::ready();
@@ -118,6 +120,7 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     };
     systemd::stopping();
     watchdog.abort();
+    read_only_api.abort();
     metrics_server.iter().for_each(JoinHandle::abort);
     if !calls.finish(local_api::STOP_DEADLINE).await {
         tracing::warn!("stopping before a requested change is complete");

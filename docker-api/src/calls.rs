@@ -1,8 +1,10 @@
 //! Makes the same gRPC calls that `swarmctl` sends to the local socket, but inside the daemon. So permissions, the audit log and managers
 //! that cannot answer yet are handled in one place.
 
+use crate::catalog::Catalog;
 use crate::error::ApiError;
 use crate::filter::resolve;
+use crate::node_role::require_manager;
 use std::convert::Infallible;
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::control_client::ControlClient;
@@ -10,9 +12,9 @@ use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{self as pb};
 use swarm_proto::{MAX_WHOLE_BYTES, all_pages};
 use tokio::net::UnixStream;
-use tonic::Code;
 use tonic::body::Body;
 use tonic::transport::server::Connected;
+use tonic::{Code, Status};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
@@ -27,7 +29,11 @@ pub struct KnownNetworks {
 }
 
 #[derive(Clone)]
-pub struct Calls(LocalCalls);
+pub struct Calls {
+    local: LocalCalls,
+    /// If set, the lists come from here.
+    catalog: Option<Catalog>,
+}
 
 impl Calls {
     /// Adds the client's identity to each call, so that the audit log can name the client.
@@ -37,15 +43,28 @@ impl Calls {
             request.extensions_mut().insert(caller.clone());
             request
         };
-        Self(LocalCalls::new(calls.clone().map_request(with_caller)))
+        Self { local: LocalCalls::new(calls.clone().map_request(with_caller)), catalog: None }
+    }
+
+    /// Reads only the catalog. All other calls fail.
+    pub fn read_only(catalog: Catalog) -> Self {
+        let deny = |_: http::Request<Body>| async {
+            Ok(Status::permission_denied("this socket is read-only").into_http())
+        };
+        Self { local: LocalCalls::new(tower::service_fn(deny)), catalog: Some(catalog) }
+    }
+
+    /// Checks that this host can list the cluster's objects.
+    pub async fn require_lists(&self) -> Result<(), ApiError> {
+        if self.catalog.is_some() { Ok(()) } else { require_manager(&self.info().await?) }
     }
 
     pub fn local(&self) -> LocalClient<LocalCalls> {
-        LocalClient::new(self.0.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
+        LocalClient::new(self.local.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
     pub fn control(&self) -> ControlClient<LocalCalls> {
-        ControlClient::new(self.0.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
+        ControlClient::new(self.local.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
     pub async fn info(&self) -> Result<pb::InfoResponse, ApiError> {
@@ -57,7 +76,19 @@ impl Calls {
     }
 
     pub async fn nodes(&self) -> Result<Vec<pb::Node>, ApiError> {
+        if let Some(catalog) = &self.catalog {
+            return Ok(catalog.nodes("").await?);
+        }
         Ok(self.control().list_nodes(pb::ListNodesRequest {}).await?.into_inner().nodes)
+    }
+
+    /// The nodes among which `reference` can be resolved, and the root CA's certificate, which the catalog does not have.
+    pub async fn nodes_and_root(&self, reference: &str) -> Result<(Vec<pb::Node>, String), ApiError> {
+        if let Some(catalog) = &self.catalog {
+            return Ok((catalog.nodes(reference).await?, String::new()));
+        }
+        let cluster = self.cluster().await?.cluster.unwrap_or_default();
+        Ok((self.nodes().await?, cluster.root_ca_cert))
     }
 
     pub async fn join_token(&self, role: pb::Role) -> Result<String, ApiError> {
@@ -68,7 +99,17 @@ impl Calls {
     /// One page of all services. The first one has the empty token.
     pub async fn service_page(&self, page: String) -> Result<pb::ListServicesResponse, ApiError> {
         let request = pb::ListServicesRequest { reference: String::new(), page: Some(page) };
-        Ok(self.control().list_services(request).await?.into_inner())
+        Ok(self.list_services(request).await?)
+    }
+
+    async fn list_services(
+        &self,
+        request: pb::ListServicesRequest,
+    ) -> Result<pb::ListServicesResponse, Status> {
+        match &self.catalog {
+            Some(catalog) => catalog.services(request).await,
+            None => Ok(self.control().list_services(request).await?.into_inner()),
+        }
     }
 
     /// Keeps only what `summarize` returns of each service, because all specs together can be large.
@@ -96,8 +137,8 @@ impl Calls {
 
     async fn find_service(&self, reference: &str) -> Result<Option<pb::Service>, ApiError> {
         let request = pb::ListServicesRequest { reference: reference.to_owned(), page: None };
-        match self.control().list_services(request).await {
-            Ok(response) => Ok(response.into_inner().services.into_iter().next()),
+        match self.list_services(request).await {
+            Ok(response) => Ok(response.services.into_iter().next()),
             Err(status) if status.code() == Code::NotFound => Ok(None),
             Err(status) => Err(status.into()),
         }
@@ -133,11 +174,17 @@ impl Calls {
     }
 
     pub async fn task_page(&self, request: pb::ListTasksRequest) -> Result<pb::ListTasksResponse, ApiError> {
+        if let Some(catalog) = &self.catalog {
+            return Ok(catalog.tasks(request).await?);
+        }
         Ok(self.control().list_tasks(request).await?.into_inner())
     }
 
     /// Outside of a cluster, the list is empty.
     pub async fn networks(&self) -> Result<KnownNetworks, ApiError> {
+        if let Some(catalog) = &self.catalog {
+            return Ok(KnownNetworks { networks: catalog.networks().await?, is_complete: true });
+        }
         // Only a manager answers this call, and only while it has a quorum.
         if let Ok(response) = self.control().list_networks(pb::ListNetworksRequest {}).await {
             return Ok(KnownNetworks { networks: response.into_inner().networks, is_complete: true });

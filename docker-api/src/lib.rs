@@ -9,6 +9,7 @@ mod attachments;
 mod authority;
 mod body;
 mod calls;
+mod catalog;
 mod connection;
 mod engine;
 mod error;
@@ -25,6 +26,7 @@ mod network_status;
 mod networks;
 mod node_role;
 mod nodes;
+mod read_only;
 mod relay;
 mod request;
 mod response;
@@ -38,7 +40,9 @@ mod timestamp;
 mod version;
 
 pub use calls::LocalCalls;
+pub use catalog::Catalog;
 pub use engine::is_same_file;
+pub use read_only::serve_read_only;
 
 use arrivals::MAX_CONNECTIONS;
 use connection::{Connections, reject};
@@ -47,7 +51,7 @@ use error::ApiError;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -75,15 +79,7 @@ pub async fn serve(
     let engine = Arc::new(HostEngine::new(config.engine, config.socket));
     let connections = Arc::new(Connections::new(calls, engine, config.plugin));
     let (slots, tasks) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
-    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-        let client = match accepted {
-            Ok((client, _)) => client,
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a Docker client connection");
-                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
-                continue;
-            }
-        };
+    while let Some(client) = stop.run_until_cancelled(accept(&listener)).await {
         let has_room = slots.available_permits() > 0 || connections.arrivals.evict_oldest();
         if !has_room {
             let full =
@@ -100,4 +96,14 @@ pub async fn serve(
     }
     tasks.close();
     tasks.wait().await;
+}
+
+async fn accept(listener: &UnixListener) -> UnixStream {
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => return client,
+            Err(error) => tracing::warn!(%error, "failed to accept a Docker client connection"),
+        }
+        tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+    }
 }

@@ -61,6 +61,49 @@ fn containers_reach_the_mounted_socket_again_or_doctor_names_them() {
 }
 
 #[test]
+fn read_only_socket_on_a_worker_lists_without_environment_values() {
+    scenario(Setup::hosts(2), |w| {
+        let engines = form(w, 2)?;
+        let (manager, worker, engine) = (w.host(1), w.host(2), &engines[1]);
+        let create = format!(
+            "set -e; docker network create -d overlay unused\n\
+             docker service create {QUICK} --name proxy --constraint node.role==worker --user 1000 -e PW=s3cret \
+             -l swarm.socket=read -l host=shop.test {IMAGE} sleep 10000"
+        );
+        swarm(manager, &create)?.ok()?;
+        let task = container_of(worker, "proxy", "")?;
+        worker.stop()?;
+        worker.start()?;
+        reaches_cluster(engine, &task, "/var/run/docker.sock")?;
+        let modes = worker.sh("stat -c %a /run/swarmd/read /run/swarmd/read/api")?.ok()?;
+        ensure!(modes == "700\n666", "{modes}");
+
+        let docker = |host: &Host, words: &str| {
+            host.sh(&format!("export DOCKER_HOST=unix:///run/swarmd/read/api; docker {words}"))
+        };
+        for (words, expected) in [
+            ("service inspect proxy", "shop.test"),
+            ("inspect --type task $(docker service ps -q proxy)", "\"PW\""),
+            ("node ls", "h1"),
+            ("node inspect h2", "worker"),
+            ("network ls", "unused"),
+        ] {
+            let shown = eventually(words, || docker(worker, words)?.ok())?;
+            ensure!(shown.contains(expected) && !shown.contains("s3cret"), "{words}: {shown}");
+        }
+        for words in
+            ["ps", "config ls", "service logs proxy", "service rm proxy", "swarm leave", "network create x"]
+        {
+            let error = docker(worker, &format!("{words} 2>&1 || true"))?.ok()?;
+            ensure!(error.contains("this socket only lists"), "{words}: {error}");
+        }
+        let error = docker(manager, "service ls 2>&1 || true")?.ok()?;
+        ensure!(error.contains("no task on this node"), "{error}");
+        Ok(())
+    });
+}
+
+#[test]
 fn secret_keeps_its_owner_when_the_engine_starts_to_remap_users() {
     scenario(Setup::hosts(1), |w| {
         let engines = form(w, 1)?;

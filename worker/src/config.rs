@@ -7,6 +7,8 @@ use swarm_model::{NodeId, SandboxId};
 
 /// The file in `run_dir` of the socket on which a Docker engine finds our network plugin.
 pub const PLUGIN_SOCKET: &str = "docker-plugin.sock";
+/// The read-only Docker API socket in `run_dir`.
+pub const READ_SOCKET: &str = "read/api";
 
 /// The worker's own files are below `state_dir` and `run_dir`, so that several daemons can run on one host.
 #[derive(Debug, Clone)]

@@ -27,7 +27,9 @@ mod tests;
 
 pub use cluster::dial::Dial;
 pub use cluster::gossip::NodeLiveness;
-pub use config::{DockerConfig, NodeAddresses, OuterDataPath, PLUGIN_SOCKET, ServicesMode, WorkerConfig};
+pub use config::{
+    DockerConfig, NodeAddresses, OuterDataPath, PLUGIN_SOCKET, READ_SOCKET, ServicesMode, WorkerConfig,
+};
 pub use context::health_board::{Examination, HealthBoard};
 pub use diagnosis::figures::NetworkFigures;
 pub use diagnosis::status::{Tunnel, WorkerStatus};

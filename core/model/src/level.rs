@@ -22,6 +22,8 @@ pub const CLOSING_NETWORKS_LEVEL: u32 = 10;
 pub const CONTAINER_OPTIONS_LEVEL: u32 = 10;
 /// The first level at which a subnet can be requested by its size alone. Older managers reject such a network.
 pub const SIZED_SUBNETS_LEVEL: u32 = 10;
+/// The first level at which nodes have a read-only Docker API socket. Older ones would give a container the full socket, or none.
+pub const READ_SOCKET_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

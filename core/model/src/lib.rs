@@ -36,6 +36,7 @@ mod placement;
 mod plain;
 mod platform;
 mod port;
+mod read_socket;
 mod reference;
 mod revision;
 mod routes;
@@ -75,8 +76,8 @@ pub use id::{
 pub use level::{
     BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL,
     ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL,
-    NAMES_LEVEL, OUTDATED_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, TEXT_LEVEL,
+    NAMES_LEVEL, OUTDATED_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL,
+    SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -100,6 +101,7 @@ pub use platform::Platform;
 pub use port::{
     HostBinding, HostPort, MAX_PORTS, Protocol, Publication, PublishError, PublishMode, PublishedPort,
 };
+pub use read_socket::{SOCKET_LABEL, has_read_socket};
 pub use reference::{Purpose, ShortPrefix};
 pub use revision::Revision;
 pub use routes::{HostRoutes, destinations_in_use};

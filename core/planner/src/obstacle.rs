@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, ServiceSpec, SlotId,
-    TaskId,
+    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, READ_SOCKET_LEVEL,
+    ServiceSpec, SlotId, TaskId, has_read_socket,
 };
 
 /// How many nodes a sentence names for each reason.
@@ -27,6 +27,7 @@ pub enum Obstacle {
     Port(HostBinding),
     /// The node would open a port on all addresses instead of one.
     CannotBindPorts,
+    NoReadSocket,
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
@@ -109,6 +110,7 @@ impl Blocked {
             Prospect::NoMatch if matches!(obstacle, Obstacle::CannotBindPorts) => {
                 "; upgrade swarmd there and deploy again. Until then the old task keeps its ports"
             }
+            Prospect::NoMatch if matches!(obstacle, Obstacle::NoReadSocket) => "; upgrade swarmd there",
             Prospect::NoMatch => {
                 "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
             }
@@ -136,9 +138,11 @@ impl Obstacle {
             Self::Cpus | Self::Memory | Self::Port(_) | Self::Full(_) | Self::Endpoints(_) => {
                 Prospect::NoRoom
             }
-            Self::HostRights(_) | Self::CannotBindPorts | Self::Constraint(_) | Self::Platform => {
-                Prospect::NoMatch
-            }
+            Self::HostRights(_)
+            | Self::CannotBindPorts
+            | Self::NoReadSocket
+            | Self::Constraint(_)
+            | Self::Platform => Prospect::NoMatch,
         }
     }
 
@@ -163,6 +167,7 @@ impl Obstacle {
             Self::Memory => does_not("have enough unreserved memory"),
             Self::Port(port) => has(&format!("port {port} in use")),
             Self::CannotBindPorts => has("a swarmd that is too old to bind a port to one address"),
+            Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -205,6 +210,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     if spec.has_bound_ports() && node.features < BOUND_PORTS_LEVEL {
         return Some(Obstacle::CannotBindPorts);
+    }
+    if node.features < READ_SOCKET_LEVEL && has_read_socket(&spec.labels) {
+        return Some(Obstacle::NoReadSocket);
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {

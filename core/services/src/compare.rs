@@ -8,6 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
     DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, UpdateOrder,
+    has_read_socket,
 };
 use swarm_spec::{Field, MountType, ServiceSpec, Style, TaskTemplate, capability_name, image};
 
@@ -16,6 +17,7 @@ use swarm_spec::{Field, MountType, ServiceSpec, Style, TaskTemplate, capability_
 /// The contents of secrets and configs (`SecretOrConfigRef::version`) do not count, because only the replicated state knows the current ones.
 pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
     a.discovery == b.discovery
+        && has_read_socket(&a.labels) == has_read_socket(&b.labels)
         && networks(a) == networks(b)
         && ports(a) == ports(b)
         && files(a) == files(b)

@@ -34,9 +34,7 @@ pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, Host, RequestError,
     SecretOrConfigContentsError, container_request, file_contents, task_name,
 };
-pub use document::{
-    AcceptedService, DocumentError, FoundNetwork, read_service, whole_document, with_host_ips,
-};
+pub use document::{AcceptedService, DocumentError, FoundNetwork, read_service, with_host_ips};
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
@@ -51,7 +49,7 @@ pub use ownership::{
     ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
     free_container_name, previous_container_name, role_by_name,
 };
-pub use redact::redacted_document;
+pub use redact::SpecView;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};

@@ -1,9 +1,9 @@
-//! The spec of a service as viewers see it.
+//! The spec of a service as callers with limited access see it.
 //!
 //! Passwords end up in environments, commands, health checks, labels and driver options. So this copies the fields that are known to be
 //! harmless, and a new field stays hidden until it is added here.
 
-use crate::document::parse_stored;
+use crate::document::{parse_stored, whole_document};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use swarm_model::ServiceSpec as StoredSpec;
@@ -12,12 +12,40 @@ use swarm_spec::{ContainerSpec, Mount, NetworkAttachment, ServiceSpec, TaskTempl
 /// Labels with this prefix say which stack a service belongs to, and its image.
 const STACK_LABELS: &str = "com.docker.stack.";
 
-/// Like [`crate::whole_document`], but environment variables and labels have only their names.
-pub fn redacted_document(stored: &StoredSpec) -> String {
-    let ServiceSpec { name, labels, task, mode, update, rollback, endpoint, .. } = parse_stored(stored);
-    let (labels, task) = (label_names(labels), redact_task(task));
-    let spec = ServiceSpec { name, labels, task, mode, update, rollback, endpoint, ..ServiceSpec::default() };
-    spec.with_required_fields().to_json().to_string()
+/// How much of a spec a caller sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SpecView {
+    Whole,
+    /// For the read-only socket. Environment variables have only their names. Labels keep their values, which configure proxies.
+    Catalog,
+    /// Environment variables and labels have only their names.
+    Viewer,
+}
+
+impl SpecView {
+    pub fn document(self, stored: &StoredSpec) -> String {
+        if self == Self::Whole {
+            return whole_document(stored);
+        }
+        let ServiceSpec { name, labels, task, mode, update, rollback, endpoint, .. } = parse_stored(stored);
+        let task = redact_task(task);
+        let mut spec =
+            ServiceSpec { name, labels, task, mode, update, rollback, endpoint, ..ServiceSpec::default() };
+        if self == Self::Viewer {
+            clear_values(&mut spec.labels);
+            clear_values(&mut spec.task.container.labels);
+        }
+        spec.with_required_fields().to_json().to_string()
+    }
+
+    /// The task template. Viewers get none.
+    pub fn template(self, stored: &StoredSpec) -> Option<String> {
+        match self {
+            Self::Whole => Some(stored.template.to_string()),
+            Self::Catalog => Some(redact_task(parse_stored(stored).task).to_json().to_string()),
+            Self::Viewer => None,
+        }
+    }
 }
 
 fn redact_task(task: TaskTemplate) -> TaskTemplate {
@@ -42,16 +70,15 @@ fn redact_container(container: ContainerSpec) -> ContainerSpec {
         read_only,
         ..Mount::default()
     };
-    let (labels, mounts) = (label_names(labels), mounts.into_iter().map(mount).collect());
+    let mounts = mounts.into_iter().map(mount).collect();
     ContainerSpec { image, labels, env, mounts, secrets, configs, ..ContainerSpec::default() }
 }
 
-fn label_names(mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
+fn clear_values(labels: &mut BTreeMap<String, String>) {
     labels
         .iter_mut()
         .filter(|(name, _)| !name.starts_with(STACK_LABELS))
         .for_each(|(_, value)| value.clear());
-    labels
 }
 
 #[cfg(test)]
@@ -59,6 +86,18 @@ mod tests {
     use super::*;
     use crate::document::tests::read;
     use serde_json::{Value, json};
+
+    #[test]
+    fn catalog_has_label_values_but_no_environment_or_arguments() {
+        let container = json!({ "Image": "app:1", "Env": ["PW=s3cr3t"], "Args": ["s3cr3t"] });
+        let spec =
+            json!({ "Labels": { "host": "shop.test" }, "TaskTemplate": { "ContainerSpec": container } });
+        let (stored, view) = (read(&spec).unwrap(), SpecView::Catalog);
+        assert!(view.document(&stored).contains("shop.test"));
+        for text in [view.document(&stored), view.template(&stored).unwrap()] {
+            assert!(text.contains("app:1") && !text.contains("s3cr3t"), "{text}");
+        }
+    }
 
     #[test]
     fn viewer_sees_names_but_no_value_that_may_be_a_password() {
@@ -72,7 +111,7 @@ mod tests {
             "Name": "web", "Labels": { "com.docker.stack.namespace": "shop", "auth": "s3cr3t" },
             "Mode": { "Global": {} }, "TaskTemplate": { "ContainerSpec": container, "LogDriver": options },
         }));
-        let text = redacted_document(&stored.unwrap());
+        let text = SpecView::Viewer.document(&stored.unwrap());
         assert!(!text.contains("s3cr3t"), "{text}");
         let shown: Value = serde_json::from_str(&text).unwrap();
         assert_eq!(shown["Labels"], json!({ "com.docker.stack.namespace": "shop", "auth": "" }));

@@ -1,5 +1,6 @@
 //! Serves the Docker API. `swarm-docker-api` handles the requests; this module connects it to the daemon.
 
+pub mod read_only;
 mod socket;
 
 use crate::args::Config;

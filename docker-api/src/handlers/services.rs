@@ -18,7 +18,7 @@ use swarm_spec::ServiceSpec;
 
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let filters = Filters::parse(api_request.query.get("filters"), &FILTERS)?;
-    require_manager(&api.calls.info().await?)?;
+    api.calls.require_lists().await?;
     let (calls, with_status) = (api.calls.clone(), api_request.query.is_set("status"));
     json_array::respond(|mut array| async move {
         let mut page = String::new();
@@ -50,7 +50,7 @@ fn list_item(record: &pb::Service, filters: &Filters, with_status: bool) -> Opti
 }
 
 pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    require_manager(&api.calls.info().await?)?;
+    api.calls.require_lists().await?;
     let found = api.calls.service(reference).await?;
     let mut spec = spec_of(&found);
     if api_request.query.is_set("insertDefaults") {

@@ -5,7 +5,6 @@ use crate::calls::Calls;
 use crate::error::ApiError;
 use crate::filter::{Filters, resolve};
 use crate::json_array::{self, ArrayWriter};
-use crate::node_role::require_manager;
 use crate::request::ApiRequest;
 use crate::response::{self, ApiResponse};
 use crate::tasks::{ServiceSummary, TaskContext, coming_tasks, read_filters};
@@ -13,7 +12,7 @@ use swarm_proto::v1 as pb;
 
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let filters = read_filters(api_request.query.get("filters"))?;
-    require_manager(&api.calls.info().await?)?;
+    api.calls.require_lists().await?;
     let references = filters.values("service");
     let summarize = |service| ServiceSummary::new(&service, &filters);
     let services = match only(references) {
@@ -105,7 +104,7 @@ fn ids<T>(
 }
 
 pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
-    require_manager(&api.calls.info().await?)?;
+    api.calls.require_lists().await?;
     let (found, task) = find(api, reference).await?;
     let (service, networks) = tokio::join!(api.calls.service(&task.service), api.calls.networks());
     // The service may be gone already.

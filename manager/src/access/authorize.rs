@@ -5,6 +5,7 @@
 use crate::access::{Caller, CallingNode, Method};
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
 use swarm_proto::v1::question;
+use swarm_services::SpecView;
 use swarm_state::State;
 
 /// The kind of a caller, from its certificate and the cluster's records.
@@ -73,6 +74,15 @@ impl<R> Authorized<R> {
 
     pub fn caller_role(&self) -> CallerRole {
         self.caller_role
+    }
+
+    pub fn spec_view(&self) -> SpecView {
+        match self.method {
+            // The response goes to a container, even if a manager asks.
+            Method::ReadCatalog => SpecView::Catalog,
+            _ if permits_details(self.caller_role) => SpecView::Whole,
+            _ => SpecView::Viewer,
+        }
     }
 
     pub fn request(&self) -> &R {
@@ -153,7 +163,7 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             LocalOperator | User(_) => false,
         },
         Renew | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks
-        | FollowPackets | FetchFile | Survey => match caller_role {
+        | FollowPackets | FetchFile | ReadCatalog | Survey => match caller_role {
             Manager | Worker => true,
             LocalOperator | Anonymous | User(_) => false,
         },
@@ -238,8 +248,8 @@ fn needs_certificate_only(method: Method) -> bool {
         | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
         | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
         | ListUsers | RemoveUser | Examine | AskNode | WatchEvents | Session | Leave | CreateEndpoints
-        | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile | JoinRaft
-        | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
+        | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile | ReadCatalog
+        | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
         | AwaitProgrammed => false,
     }
 }

@@ -39,7 +39,7 @@ methods! {
         WatchEvents,
     }
     Dispatcher { Session, Leave }
-    Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, OfferNetworks, FollowPackets, FetchFile }
+    Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, OfferNetworks, FollowPackets, FetchFile, ReadCatalog }
     Membership { JoinRaft, LeaveRaft, ReadIndex, Heard, Weigh, Propose, Greet }
     Recovery { Survey, PassQuestion, CollectFindings, AwaitProgrammed }
     Raft { Append, Vote, PreVote, InstallSnapshot, TransferLeader }
@@ -99,6 +99,7 @@ impl Method {
             }
             Self::OfferNetworks => "list the networks that a node may attach to",
             Self::FollowPackets => "trace packets to another node",
+            Self::ReadCatalog => "read the lists of the read-only socket",
             Self::FetchFile => "fetch the secrets and configs of a node's tasks",
             Self::JoinRaft
             | Self::LeaveRaft

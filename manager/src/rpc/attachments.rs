@@ -1,6 +1,7 @@
 //! Creates and releases the calling node's own endpoints. The node is the one in the certificate.
 
 use crate::access::{ApiListener, Method};
+use crate::rpc::api::catalog;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, calling_node, node_requests, request_id};
 use std::sync::Arc;
@@ -131,6 +132,14 @@ impl Attachments for AttachmentsService {
         })?;
         let answer = node_requests::ask(&self.ctx, node, question).await?;
         Ok(Response::new(v1::FollowPacketsResponse { answer: Some(v1::Answer::new(0, Ok(answer))) }))
+    }
+
+    async fn read_catalog(
+        &self,
+        request: Request<v1::ReadCatalogRequest>,
+    ) -> Result<Response<v1::ReadCatalogResponse>, Status> {
+        let permit = self.ctx.access.admit(ApiListener::Tls, Method::ReadCatalog, request).await?.permit;
+        catalog::read(&self.ctx, permit).await.map(Response::new)
     }
 
     async fn fetch_file(

@@ -7302,6 +7302,38 @@ pub struct FetchFileResponse {
     pub data: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadCatalogRequest {
+    #[prost(oneof = "read_catalog_request::List", tags = "1, 2, 3, 4")]
+    pub list: ::core::option::Option<read_catalog_request::List>,
+}
+/// Nested message and enum types in `ReadCatalogRequest`.
+pub mod read_catalog_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum List {
+        #[prost(message, tag = "1")]
+        Services(super::ListServicesRequest),
+        #[prost(message, tag = "2")]
+        Tasks(super::ListTasksRequest),
+        /// the id of a node selects it; anything else selects all nodes
+        #[prost(string, tag = "3")]
+        Nodes(::prost::alloc::string::String),
+        #[prost(message, tag = "4")]
+        Networks(super::ListNetworksRequest),
+    }
+}
+/// Has only the requested list.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadCatalogResponse {
+    #[prost(message, optional, tag = "1")]
+    pub services: ::core::option::Option<ListServicesResponse>,
+    #[prost(message, optional, tag = "2")]
+    pub tasks: ::core::option::Option<ListTasksResponse>,
+    #[prost(message, repeated, tag = "3")]
+    pub nodes: ::prost::alloc::vec::Vec<Node>,
+    #[prost(message, repeated, tag = "4")]
+    pub networks: ::prost::alloc::vec::Vec<Network>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveClusterRequest {
     /// As in Register: a connected node is marked as disconnected only if the caller names its current session. Absent
     /// from older releases, and from nodes that never had a session because their join failed.
@@ -7940,6 +7972,32 @@ pub mod attachments_client {
                 .insert(GrpcMethod::new("swarm.v1.Attachments", "FetchFile"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a redacted list for the read-only Docker API socket. The caller must have a task with the label
+        /// swarm.socket=read. Since feature level 10.
+        pub async fn read_catalog(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadCatalogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadCatalogResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Attachments/ReadCatalog",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Attachments", "ReadCatalog"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -8004,6 +8062,15 @@ pub mod attachments_server {
             request: tonic::Request<super::FetchFileRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FetchFileResponse>,
+            tonic::Status,
+        >;
+        /// Returns a redacted list for the read-only Docker API socket. The caller must have a task with the label
+        /// swarm.socket=read. Since feature level 10.
+        async fn read_catalog(
+            &self,
+            request: tonic::Request<super::ReadCatalogRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadCatalogResponse>,
             tonic::Status,
         >;
     }
@@ -8338,6 +8405,51 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchFileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Attachments/ReadCatalog" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadCatalogSvc<T: Attachments>(pub Arc<T>);
+                    impl<
+                        T: Attachments,
+                    > tonic::server::UnaryService<super::ReadCatalogRequest>
+                    for ReadCatalogSvc<T> {
+                        type Response = super::ReadCatalogResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadCatalogRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Attachments>::read_catalog(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadCatalogSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

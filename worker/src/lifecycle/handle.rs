@@ -113,6 +113,14 @@ impl WorkerHandle {
         self.host.known(|known| local::networks(self.host.config.node, known))
     }
 
+    /// Requests a list for the read-only Docker API socket from a manager.
+    pub async fn read_catalog(
+        &self,
+        request: v1::ReadCatalogRequest,
+    ) -> Result<v1::ReadCatalogResponse, WorkerError> {
+        self.host.cluster.calls.read_catalog(request).await
+    }
+
     /// Creates a network of this host.
     pub async fn create_network(
         &self,

@@ -5,6 +5,7 @@ use super::{networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::{EngineOffer, ImageRequest, NeededImages};
 use crate::concurrency::turns::in_turn;
+use crate::config::READ_SOCKET;
 use crate::context::WorkerContext;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -202,6 +203,7 @@ fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
             .as_ref()
             .map(|socket| socket.display().to_string())
             .unwrap_or_default(),
+        read_socket: host.config.run_dir.join(READ_SOCKET).display().to_string(),
         engine_run: host.task_board.engine_run(docker),
         api_version: docker.version(),
     }

@@ -452,6 +452,13 @@ impl Attachments for MockManager {
         Err(Status::unavailable("there is no other host"))
     }
 
+    async fn read_catalog(
+        &self,
+        _: Request<v1::ReadCatalogRequest>,
+    ) -> Result<Response<v1::ReadCatalogResponse>, Status> {
+        Err(Status::permission_denied("there are no tasks"))
+    }
+
     async fn fetch_file(
         &self,
         _: Request<v1::FetchFileRequest>,

@@ -1,5 +1,6 @@
 //! Describes the container of a task to the node's engine (`POST /containers/create`).
 
+mod api_socket;
 mod config;
 mod engine;
 mod file_contents;
@@ -24,10 +25,7 @@ use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
 use swarm_model::{AssignedTask, NetworkId, NodeId, Platform, ServicePort};
-use swarm_spec::{EngineTooOld, Field, Mount, ParseError, Style, TaskTemplate};
-
-/// The paths at which programs expect the engine's socket.
-const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+use swarm_spec::{EngineTooOld, Field, ParseError, Style, TaskTemplate};
 
 /// The node that runs the task.
 #[derive(Debug, Clone)]
@@ -38,6 +36,8 @@ pub struct Host {
     /// swarmd's Docker API socket. A container that mounts the engine's socket gets this one, because it would
     /// see only one node otherwise. Empty if there is none.
     pub docker_socket: String,
+    /// The read-only Docker API socket.
+    pub read_socket: String,
     pub engine_run: EngineRun,
     /// The version of the engine's API, as in `(1, 41)`.
     pub api_version: (u32, u32),
@@ -117,7 +117,7 @@ pub fn container_request(
         return Err(RequestError::Env(field));
     }
     config.labels.extend(task_labels(task, host, &name));
-    redirect_engine_socket(&mut config.host.mounts, host);
+    api_socket::mount(&mut config.host.mounts, &task.service_labels, host);
     file_mounts::add_file_mounts(&mut config.host, files)?;
     mounts::use_older_forms(&mut config.host, host.api_version);
     publish(&task.host_ports, &mut config);
@@ -184,14 +184,6 @@ fn task_labels(task: &AssignedTask, host: &Host, name: &str) -> BTreeMap<String,
         BTreeMap::from(labels.map(|(label, value)| (format!("com.docker.swarm.{label}"), value)));
     labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.label());
     labels
-}
-
-fn redirect_engine_socket(mounts: &mut [Mount], host: &Host) {
-    for mount in mounts {
-        if ENGINE_SOCKETS.contains(&mount.source.as_str()) && !host.docker_socket.is_empty() {
-            mount.source.clone_from(&host.docker_socket);
-        }
-    }
 }
 
 /// Publishes ports on this host only.

@@ -13,6 +13,7 @@ pub fn host() -> Host {
         hostname: "h1".into(),
         platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
         docker_socket: "/run/swarmd/docker.sock".into(),
+        read_socket: "/run/swarmd/read/api".into(),
         engine_run: EngineRun { id: "7".into(), has_live_restore: false },
         api_version: (1, 50),
     }

@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{FailureAction, NodeProperty};
+use swarm_model::{FailureAction, NodeProperty, SOCKET_LABEL, has_read_socket};
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
     SeccompMode, ServiceSpec, Style, TaskTemplate, image, is_built_in_network, is_gpu,
@@ -62,6 +62,7 @@ impl Findings {
         findings.check_resources(&spec.task.resources);
         findings.check_networks(&spec.task);
         findings.check_legacy_networks(spec);
+        findings.check_socket_label(spec);
         if spec.rollback.failure_action == Some(FailureAction::Rollback) {
             findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
         }
@@ -86,6 +87,19 @@ impl Findings {
                 Some(expected) => self.reject(&path, &field.value, &format!("expected {expected}")),
                 None => self.warn(&path, "the field is unknown"),
             }
+        }
+    }
+
+    /// A warning is not enough, because a container that mounts the socket would get full access.
+    fn check_socket_label(&mut self, spec: &ServiceSpec) {
+        if has_read_socket(&spec.labels) {
+            return;
+        }
+        if let Some(value) = spec.labels.get(SOCKET_LABEL) {
+            self.reject(&format!("label \"{SOCKET_LABEL}\""), value, "expected \"read\"");
+        } else if let Some(value) = spec.task.container.labels.get(SOCKET_LABEL) {
+            let reason = "it must be a service label; use `deploy.labels` or `--label`";
+            self.reject(&format!("container label \"{SOCKET_LABEL}\""), value, reason);
         }
     }
 

@@ -2,6 +2,7 @@
 //! object.
 
 mod backup;
+pub mod catalog;
 mod check;
 mod cluster;
 mod endpoint;

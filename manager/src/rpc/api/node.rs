@@ -31,6 +31,15 @@ pub async fn list(ctx: &ManagerContext) -> v1::ListNodesResponse {
     })
 }
 
+/// The node with this ID, or else all nodes, without their findings. It asks no other follower, because proxies call it for each task.
+pub async fn list_records(ctx: &ManagerContext, id: Option<NodeId>) -> Vec<v1::Node> {
+    let reachable = reachability_without_survey(&ctx.peers).await;
+    ctx.replica.read(|state| match id.and_then(|id| state.node(&id)) {
+        Some(node) => vec![to_proto(state, node, &reachable)],
+        None => state.nodes().map(|node| to_proto(state, node, &reachable)).collect(),
+    })
+}
+
 pub async fn get(ctx: &ManagerContext, request: &v1::GetNodeRequest) -> Result<v1::GetNodeResponse, Status> {
     let reachable = reachabilities(&ctx.peers).await;
     let liveness = LivenessView::new(ctx, &reachable);

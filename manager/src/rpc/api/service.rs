@@ -7,7 +7,9 @@ use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_identity::random;
-use swarm_model::{DnsName, Purpose, RegistryLogin, Service, ServiceId, ServiceSpec};
+use swarm_model::{
+    DnsName, Purpose, READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec, has_read_socket,
+};
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
@@ -67,6 +69,13 @@ fn read_spec(
             _ => Status::invalid_argument(e.to_string()),
         })?;
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
+    if has_read_socket(&accepted.spec.labels)
+        && records.read(|state| state.feature_level()) < READ_SOCKET_LEVEL
+    {
+        return Err(Status::failed_precondition(
+            "a manager is too old for the label \"swarm.socket\"; upgrade all managers first",
+        ));
+    }
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
     Ok(accepted)

@@ -1,7 +1,7 @@
 //! Lists services.
 
 use super::page::{PageBudget, invalid_page};
-use crate::access::{Authorized, permits_details};
+use crate::access::Authorized;
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
-use swarm_services::{redacted_document, whole_document};
+use swarm_services::SpecView;
 use swarm_state::State;
 use tonic::Status;
 
@@ -17,10 +17,11 @@ pub fn list(
     ctx: &ManagerContext,
     permit: &Authorized<v1::ListServicesRequest>,
 ) -> Result<v1::ListServicesResponse, Status> {
-    let has_details = permits_details(permit.caller_role());
+    let view = permit.spec_view();
+    let has_details = view == SpecView::Whole;
     let (page, next) = ctx.replica.read(|state| select(state, permit.request(), has_details))?;
     // Documents are parsed after the lock on the state is released, so that parsing does not delay writes.
-    let document = if has_details { whole_document } else { redacted_document };
+    let document = |spec: &ServiceSpec| view.document(spec);
     let with_documents = |Listed { message, spec, previous }| v1::Service {
         document: document(&spec),
         previous: previous.as_deref().map(document).unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use super::page::{PageBudget, invalid_page};
 use super::task::{completed_without_task, failed_attempts, to_message, waiting_task};
-use crate::access::{Authorized, permits_details};
+use crate::access::Authorized;
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -13,6 +13,7 @@ use std::fmt;
 use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, SlotId, TaskId};
 use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
+use swarm_services::SpecView;
 use swarm_state::{Refusal, State};
 use tonic::Status;
 
@@ -20,12 +21,12 @@ pub fn list(
     ctx: &ManagerContext,
     permit: &Authorized<v1::ListTasksRequest>,
 ) -> Result<v1::ListTasksResponse, Status> {
-    let (request, has_details) = (permit.request(), permits_details(permit.caller_role()));
+    let (request, view) = (permit.request(), permit.spec_view());
     let start = match request.page() {
         "" => None,
         page => Some(Position::parse(page).ok_or_else(invalid_page)?),
     };
-    ctx.replica.read(|state| select(state, request, start, has_details)).map_err(|e| refusal(&e))
+    ctx.replica.read(|state| select(state, request, start, view)).map_err(|e| refusal(&e))
 }
 
 /// Where a page begins.
@@ -57,14 +58,14 @@ fn select(
     state: &State,
     request: &v1::ListTasksRequest,
     start: Option<Position>,
-    has_details: bool,
+    view: SpecView,
 ) -> Result<v1::ListTasksResponse, Refusal> {
     let services: BTreeSet<ServiceId> = match request.service.as_str() {
         // The tasks of a removed service stay until they have stopped.
         "" => state.services().map(|service| service.id).chain(state.services_with_tasks()).collect(),
         reference => [state.resolve_service(reference, Purpose::Show)?.id].into(),
     };
-    let mut page = Page::new(state, request, has_details)?;
+    let mut page = Page::new(state, request, view)?;
     for service in services.into_iter().filter(|id| start.is_none_or(|start| *id >= start.service)) {
         let beginning = Position { service, after: None, unrecorded: 0 };
         let from = start.filter(|start| start.service == service).unwrap_or(beginning);
@@ -111,7 +112,7 @@ impl WaitingTasks {
 struct Page<'a> {
     state: &'a State,
     request: &'a v1::ListTasksRequest,
-    has_details: bool,
+    view: SpecView,
     node: Option<NodeId>,
     id_prefix: String,
     budget: PageBudget,
@@ -121,7 +122,7 @@ struct Page<'a> {
 }
 
 impl<'a> Page<'a> {
-    fn new(state: &'a State, request: &'a v1::ListTasksRequest, has_details: bool) -> Result<Self, Refusal> {
+    fn new(state: &'a State, request: &'a v1::ListTasksRequest, view: SpecView) -> Result<Self, Refusal> {
         let node = match request.node.as_str() {
             "" => None,
             reference => Some(state.resolve_node(reference, Purpose::Show)?.id),
@@ -131,7 +132,7 @@ impl<'a> Page<'a> {
         Ok(Self {
             state,
             request,
-            has_details,
+            view,
             node,
             id_prefix: request.reference.to_ascii_lowercase(),
             budget: PageBudget::new(page),
@@ -153,8 +154,11 @@ impl<'a> Page<'a> {
             if self.budget.is_spent() {
                 return Some(at);
             }
-            let task =
-                if self.has_details { Cow::Borrowed(task) } else { Cow::Owned(task.without_details()) };
+            let task = if self.view == SpecView::Whole {
+                Cow::Borrowed(task)
+            } else {
+                Cow::Owned(task.without_details())
+            };
             self.add(at.service, to_message(state, &task, &held));
             if self.request.with_failed_attempts {
                 for attempt in failed_attempts(&task) {
@@ -185,7 +189,7 @@ impl<'a> Page<'a> {
         if !task.id.starts_with(&self.id_prefix) {
             return;
         }
-        if self.has_details && !self.request.without_templates {
+        if !self.request.without_templates {
             self.add_template(service, task.version);
         }
         self.budget.spend(task.encoded_len());
@@ -196,9 +200,9 @@ impl<'a> Page<'a> {
         let is_new = self.versions.insert((service, version));
         if is_new
             && let Some(spec) = self.state.service(&service).and_then(|service| service.spec_of(version))
+            && let Some(document) = self.view.template(spec)
         {
             self.budget.spend(spec.template.len());
-            let document = spec.template.to_string();
             self.response.templates.push(v1::TaskTemplate {
                 service: service.to_string(),
                 version,

@@ -100,6 +100,18 @@ impl Calls {
         Ok(SecretOrConfigData(self.call(DEADLINE, call).await?.data))
     }
 
+    pub(crate) async fn read_catalog(
+        &self,
+        request: v1::ReadCatalogRequest,
+    ) -> Result<v1::ReadCatalogResponse, WorkerError> {
+        let call = |channel| {
+            let request = request.clone();
+            let mut client = AttachmentsClient::new(channel).max_decoding_message_size(MAX_WHOLE_BYTES);
+            async move { client.read_catalog(request).await }
+        };
+        self.call(DEADLINE, call).await
+    }
+
     /// Waits until the networks that a container engine may use differ from those at revision `seen`, and returns them. `None` if the
     /// manager answers that nothing has changed.
     pub(crate) async fn offered_networks(

@@ -3,6 +3,7 @@
 //! The daemon replaces such mounts when it opens the socket. This check tries again, which also covers a container that was starting then.
 
 use super::INTERVAL;
+use crate::config::READ_SOCKET;
 use crate::context::WorkerContext;
 use crate::context::health_board::Due;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub(crate) async fn check_socket_mounts(host: Arc<WorkerContext>) {
 /// `None` if the mounts or the engine's containers could not be read.
 async fn read(host: &WorkerContext) -> Option<Vec<Finding>> {
     let docker = host.task_board.engine_client().filter(|_| host.engine.is_served())?;
-    let sockets = Vec::from_iter(host.config.docker_api_socket.clone());
+    let mut sockets = vec![host.config.run_dir.join(READ_SOCKET)];
+    sockets.extend(host.config.docker_api_socket.clone());
     let mut failed = tokio::task::spawn_blocking(move || remount_sockets(&sockets)).await.ok()?.ok()?;
     failed.retain(|remount| remount.result.is_err());
     if failed.is_empty() {
