@@ -1,6 +1,7 @@
-//! Converts join tokens and users to wire messages. The other direction is not needed, because requests for
+//! Converts join tokens and users to wire messages. Only grants are converted back, because requests for
 //! changes have their own messages.
 
+use crate::convert::{ConvertError, parse_all};
 use crate::v1;
 use swarm_model as model;
 
@@ -57,6 +58,33 @@ impl v1::User {
             role: v1::UserRole::from(user.role).into(),
             created_ms: user.created_ms,
             expires_ms: user.expires_ms,
+            grants: user.grants.as_deref().map(Into::into),
         }
+    }
+}
+
+impl From<&model::Grants> for v1::Grants {
+    fn from(grants: &model::Grants) -> Self {
+        Self {
+            stack: grants.stack.clone(),
+            exec: grants.exec,
+            networks: grants.networks.iter().map(ToString::to_string).collect(),
+            ports: grants.ports.iter().map(ToString::to_string).collect(),
+            volumes: grants.volumes.iter().cloned().collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::Grants> for model::Grants {
+    type Error = ConvertError;
+
+    fn try_from(grants: v1::Grants) -> Result<Self, ConvertError> {
+        Ok(Self {
+            stack: grants.stack,
+            exec: grants.exec,
+            networks: parse_all("networks", &grants.networks, "a network name")?.into_iter().collect(),
+            ports: parse_all("ports", &grants.ports, "PORT or FIRST-LAST")?.into_iter().collect(),
+            volumes: grants.volumes.into_iter().collect(),
+        })
     }
 }

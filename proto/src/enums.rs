@@ -40,7 +40,7 @@ wire_enums! {
     NodeState { Pending, Ready, Unknown, Down, Disconnected }
         expected "pending, ready, unknown, down or disconnected",
     MemberState { Learner, Voter } expected "learner or voter",
-    UserRole { Viewer, Operator, Admin } expected "viewer, operator or admin",
+    UserRole { Viewer, Operator, Admin, Deployer } expected "viewer, operator, admin or deployer",
     Driver { Overlay, Bridge, Macvlan } expected "overlay, bridge or macvlan",
     Protocol { Tcp, Udp } expected "tcp or udp",
     PublishMode { Ingress, Host } expected "ingress or host",

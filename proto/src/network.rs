@@ -137,6 +137,7 @@ impl TryFrom<v1::Network> for model::Network {
             vni: vni(network.vni)?,
             subnets: each("subnets", network.subnets)?,
             predefined: network.predefined,
+            stack: None,
             created_ms: network.created_ms,
         })
     }

@@ -219,6 +219,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             is_held: task.is_held,
             earlier_attempts: task.earlier_attempts,
             spec_of_task: String::new(),
+            checked_volumes: task.checked_volumes.clone(),
         }
     }
 }
@@ -250,6 +251,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
                 .then(|| model::RegistryLogin(task.registry_login).into()),
             is_held: task.is_held,
             earlier_attempts: task.earlier_attempts,
+            checked_volumes: task.checked_volumes,
         })
     }
 }

@@ -114,7 +114,7 @@ prop_compose! {
         let (service_labels, files) = (service_labels.into(), files.into());
         AssignedTask {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
-            files, template: template.into(), login, is_held, earlier_attempts,
+            files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
         }
     }
 }
@@ -166,7 +166,7 @@ prop_compose! {
 prop_compose! {
     fn network()(id in id(), spec in spec(), vni in 1..=Vni::MAX, subnets in vec(subnet(), 0..3), predefined: bool,
         created_ms: u64) -> Network {
-        Network { id, spec, vni: Vni::new(vni).unwrap(), subnets, predefined, created_ms }
+        Network { id, spec, vni: Vni::new(vni).unwrap(), subnets, predefined, stack: None, created_ms }
     }
 }
 prop_compose! {

@@ -159,6 +159,7 @@ impl Cluster {
             local_volumes: Vec::new(),
             leaves_volumes: false,
             has_host_rights: false,
+            checked_volumes: Vec::new(),
             document: "{}".into(),
             template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
             login: None,

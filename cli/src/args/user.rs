@@ -1,9 +1,10 @@
 //! Arguments of `user …`.
 
 use super::output::ListOutput;
-use super::values::{duration_ms, path, reference};
+use super::values::{duration_ms, path, reference, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
+use swarm_model::{DnsName, PortRange};
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -19,9 +20,24 @@ pub enum UserCommand {
 
 #[derive(Debug, Args)]
 pub struct UserCreateArgs {
-    /// Role of the user: a viewer has read-only access, an operator can also manage networks and drain and label nodes, an admin has full access
+    /// Role of the user: a viewer has read-only access, an operator can also manage networks and drain and label nodes, an admin has full access, a deployer can deploy and inspect one stack
     #[arg(long, value_enum, ignore_case = true)]
     pub role: UserRoleArg,
+    /// Stack that the deployer may deploy
+    #[arg(long, value_name = "STACK", value_parser = reference)]
+    pub stack: Option<String>,
+    /// Allow the deployer to use `service exec`, `run` and `port-forward`
+    #[arg(long, requires = "stack")]
+    pub allow_exec: bool,
+    /// Allow the deployer to attach services to this network outside the stack (repeatable)
+    #[arg(long, requires = "stack", value_name = "NETWORK", value_delimiter = ',', value_parser = trimmed::<DnsName>)]
+    pub allow_network: Vec<DnsName>,
+    /// Allow the deployer to publish this port or range (repeatable)
+    #[arg(long, requires = "stack", value_name = "PORT[-PORT]", value_delimiter = ',', value_parser = trimmed::<PortRange>)]
+    pub allow_port: Vec<PortRange>,
+    /// Allow the deployer to mount this volume, which the stack did not create (repeatable)
+    #[arg(long, requires = "stack", value_name = "VOLUME", value_delimiter = ',', value_parser = reference)]
+    pub allow_volume: Vec<String>,
     /// Validity period of the user's certificate, 1m to 10 years [default: same as node certificates]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub expiry: Option<u64>,
@@ -41,6 +57,7 @@ pub enum UserRoleArg {
     Viewer,
     Operator,
     Admin,
+    Deployer,
 }
 
 #[derive(Debug, Args)]

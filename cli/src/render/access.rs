@@ -97,12 +97,23 @@ pub struct UserRow {
     state: String,
     created_at: String,
     expires_at: String,
+    /// Empty unless the user is a deployer.
+    stack: String,
+    /// As in `exec`, `network=proxy`, `port=8080` and `volume=media`.
+    grants: Vec<String>,
 }
 
 impl UserRow {
     pub fn new(user: v1::User) -> Self {
+        let v1::Grants { stack, exec, networks, ports, volumes } = user.grants.unwrap_or_default();
+        let mut grants = Vec::from_iter(exec.then(|| "exec".to_owned()));
+        for (kind, values) in [("network", networks), ("port", ports), ("volume", volumes)] {
+            grants.extend(values.iter().map(|value| format!("{kind}={value}")));
+        }
         Self {
             id: user.id,
+            stack,
+            grants,
             name: user.name,
             role: words::user_role(user.role).to_owned(),
             state: words::token_state(user.state).to_owned(),
@@ -119,11 +130,19 @@ impl View for UserRow {
 }
 
 impl Row for UserRow {
-    const HEADERS: &'static [&'static str] = &["ID", "NAME", "ROLE", "STATE", "EXPIRES"];
+    const HEADERS: &'static [&'static str] = &["ID", "NAME", "ROLE", "STATE", "EXPIRES", "STACK", "GRANTS"];
 
     fn cells(&self, _: bool) -> Vec<String> {
         let (name, role) = (self.name.clone(), self.role.clone());
-        vec![self.id.clone(), name, role, capital(&self.state), self.expires_at.clone()]
+        vec![
+            self.id.clone(),
+            name,
+            role,
+            capital(&self.state),
+            self.expires_at.clone(),
+            self.stack.clone(),
+            self.grants.join(","),
+        ]
     }
 
     fn id(&self, _: bool) -> &str {

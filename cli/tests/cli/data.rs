@@ -322,6 +322,7 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        deployer_stack: String::new(),
         cluster: Some(v1::Cluster {
             id: "3cluster00000000000000001".into(),
             created_ms: EPOCH_MS,
@@ -429,6 +430,7 @@ pub fn users() -> Vec<v1::User> {
         id: "7user00000000000000000001".into(),
         name: "anna".into(),
         role: v1::UserRole::Operator.into(),
+        grants: None,
         created_ms: EPOCH_MS,
         expires_ms: EPOCH_MS + 90 * 24 * 3_600_000,
         state: v1::TokenState::OldRoot.into(),

@@ -5,8 +5,9 @@
 //! user has no record, so no revocation lists are needed.
 
 use crate::node::text_enum;
-use crate::{Labels, NodeId, Role, TokenId, UnknownValue, UserId};
+use crate::{Grants, Labels, NodeId, Role, TokenId, UnknownValue, UserId};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -100,7 +101,7 @@ impl fmt::Debug for IssuedToken {
 }
 
 text_enum! {
-    /// The role of a user. Each role includes the rights of those before it.
+    /// The role of a user. Up to `Admin`, each role includes the rights of those before it.
     UserRole {
         /// Read only.
         Viewer = "viewer",
@@ -108,11 +109,9 @@ text_enum! {
         Operator = "operator",
         /// Everything.
         Admin = "admin",
-    } expected "viewer, operator or admin"
-}
-
-impl UserRole {
-    pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
+        /// Only one stack, within its [`Grants`].
+        Deployer = "deployer",
+    } expected "viewer, operator, admin or deployer"
 }
 
 /// A person or program with a client certificate. Managers reject the certificate if this record does not exist.
@@ -131,6 +130,9 @@ pub struct User {
     /// ends.
     #[serde(default)]
     pub rotation: Option<u64>,
+    /// Set exactly for deployers. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants: Option<Arc<Grants>>,
 }
 
 impl User {

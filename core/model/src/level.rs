@@ -24,6 +24,8 @@ pub const CONTAINER_OPTIONS_LEVEL: u32 = 10;
 pub const SIZED_SUBNETS_LEVEL: u32 = 10;
 /// The first level at which nodes have a read-only Docker API socket. Older ones would give a container the full socket, or none.
 pub const READ_SOCKET_LEVEL: u32 = 10;
+/// The first level with the deployer role, and at which records name the stack that owns them.
+pub const DEPLOYER_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

@@ -18,6 +18,7 @@ mod endpoint;
 mod engine;
 mod epoch;
 mod esp;
+mod grants;
 mod id;
 mod level;
 mod local;
@@ -69,15 +70,16 @@ pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PRE
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
+pub use grants::{Grants, PortRange, is_plain_volume_name};
 pub use id::{
     ClusterId, EndpointId, Id, IdParseError, NetworkId, NodeId, RequestId, SandboxId, SecretOrConfigId,
     ServiceId, SessionId, TaskId, TokenId, UserId,
 };
 pub use level::{
-    BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_PATH_LEVEL, DISCOVERY_LEVEL,
-    ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL,
-    NAMES_LEVEL, OUTDATED_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, SERVICES_LEVEL,
-    SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, TEXT_LEVEL,
+    BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL,
+    DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL,
+    LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
+    SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, TEXT_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;

@@ -5,6 +5,7 @@ use crate::node::text_enum;
 use crate::{DnsName, Labels, LabelsError, NetworkId, TextError, UnknownValue, check_pairs, check_text};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
@@ -132,6 +133,9 @@ pub struct Network {
     #[serde(default)]
     pub predefined: bool,
     pub created_ms: u64,
+    /// The stack that owns it. Nodes do not receive it. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Arc<str>>,
 }
 
 impl Network {

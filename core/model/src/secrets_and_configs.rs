@@ -59,6 +59,9 @@ pub struct SecretOrConfig {
     pub updated_ms: u64,
     /// The revision of the last change.
     pub revision: Revision,
+    /// The stack that owns it. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Arc<str>>,
 }
 
 impl SecretOrConfig {

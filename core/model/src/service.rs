@@ -62,6 +62,9 @@ pub struct ServiceSpec {
     /// For the registry of the image. An update with `None` keeps the current login, and one with an empty login removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Arc<RegistryLogin>>,
+    /// The `local_volumes` that a deployer has chosen. Nodes mount them only if the stack created them. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checked_volumes: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -279,6 +282,9 @@ pub struct Service {
     /// For each version that has the container of an earlier one, the first version with that container. Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub containers: BTreeMap<Revision, Revision>,
+    /// The stack that owns it. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Arc<str>>,
 }
 
 impl Service {

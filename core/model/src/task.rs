@@ -67,6 +67,9 @@ pub struct Task {
     /// The last attempts that failed and were followed by a restart, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_attempts: Vec<FailedAttempt>,
+    /// The stack that owns it. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Arc<str>>,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -326,6 +329,9 @@ pub struct AssignedTask {
     /// As in [`Task`].
     #[serde(default)]
     pub earlier_attempts: u32,
+    /// As in [`crate::ServiceSpec`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checked_volumes: Vec<String>,
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use crate::{DnsName, NodeId, Revision, ServiceId};
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 /// The node that holds the current data of a volume for one slot. The record names the service instead of referring to its id, so it
@@ -21,6 +22,9 @@ pub struct Volume {
     /// The revision at which the slot was removed by scaling down. The remaining slots have newer data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaled_down: Option<Revision>,
+    /// The stack that owns it. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<Arc<str>>,
 }
 
 /// The name under which a volume is recorded: `source` with the placeholders for the service and the slot filled in. Others stay as

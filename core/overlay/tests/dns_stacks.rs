@@ -78,6 +78,7 @@ fn task(stack: &str) -> AssignedTask {
         login: None,
         is_held: false,
         earlier_attempts: 0,
+        checked_volumes: Vec::new(),
     }
 }
 

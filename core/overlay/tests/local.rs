@@ -63,6 +63,7 @@ impl Host {
             vni: Vni::new(4097).unwrap(),
             subnets: vec![subnet],
             predefined: false,
+            stack: None,
             created_ms: 0,
         };
         self.cluster.insert(network.id, network);

@@ -41,8 +41,15 @@ fn world() -> World {
         let cidr: ipnet::IpNet = format!("10.0.{number}.0/24").parse().unwrap();
         let subnet = Subnet { cidr, gateway: cidr.addr(), ip_range: None, aux_addresses: BTreeMap::new() };
         let (vni, predefined) = (Vni::new(4096 + u32::from(number)).unwrap(), number == 0);
-        let network =
-            Network { id: id(2, number), spec, vni, subnets: vec![subnet], predefined, created_ms: 0 };
+        let network = Network {
+            id: id(2, number),
+            spec,
+            vni,
+            subnets: vec![subnet],
+            predefined,
+            stack: None,
+            created_ms: 0,
+        };
         assigned.networks.insert(network.id, network);
     }
     World { assigned, sandboxes: Vec::new() }

@@ -23,5 +23,6 @@ pub fn task(template: &str) -> AssignedTask {
         login: None,
         is_held: false,
         earlier_attempts: 0,
+        checked_volumes: Vec::new(),
     }
 }

@@ -104,6 +104,7 @@ pub fn volumes(state: &State, service: &Service) -> Vec<Volume> {
                 hostname: state.node(&task.node).map(|node| node.hostname.clone()).unwrap_or_default(),
                 has_data: has_data(task),
                 scaled_down: (!slot_exists).then_some(task.revision),
+                stack: task.stack.clone(),
             };
             volumes.insert((task.slot, name), volume);
         }

@@ -35,7 +35,7 @@ mod wipe;
 pub use apply::apply;
 pub use apply::capacity::check_service_size;
 pub use assigned::AffectedNodes;
-pub use entry::access::{AdmitByToken, CreateToken, CreateUser};
+pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
 pub use entry::root::RotateRoot;
 pub use entry::secrets_and_configs::{CreateFile, UpdateFile};
 pub use entry::services::{

@@ -339,6 +339,13 @@ pub enum Refusal {
         "service {0} cannot bind a port to an address, because all its networks are internal: add one that is not"
     )]
     BoundPortUnreachable(DnsName),
+    #[error("{0}")]
+    NotPermitted(String),
+    #[error("the stack changed while the request was being checked; try again")]
+    CheckOutdated,
+    /// Replaces a rejection that would name objects of other stacks to a deployer.
+    #[error("{0} is in use")]
+    InUse(String),
 }
 
 fn count_nodes(number: u32) -> String {
@@ -425,6 +432,8 @@ impl Refusal {
             | Self::SessionSuperseded(_)
             | Self::NotAManager(_)
             | Self::NoLock
+            | Self::CheckOutdated
+            | Self::InUse(_)
             | Self::LastManager(_)
             | Self::QuorumAtRisk { .. }
             | Self::NodeNotDown(_)
@@ -466,6 +475,7 @@ impl Refusal {
             | Self::TokenUsedUp { .. }
             | Self::TokenExpired { .. }
             | Self::TokenRevoked
+            | Self::NotPermitted(_)
             | Self::TokenOfOldRoot => Kind::Denied,
         }
     }

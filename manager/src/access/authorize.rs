@@ -50,6 +50,7 @@ impl CallerRole {
             Self::User(UserRole::Viewer) => "a user with the viewer role",
             Self::User(UserRole::Operator) => "a user with the operator role",
             Self::User(UserRole::Admin) => "a user",
+            Self::User(UserRole::Deployer) => "a user with the deployer role",
         }
     }
 }
@@ -171,31 +172,31 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
         | ListUsers | ListVolumes | ListServices | ListTasks | Examine | AskNode | WatchEvents => {
             match caller_role {
                 LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
-                Worker | Anonymous => false,
+                Worker | Anonymous | User(_) => false,
             }
         }
         // Operators may change everything about a node except its role: see `permits_role`.
         UpdateNode | CreateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
-            Worker | Anonymous | User(Viewer) => false,
+            Worker | Anonymous | User(_) => false,
         },
         // Configs often contain passwords. Viewers get only a part of services and tasks: see `permits_details`.
         ListFiles => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
-            Worker | Anonymous | User(Viewer) => false,
+            Worker | Anonymous | User(_) => false,
         },
         // A caller that can start any container is root on the nodes that take tasks.
         // `CheckChanges` confirms a guess of a secret's data, and `ResolveImage` uses the registry logins of services.
         CreateService | UpdateService | RemoveService | CreateFile | UpdateFile | RemoveFile
         | CheckChanges | ResolveImage => match caller_role {
             LocalOperator | Manager | User(Admin) => true,
-            Worker | Anonymous | User(Viewer | Operator) => false,
+            Worker | Anonymous | User(_) => false,
         },
         GetJoinToken | RotateJoinToken | CreateJoinToken | RevokeJoinToken | CreateUser | RemoveUser
         | RemoveNode | Backup | SetLock | GetUnlockKey | UpdateCluster | RotateRoot | AdoptVolumes
         | ForgetVolume => match caller_role {
             LocalOperator | Manager | User(Admin) => true,
-            Worker | Anonymous | User(Viewer | Operator) => false,
+            Worker | Anonymous | User(_) => false,
         },
         JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | Greet | PassQuestion
         | CollectFindings | AwaitProgrammed | Append | Vote | PreVote | InstallSnapshot | TransferLeader => {

@@ -201,6 +201,7 @@ fn user_without_a_record_may_do_nothing() {
         expires_ms: 1,
         outdated_ms: None,
         rotation: None,
+        grants: None,
     });
     assert_eq!(ask(caller(1), Method::ListNodes, &record), Ok(()));
     let denied = ask(caller(1), Method::CreateNetwork, &record);

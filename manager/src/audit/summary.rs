@@ -128,9 +128,12 @@ impl AuditSummary for v1::CreateUserRequest {
             Ok(v1::UserRole::Viewer) => "viewer",
             Ok(v1::UserRole::Operator) => "operator",
             Ok(v1::UserRole::Admin) => "admin",
+            Ok(v1::UserRole::Deployer) => "deployer",
             Ok(v1::UserRole::Unspecified) | Err(_) => "",
         };
-        format!("user {} as {role}", self.name)
+        let stack =
+            self.grants.as_ref().map(|grants| format!(" of stack {}", grants.stack)).unwrap_or_default();
+        format!("user {} as {role}{stack}", self.name)
     }
 }
 

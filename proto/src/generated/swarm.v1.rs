@@ -1650,6 +1650,25 @@ pub struct User {
     /// VALID, EXPIRED or OLD_ROOT, at the time of the answering manager
     #[prost(enumeration = "TokenState", tag = "6")]
     pub state: i32,
+    /// only for deployers
+    #[prost(message, optional, tag = "7")]
+    pub grants: ::core::option::Option<Grants>,
+}
+/// What a deployer may use. Since feature level 10.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Grants {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub exec: bool,
+    /// names
+    #[prost(string, repeated, tag = "3")]
+    pub networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// PORT or FIRST-LAST
+    #[prost(string, repeated, tag = "4")]
+    pub ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserRequest {
@@ -1665,6 +1684,9 @@ pub struct CreateUserRequest {
     pub csr_der: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
+    /// required for deployers, and rejected for other roles
+    #[prost(message, optional, tag = "6")]
+    pub grants: ::core::option::Option<Grants>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserResponse {
@@ -1741,6 +1763,7 @@ pub enum UserRole {
     Viewer = 1,
     Operator = 2,
     Admin = 3,
+    Deployer = 4,
 }
 impl UserRole {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1753,6 +1776,7 @@ impl UserRole {
             Self::Viewer => "USER_ROLE_VIEWER",
             Self::Operator => "USER_ROLE_OPERATOR",
             Self::Admin => "USER_ROLE_ADMIN",
+            Self::Deployer => "USER_ROLE_DEPLOYER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1762,6 +1786,7 @@ impl UserRole {
             "USER_ROLE_VIEWER" => Some(Self::Viewer),
             "USER_ROLE_OPERATOR" => Some(Self::Operator),
             "USER_ROLE_ADMIN" => Some(Self::Admin),
+            "USER_ROLE_DEPLOYER" => Some(Self::Deployer),
             _ => None,
         }
     }
@@ -2441,6 +2466,9 @@ pub struct GetClusterResponse {
     /// what this manager knows without asking, as in ExamineResponse
     #[prost(message, repeated, tag = "8")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// if the caller is a deployer: its stack. It gets only this, `nodes` and the feature level
+    #[prost(string, tag = "9")]
+    pub deployer_stack: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {
@@ -7045,6 +7073,9 @@ pub struct AssignedTask {
     /// session has last sent it since its last complete assignment. Only to nodes of feature level 10.
     #[prost(string, tag = "18")]
     pub spec_of_task: ::prost::alloc::string::String,
+    /// mount sources that the node accepts only if the stack created the volume
+    #[prost(string, repeated, tag = "20")]
+    pub checked_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A secret or config in a container. The node fetches the contents with FetchFile.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -101,7 +101,13 @@ fn add_access(seed: &mut SeedState) -> Result<()> {
     let expires_ms = u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())? + 86_400_000;
     (0..u32::try_from(MAX_USERS)?).try_for_each(|number| {
         let (user, name) = (id(USER, number, 0), format!("user-{number}"));
-        seed.apply(Command::CreateUser(CreateUser { user, name, role: UserRole::Viewer, expires_ms }))
+        seed.apply(Command::CreateUser(CreateUser {
+            user,
+            name,
+            role: UserRole::Viewer,
+            expires_ms,
+            grants: None,
+        }))
     })
 }
 

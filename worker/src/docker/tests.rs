@@ -112,7 +112,7 @@ fn network(number: u8, name: &str) -> Network {
     let gateway = std::net::IpAddr::from([10, 0, number, 1]);
     let subnet = Subnet { cidr, gateway, ip_range: None, aux_addresses: Default::default() };
     let (id, vni) = (Id::from_random([number; 16]), Vni::new(4096).unwrap());
-    Network { id, spec, vni, subnets: vec![subnet], predefined: false, created_ms: 0 }
+    Network { id, spec, vni, subnets: vec![subnet], predefined: false, stack: None, created_ms: 0 }
 }
 
 /// The network as the engine lists it after it was created.

@@ -147,6 +147,7 @@ impl MockManager {
             vni: Vni::new(4096 + u32::from(number)).unwrap(),
             subnets: vec![subnet],
             predefined: false,
+            stack: None,
             created_ms: 0,
         };
         let id = network.id;

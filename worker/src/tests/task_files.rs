@@ -27,6 +27,7 @@ fn task(number: u8, wanted: bool) -> AssignedTask {
         login: None,
         is_held: false,
         earlier_attempts: 0,
+        checked_volumes: Vec::new(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `user create`: creates a key here, gets a certificate for it from a manager, and writes both to one file.
 
-use crate::args::user::UserCreateArgs;
+use crate::args::user::{UserCreateArgs, UserRoleArg};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, say};
@@ -8,22 +8,27 @@ use crate::verbs::new_file::NewFile;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use swarm_identity::{UserIdentity, new_key_and_csr};
-use swarm_model::User;
+use swarm_model::{DEPLOYER_LEVEL, Grants, User};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> {
     if args.expiry.is_some_and(|expiry| !User::EXPIRY_MS.contains(&expiry)) {
         return Err(CliError::Usage("`--expiry` is out of range: expected 1m to 10 years".into()));
     }
+    let grants = grants(&args)?;
     // The file is created first. If that fails, no user is created.
     let path = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.swarm-identity", args.name)));
     let out = Output::open(&path, args.force)?;
     let (key, csr_der) = new_key_and_csr().map_err(|e| CliError::Failed(e.to_string()))?;
     let client = Client::connect(target).await?;
+    if grants.is_some() {
+        check_level(&client).await?;
+    }
     let request = v1::CreateUserRequest {
         name: args.name,
         role: v1::UserRole::from(args.role).into(),
         expiry_ms: args.expiry.unwrap_or(0),
+        grants: grants.as_ref().map(Into::into),
         csr_der,
         request_id: request_id()?,
     };
@@ -33,6 +38,39 @@ pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> 
     let identity = UserIdentity::new(key, &response.certificate_chain).map_err(|e| unusable(&e))?;
     let pem = identity.to_pem().map_err(|e| unusable(&e))?;
     out.put(&pem, &response.user.map(|user| user.id).unwrap_or_default())
+}
+
+fn grants(args: &UserCreateArgs) -> Result<Option<Grants>, CliError> {
+    let stack = match (args.role, &args.stack) {
+        (UserRoleArg::Deployer, Some(stack)) => stack.clone(),
+        (UserRoleArg::Deployer, None) => {
+            return Err(CliError::Usage("`--role deployer` requires `--stack`".into()));
+        }
+        (_, Some(_)) => return Err(CliError::Usage("`--stack` requires `--role deployer`".into())),
+        (_, None) => return Ok(None),
+    };
+    let grants = Grants {
+        stack,
+        exec: args.allow_exec,
+        networks: args.allow_network.iter().cloned().collect(),
+        ports: args.allow_port.iter().copied().collect(),
+        volumes: args.allow_volume.iter().cloned().collect(),
+    };
+    grants.check().map_err(|reason| CliError::from_message(CliError::Usage, &reason))?;
+    Ok(Some(grants))
+}
+
+/// An older manager would only say that the role's number is invalid.
+async fn check_level(client: &Client) -> Result<(), CliError> {
+    let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
+    let level = overview.cluster.unwrap_or_default().feature_level;
+    if level >= DEPLOYER_LEVEL {
+        return Ok(());
+    }
+    let cause = format!(
+        "the deployer role requires feature level {DEPLOYER_LEVEL}, but the cluster is at level {level}"
+    );
+    Err(CliError::Failed(cause).with_help("upgrade all managers first"))
 }
 
 enum Output {
@@ -67,7 +105,7 @@ impl Output {
                 let path = file.finish()?;
                 print(&format!("{user}\n"))?;
                 say(&format!(
-                    "The identity is in {}. To use it from another host, run: swarmctl -H tcp://HOST:2377 --identity {} node ls",
+                    "The identity is in {}. To use it from another host, run: swarmctl -H tcp://HOST:2377 --identity {} stack ls",
                     path.display(),
                     path.display()
                 ));

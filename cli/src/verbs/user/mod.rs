@@ -23,6 +23,7 @@ impl From<UserRoleArg> for v1::UserRole {
             UserRoleArg::Viewer => Self::Viewer,
             UserRoleArg::Operator => Self::Operator,
             UserRoleArg::Admin => Self::Admin,
+            UserRoleArg::Deployer => Self::Deployer,
         }
     }
 }

@@ -180,6 +180,7 @@ mod tests {
             vni: Vni::new(4096).unwrap(),
             subnets: [subnet].into(),
             predefined: false,
+            stack: None,
             created_ms: 0,
         };
         let mut assigned = NodeAssignment { networks: [(id, network)].into(), ..NodeAssignment::default() };

@@ -73,7 +73,8 @@ impl Cluster {
         };
         let vni = Vni::new(4096 + u32::from(number)).expect("a VNI");
         let subnets = subnets.iter().map(subnet).collect();
-        let network = Network { id: id(2, number), spec, vni, subnets, predefined: false, created_ms: 0 };
+        let network =
+            Network { id: id(2, number), spec, vni, subnets, predefined: false, stack: None, created_ms: 0 };
         self.assigned.networks.insert(network.id, network);
     }
 

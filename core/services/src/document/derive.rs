@@ -41,6 +41,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         document: document.to_json().to_string().into(),
         template: task.to_json().to_string().into(),
         login: None,
+        checked_volumes: Vec::new(),
     })
 }
 

@@ -165,6 +165,7 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
         expires_ms: create.expires_ms,
         outdated_ms: None,
         rotation,
+        grants: create.grants.clone(),
     });
     users.insert(create.user, Arc::clone(&user));
     Ok(Reply::User(user))

@@ -1,14 +1,14 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, network, node, slot};
+use super::{Step, network, node, ownership, slot};
 use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Cluster, DATA_PATH_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role, SLOTS_LEVEL,
-    STACK_NAMES_LEVEL, SecretRing,
+    Cluster, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role,
+    SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -92,6 +92,9 @@ pub fn set_feature_level(
         adopt_leader_records(step, leader_records);
     }
     let newly_reached = before + 1..=level;
+    if newly_reached.contains(&DEPLOYER_LEVEL) {
+        ownership::migrate(step.state);
+    }
     if newly_reached.contains(&SLOTS_LEVEL) {
         slot::migrate(step);
     }

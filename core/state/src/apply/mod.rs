@@ -16,6 +16,7 @@ mod lock;
 mod names;
 mod network;
 mod node;
+mod ownership;
 mod ports;
 mod readiness;
 mod recovery;
@@ -57,7 +58,10 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
     let events = step.events;
-    if let Some(request) = entry.request {
+    // The leader repeats an outdated check, and proposes the command again with the same request ID.
+    if let Some(request) = entry.request
+        && reply != Reply::Refused(Refusal::CheckOutdated)
+    {
         state.tables.requests.remember(request, verb, state.tables.clock.ms, reply.clone());
     }
     Applied { reply, events }
@@ -82,6 +86,10 @@ impl Step<'_> {
         }
         match command {
             Command::NoOp => Ok(Reply::Done),
+            Command::Confined(confined) => {
+                ownership::check_still_valid(self.state, confined)?;
+                self.run(&confined.command)
+            }
             Command::CreateCluster(create) => cluster::create(self, create),
             Command::RotateJoinSecret(rotate) => cluster::rotate_join_secret(self, rotate),
             Command::AdmitNode(admit) => node::admit(self, admit),

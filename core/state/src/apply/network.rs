@@ -1,6 +1,6 @@
 //! Rules for networks. Subnets, gateways and VNIs are allocated here. Only unused networks can be removed.
 
-use super::{Step, closing_networks, names, task_endpoints};
+use super::{Step, closing_networks, names, ownership, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
 use crate::pool::{Cursors, default_gateway, first_of_size, next_ipv4, next_ipv6, next_vni};
 use crate::size;
@@ -58,6 +58,7 @@ pub fn plan(
         vni,
         subnets,
         predefined: create.is_ingress,
+        stack: ownership::first_owner(step.state, &spec.labels),
         created_ms,
     };
     Ok(NetworkPlan { network, cursors })

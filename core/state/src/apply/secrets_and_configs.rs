@@ -1,6 +1,6 @@
 //! Rules for secrets and configs.
 
-use super::{Step, version};
+use super::{Step, ownership, version};
 use crate::limits::{MAX_FILE_BYTES, MAX_OBJECT_BYTES, MAX_SECRETS_AND_CONFIGS};
 use crate::size;
 use crate::{CreateFile, Refusal, Reply, UpdateFile};
@@ -39,6 +39,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal
         document: Arc::clone(document),
         data: Arc::clone(data),
         is_template: *is_template,
+        stack: ownership::first_owner(step.state, &ownership::file_labels(document)),
         version: step.index,
         earlier: BTreeMap::new(),
         created_ms: step.wall_ms,
@@ -57,6 +58,8 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
     }
     check_document(&update.document)?;
     let mut file = SecretOrConfig { document: Arc::clone(&update.document), ..(*before).clone() };
+    file.stack =
+        file.stack.or_else(|| ownership::first_owner(step.state, &ownership::file_labels(&update.document)));
     if let Some(data) = update.data.as_ref().filter(|data| **data != before.data) {
         check_size(file.kind, data)?;
         check_total_size(step, data)?;

@@ -1,6 +1,6 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, capacity, ports, secrets_and_configs, slot, task};
+use super::{Step, capacity, ownership, ports, secrets_and_configs, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
@@ -10,12 +10,11 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Discovery, HostPort, MAX_PORTS, Network, Publication, PublishMode, PublishedPort, Service, ServiceId,
-    ServiceMode, ServicePort, ServiceSpec, check_new_name,
+    Discovery, HostPort, MAX_PORTS, Network, PortRange, Publication, PublishMode, PublishedPort, Service,
+    ServiceId, ServiceMode, ServicePort, ServiceSpec, check_new_name,
 };
 
-/// Published ports without a number get one of these, as in Docker Swarm.
-const CHOSEN_PORTS: core::ops::RangeInclusive<u16> = 30_000..=32_767;
+const CHOSEN_PORTS: core::ops::RangeInclusive<u16> = PortRange::CHOSEN.first..=PortRange::CHOSEN.last;
 
 pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refusal> {
     let CreateService { id, spec } = create;
@@ -35,6 +34,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
     check_spec(step, &spec)?;
     let service = Service {
         id: *id,
+        stack: ownership::first_owner(step.state, &spec.labels),
         ports: choose_ports(step, &spec, None)?,
         spec: Arc::new(spec),
         version: step.index,

@@ -118,6 +118,7 @@ fn place_one(
         volumes: Vec::new(),
         host_ports: Vec::new(),
         failed_attempts: Vec::new(),
+        stack: service.stack.clone(),
     };
     if step.state.has_slots() {
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {

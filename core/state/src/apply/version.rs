@@ -1,7 +1,7 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, secrets_and_configs, slot};
+use super::{Step, capacity, ownership, secrets_and_configs, slot};
 use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
@@ -72,6 +72,7 @@ fn change_to(
     check_spec(step, &spec)?;
     let mut service = with_spec(step, before, spec, &update.same_container)?;
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
+    service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
     if update.is_redeploy && slot::retry_given_up(step, &service) {
         // The new tasks have to pass `monitor`, as the first ones had to.
         service.is_good = false;
@@ -193,8 +194,9 @@ pub fn roll_back(
 pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
     let id = service.id;
     // Tasks that stay get the parts of the spec that do not reach their container, such as the restart policy.
-    let assigned_parts =
-        |spec: &ServiceSpec| (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone());
+    let assigned_parts = |spec: &ServiceSpec| {
+        (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone(), spec.checked_volumes.clone())
+    };
     if before
         .spec_of(service.version)
         .is_some_and(|known| assigned_parts(known) != assigned_parts(&service.spec))

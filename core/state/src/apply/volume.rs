@@ -69,6 +69,7 @@ fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
         hostname: step.host(task.node),
         has_data,
         scaled_down: None,
+        stack: task.stack.clone(),
     }
 }
 

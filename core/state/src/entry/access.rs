@@ -1,10 +1,11 @@
 //! Commands for join tokens and users. The rules are in `apply/access.rs`.
 
-use crate::AdmitNode;
+use crate::{AdmitNode, Command};
 use alloc::string::String;
+use alloc::sync::Arc;
 use core::fmt;
 use serde::{Deserialize, Serialize};
-use swarm_model::{Labels, Role, TokenId, UserId, UserRole};
+use swarm_model::{Grants, Labels, Revision, Role, TokenId, UserId, UserRole};
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
@@ -41,4 +42,16 @@ pub struct CreateUser {
     pub name: String,
     pub role: UserRole,
     pub expires_ms: u64,
+    /// Set exactly for deployers. Since `DEPLOYER_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants: Option<Arc<Grants>>,
+}
+
+/// A deployer's command that the leader has checked. The allow-list is not part of `apply`, so that a release can tighten it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confined {
+    pub user: UserId,
+    /// The revision of the state that the check has read.
+    pub checked_at: Revision,
+    pub command: Command,
 }

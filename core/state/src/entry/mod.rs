@@ -15,7 +15,7 @@ mod verb;
 
 pub use verb::Verb;
 
-use access::{AdmitByToken, CreateToken, CreateUser};
+use access::{AdmitByToken, Confined, CreateToken, CreateUser};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -187,6 +187,8 @@ pub enum Command {
         name: String,
         node: Option<NodeId>,
     },
+    /// From the leader, for a deployer. → The reply to the inner command.
+    Confined(Box<Confined>),
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they have been released since.

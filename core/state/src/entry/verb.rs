@@ -4,8 +4,8 @@ use super::services::{ServiceChange, Verdict};
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    BOUND_PORTS_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
-    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL,
+    RESTARTS_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -67,6 +67,8 @@ impl Command {
     /// would ignore a part of it.
     pub fn level(&self) -> u32 {
         match self {
+            Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
+            Self::CreateUser(create) if create.grants.is_some() => DEPLOYER_LEVEL,
             Self::CreateNetwork(create) if create.spec.sized_subnets().next().is_some() => {
                 SIZED_SUBNETS_LEVEL
             }
@@ -147,6 +149,7 @@ impl Command {
 
     pub fn verb(&self) -> Verb {
         match self {
+            Self::Confined(confined) => confined.command.verb(),
             Self::NoOp => Verb::NoOp,
             Self::CreateCluster(_) => Verb::CreateCluster,
             Self::RotateJoinSecret(_) => Verb::RotateJoinSecret,

@@ -184,6 +184,7 @@ impl State {
             login: spec.and_then(|spec| spec.login.clone()),
             is_held: task.is_held || self.is_scheduling_paused(),
             earlier_attempts: task.earlier_attempts,
+            checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
         })
     }
 

@@ -23,6 +23,7 @@ pub fn user(n: u64, name: &str) -> Command {
         user: id(n),
         name: name.into(),
         role: UserRole::Operator,
+        grants: None,
         expires_ms: u64::MAX,
     })
 }
@@ -141,7 +142,7 @@ fn an_expired_user_can_be_replaced() {
     let mut log = Log::new();
     let ends = |n: u64, name: &str, expires_ms| {
         let (name, role) = (name.into(), UserRole::Viewer);
-        Command::CreateUser(CreateUser { user: id(n), name, role, expires_ms })
+        Command::CreateUser(CreateUser { user: id(n), name, role, expires_ms, grants: None })
     };
     let end = log.now_ms + HOUR;
     log.ask(ends(1, "anna", end));

@@ -24,6 +24,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         local_volumes: Vec::new(),
         leaves_volumes: false,
         has_host_rights: false,
+        checked_volumes: Vec::new(),
         document: "{}".into(),
         template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
         login: None,

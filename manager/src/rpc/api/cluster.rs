@@ -33,6 +33,7 @@ pub async fn get(ctx: &ManagerContext) -> Result<v1::GetClusterResponse, Status>
             endpoints: count(state.endpoints().len()),
             warnings,
             rotation: rotation(state),
+            deployer_stack: String::new(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
         })
     })

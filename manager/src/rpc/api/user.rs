@@ -8,10 +8,11 @@ use crate::rpc::api::no_cluster;
 use crate::rpc::ca::issuing_ca;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
+use std::sync::Arc;
 use swarm_identity::{UserSubject, Validity, random};
-use swarm_model::{Cluster, User, UserId};
+use swarm_model::{Cluster, Grants, User, UserId, UserRole};
 use swarm_proto::{enum_field, v1};
-use swarm_state::{Command, CreateUser, Reply, State};
+use swarm_state::{Command, CreateUser, Refusal, Reply, State};
 use tonic::Status;
 
 pub async fn create(
@@ -21,6 +22,9 @@ pub async fn create(
     let request = request_id(&permit.request().request_id)?;
     let cluster = ctx.replica.read(|state| state.cluster().cloned()).ok_or_else(no_cluster)?;
     let create = to_command(permit.request(), &cluster)?;
+    if let Some(grants) = &create.grants {
+        ctx.replica.read(|state| check_networks(state, grants)).map_err(|e| refusal(&e))?;
+    }
     let csr = permit.request().csr_der.clone();
     // Signed once before the user is created, as a check: an invalid request must not leave a user behind.
     sign(&cluster, create.user, &csr, create.expires_ms)?;
@@ -44,6 +48,29 @@ fn to_command(params: &v1::CreateUserRequest, cluster: &Cluster) -> Result<Creat
         name: params.name.clone(),
         role: enum_field("role", params.role)?,
         expires_ms: now_ms().saturating_add(expiry_ms),
+        grants: read_grants(params)?.map(Arc::new),
+    })
+}
+
+fn read_grants(params: &v1::CreateUserRequest) -> Result<Option<Grants>, Status> {
+    match (enum_field("role", params.role)?, params.grants.clone()) {
+        (UserRole::Deployer, Some(grants)) => {
+            let grants = Grants::try_from(grants)?;
+            grants.check().map_err(Status::invalid_argument)?;
+            Ok(Some(grants))
+        }
+        (UserRole::Deployer, None) => Err(Status::invalid_argument("a deployer requires a stack")),
+        (_, Some(_)) => Err(Status::invalid_argument("only a deployer can be limited to a stack")),
+        (_, None) => Ok(None),
+    }
+}
+
+/// Catches a mistyped name now, because grants cannot be changed later.
+fn check_networks(state: &State, grants: &Grants) -> Result<(), Refusal> {
+    grants.networks.iter().try_for_each(|name| match state.network_named(name) {
+        None => Err(Refusal::NetworkNotFound(name.to_string())),
+        Some(network) if network.predefined => Err(Refusal::IngressOfService(name.clone())),
+        Some(_) => Ok(()),
     })
 }
 

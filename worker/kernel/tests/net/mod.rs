@@ -180,6 +180,7 @@ impl World {
             vni: Vni::new(4096 + number).unwrap(),
             subnets: subnets.iter().map(subnet).collect(),
             predefined: false,
+            stack: None,
             created_ms: 0,
         };
         let id = network.id;

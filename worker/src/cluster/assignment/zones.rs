@@ -212,6 +212,7 @@ mod tests {
             vni,
             subnets: Vec::new(),
             predefined: false,
+            stack: None,
             created_ms: 0,
         }
     }

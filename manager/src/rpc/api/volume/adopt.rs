@@ -175,6 +175,7 @@ mod tests {
             hostname: hostname.clone(),
             has_data: true,
             scaled_down: None,
+            stack: None,
         };
         Holder { id, hostname, state, volumes: vec![volume] }
     }
