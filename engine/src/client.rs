@@ -5,6 +5,7 @@
 
 pub mod images;
 mod pull;
+pub mod stats;
 
 use crate::DRIVER;
 use crate::api::{

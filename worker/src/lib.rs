@@ -38,6 +38,7 @@ pub use error::WorkerError;
 pub use lifecycle::handle::{PendingRun, WorkerHandle};
 pub use lifecycle::leave::LeaveOutcome;
 pub use lifecycle::start::Worker;
+pub use service_tasks::TaskFigures;
 pub use swarm_gossip::Verdict;
 pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
 // Sets the mount namespace in which network namespaces get their names, takes over what systemd has kept, and mounts sockets into containers.

@@ -521,6 +521,11 @@ answers! {
         tasks.retain(|task| request.service.is_empty() || task.service == services[0].id);
         control_answer(daemon, v1::ListTasksResponse { tasks, ..Default::default() })
     };
+    read_stats(ReadStatsRequest) -> ReadStatsResponse = |daemon, request| {
+        let services = daemon.services(request.services.first().map_or("", String::as_str))?;
+        control_answer(daemon, service_data::stats(&services, &daemon.cluster().tasks))
+    };
+    get_drain(GetDrainRequest) -> GetDrainResponse = |daemon, request| control_answer(daemon, service_data::drain(&request));
     resolve_image(ResolveImageRequest) -> ImageResolution =
         |daemon, request| control_answer(daemon, service_data::resolve(&request.image));
     create_file(CreateFileRequest) -> CreateFileResponse =

@@ -67,6 +67,7 @@ fn task(n: u8, service: &v1::Service, slot: u32, state: TaskState) -> v1::Task {
         version: 1,
         slot,
         node: data::OWN.into(),
+        image: swarm_spec::ServiceSpec::parse(&service.document).unwrap().task.container.image,
         wanted: true,
         status: Some(status),
         ..Default::default()
@@ -95,4 +96,43 @@ pub fn resolve(image: &str) -> v1::ImageResolution {
         },
         false => v1::ImageResolution { digest: format!("sha256:{:064x}", 1), ..Default::default() },
     }
+}
+
+/// Only `shop_web` has limits, and the node of a second replica does not respond.
+pub fn stats(services: &[v1::Service], tasks: &[v1::Task]) -> v1::ReadStatsResponse {
+    let stats = |task: &v1::Task| {
+        let has_limits = task.service_name == "shop_web";
+        let usage = v1::Usage {
+            nano_cpus: 125_000_000,
+            nano_cpus_limit: has_limits.then_some(500_000_000),
+            memory_bytes: Some(48 << 20),
+            memory_limit_bytes: has_limits.then_some(64 << 20),
+            pids: Some(3),
+        };
+        let is_running = task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running);
+        v1::TaskStats {
+            task: task.id.clone(),
+            service: task.service.clone(),
+            service_name: task.service_name.clone(),
+            slot: task.slot,
+            node: task.node.clone(),
+            hostname: format!("n{}", task.slot),
+            usage: (is_running && task.slot == 1).then_some(usage),
+            error: if task.slot == 2 { "n2 is down".into() } else { String::new() },
+        }
+    };
+    let selected = tasks.iter().filter(|task| services.iter().any(|service| service.id == task.service));
+    v1::ReadStatsResponse { tasks: selected.map(stats).collect() }
+}
+
+/// The node has a database, which cannot move.
+pub fn drain(request: &v1::GetDrainRequest) -> v1::GetDrainResponse {
+    let database = v1::DrainSlot {
+        service_name: "shop_db".into(),
+        slot: 1,
+        is_on_node: true,
+        volumes: vec!["shop_data".into()],
+        ..Default::default()
+    };
+    v1::GetDrainResponse { hostname: request.node.clone(), slots: vec![database], ..Default::default() }
 }

@@ -26,6 +26,8 @@ pub const SIZED_SUBNETS_LEVEL: u32 = 10;
 pub const READ_SOCKET_LEVEL: u32 = 10;
 /// The first level with the deployer role, and at which records name the stack that owns them.
 pub const DEPLOYER_LEVEL: u32 = 10;
+/// The first level at which nodes report the CPU and memory usage of their tasks.
+pub const STATS_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

@@ -22,6 +22,7 @@ mod choose;
 mod classify;
 mod commands;
 mod counts;
+mod drain;
 mod load;
 mod lost;
 mod obstacle;
@@ -37,6 +38,7 @@ mod volumes;
 
 use alloc::vec::Vec;
 pub use counts::{count_running, count_wanted, finished_slots};
+pub use drain::{DrainPhase, DrainSlot, drain_status};
 pub use lost::is_task_lost;
 pub use obstacle::{Prospect, WaitCause, Waiting};
 use replace::Pass;

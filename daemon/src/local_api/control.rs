@@ -81,6 +81,8 @@ pass_on! {
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse;
     list_services(ListServicesRequest) -> ListServicesResponse;
     list_tasks(ListTasksRequest) -> ListTasksResponse;
+    read_stats(ReadStatsRequest) -> ReadStatsResponse;
+    get_drain(GetDrainRequest) -> GetDrainResponse;
     resolve_image(ResolveImageRequest) -> ImageResolution;
     create_file(CreateFileRequest) -> CreateFileResponse;
     update_file(UpdateFileRequest) -> UpdateFileResponse;

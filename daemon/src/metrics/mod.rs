@@ -5,6 +5,7 @@
 
 mod gather;
 mod networks;
+mod tasks;
 mod text;
 
 use crate::daemon::Daemon;

@@ -169,12 +169,11 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             LocalOperator | Anonymous | User(_) => false,
         },
         GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListJoinTokens
-        | ListUsers | ListVolumes | ListServices | ListTasks | Examine | AskNode | WatchEvents => {
-            match caller_role {
-                LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
-                Worker | Anonymous | User(_) => false,
-            }
-        }
+        | ListUsers | ListVolumes | ListServices | ListTasks | ReadStats | GetDrain | Examine | AskNode
+        | WatchEvents => match caller_role {
+            LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
+            Worker | Anonymous | User(_) => false,
+        },
         // Operators may change everything about a node except its role: see `permits_role`.
         UpdateNode | CreateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
@@ -221,7 +220,9 @@ pub fn permits_details(caller_role: CallerRole) -> bool {
 /// Whether this kind of caller may send this request to a node.
 pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> bool {
     match question {
-        question::Kind::Examine(_) | question::Kind::ReadTraffic(_) => permits(Method::Examine, caller_role),
+        question::Kind::Examine(_) | question::Kind::ReadTraffic(_) | question::Kind::MeasureUsage(_) => {
+            permits(Method::Examine, caller_role)
+        }
         question::Kind::ReadLog(_) => permits_details(caller_role),
         question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
         question::Kind::ResolveImage(_) => permits(Method::ResolveImage, caller_role),
@@ -248,10 +249,10 @@ fn needs_certificate_only(method: Method) -> bool {
         | RemoveService | ListServices | ListTasks | ResolveImage | CheckChanges | CreateFile
         | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
         | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
-        | ListUsers | RemoveUser | Examine | AskNode | WatchEvents | Session | Leave | CreateEndpoints
-        | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets | FetchFile | ReadCatalog
-        | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | PassQuestion | CollectFindings
-        | AwaitProgrammed => false,
+        | ListUsers | RemoveUser | ReadStats | GetDrain | Examine | AskNode | WatchEvents | Session
+        | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets
+        | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose
+        | PassQuestion | CollectFindings | AwaitProgrammed => false,
     }
 }
 

@@ -2,11 +2,12 @@
 //!
 //! Every manager makes the events while it applies entries, so any of them can serve a watcher. The latest ones
 //! stay in memory for `docker events --since`. Events about endpoints are too many for that: they are made only while
-//! somebody watches.
+//! somebody watches. Failures of tasks are not kept either, so that a crash loop does not displace the other events.
 //!
 //! A node reports its own problems, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
+use super::task_failures::{TASK, TaskFailures};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -92,7 +93,7 @@ impl EventFeed {
         for change in events {
             let Some(event) = known.record_change(state, change) else { continue };
             let event = Arc::new(ClusterEvent { at_ms, ..event });
-            if event.r#type != ENDPOINT {
+            if event.r#type != ENDPOINT && event.r#type != TASK {
                 let mut history = self.history.lock();
                 if history.len() >= MAX_HISTORY {
                     history.pop_front();
@@ -169,6 +170,7 @@ struct KnownObjects {
     endpoints: Option<KnownEndpoints>,
     services: BTreeMap<ServiceId, KnownService>,
     files: BTreeMap<SecretOrConfigId, KnownFile>,
+    failures: TaskFailures,
 }
 
 impl KnownObjects {
@@ -177,6 +179,7 @@ impl KnownObjects {
             nodes: state.nodes().map(|node| (node.id, node.clone())).collect(),
             networks: state.networks().map(|network| (network.id, network.name().to_string())).collect(),
             endpoints: None,
+            failures: TaskFailures::of(state),
             services: state.services().map(|service| (service.id, KnownService::of(service))).collect(),
             files: state
                 .files()
@@ -229,6 +232,7 @@ impl KnownObjects {
                 Some(self.endpoint_event("remove", endpoint, &known, (network, node)))
             }
             Event::ServiceChanged(id) => self.service_event(state, id),
+            Event::TaskChanged { task, .. } => self.failures.record_change(state, task),
             Event::FileChanged(id) => self.file_event(state, id),
             Event::SettingsChanged => Some(cluster_event(state, "update")),
             Event::LockChanged => Some(cluster_event(state, "lock")),
@@ -237,7 +241,6 @@ impl KnownObjects {
             | Event::IncarnationChanged(_)
             | Event::KeyGenerationsChanged
             | Event::VolumesChanged
-            | Event::TaskChanged { .. }
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)
             | Event::RetirementChanged { .. }

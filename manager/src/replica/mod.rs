@@ -11,6 +11,7 @@ mod session_registry;
 mod session_requests;
 mod state_machine;
 mod state_replica;
+mod task_failures;
 
 pub use event_feed::{FeedItem, Watcher, leader_event};
 pub use session_registry::{EndReason, Outbox};

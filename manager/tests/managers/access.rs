@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 14] = [
+const VIEWER_METHODS: [&str; 16] = [
     "Control/GetCluster",
     "Control/ListNodes",
     "Control/GetNode",
@@ -36,6 +36,8 @@ const VIEWER_METHODS: [&str; 14] = [
     "Control/ListServices",
     "Control/ListTasks",
     "Control/WatchEvents",
+    "Control/ReadStats",
+    "Control/GetDrain",
     "Control/Examine",
     "Control/AskNode",
 ];

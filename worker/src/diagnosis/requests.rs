@@ -90,6 +90,9 @@ impl Answerer {
             question::Kind::FindVolumes(request) => {
                 Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, request).await?))
             }
+            question::Kind::MeasureUsage(request) => {
+                Ok(answer::Kind::MeasuredUsage(service_tasks::measure_usage(worker, &request, within).await))
+            }
             question::Kind::ResolveImage(request) => Ok(answer::Kind::ImageResolution(
                 service_tasks::resolve_image(worker, request, within).await?,
             )),

@@ -12,6 +12,7 @@ use crate::diagnosis::requests::Answerer;
 use crate::diagnosis::status::status_of;
 use crate::host::{local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
+use crate::service_tasks::{TaskFigures, task_figures};
 use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, mesh};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -160,6 +161,11 @@ impl WorkerHandle {
     /// Reads the traffic of this host's networks, for metrics.
     pub async fn network_figures(&self) -> Vec<NetworkFigures> {
         network_figures(&self.host).await
+    }
+
+    /// Reads the CPU and memory usage of this host's tasks, for metrics.
+    pub async fn task_figures(&self) -> Vec<TaskFigures> {
+        task_figures(&self.host).await
     }
 
     /// Reads from the kernel how many packets have taken the fast path, for metrics.

@@ -15,6 +15,7 @@ mod secrets_and_configs;
 mod start;
 mod supervisor;
 mod teardown;
+mod usage;
 mod volumes;
 
 pub(crate) use consent::takes_tasks;
@@ -25,4 +26,6 @@ pub(crate) use networks::task_networks;
 pub(crate) use registry::resolve_image;
 pub(crate) use secrets_and_configs::keep_removing_files;
 pub(crate) use teardown::{remove_all, run_while_member};
+pub use usage::TaskFigures;
+pub(crate) use usage::{measure_usage, task_figures};
 pub(crate) use volumes::find_volumes;

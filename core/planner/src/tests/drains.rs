@@ -12,6 +12,73 @@ fn on_h1(replicas: u32, document: &str) -> Cluster {
     cluster
 }
 
+/// The drain of h1 a minute from now, when replacements have settled.
+fn status(cluster: &Cluster, followed: &[u32]) -> Vec<DrainSlot> {
+    let followed = followed.iter().map(|slot| (id(1), *slot)).collect();
+    drain_status(&cluster.state, cluster.state.node(&id(1)).unwrap(), &followed, cluster.now_ms + 60_000)
+}
+
+fn phases(cluster: &Cluster, followed: &[u32]) -> Vec<(DrainPhase, bool)> {
+    status(cluster, followed).iter().map(|slot| (slot.phase, slot.is_on_node)).collect()
+}
+
+#[test]
+fn drain_is_done_only_when_the_replacement_runs() {
+    let mut cluster = on_h1(1, r#"{"UpdateConfig":{"Order":"stop-first"}}"#);
+    cluster.set_task_history(0);
+    cluster.set_availability(1, Availability::Drain);
+    while !cluster.live(1).iter().any(|task| task.node != id(1) && task.is_running()) {
+        assert_eq!(status(&cluster, &[1])[0].phase, DrainPhase::Moving);
+        assert!(cluster.lead() || cluster.work());
+    }
+    assert_eq!(phases(&cluster, &[1]), [(DrainPhase::Done, false)]);
+    assert_eq!(phases(&cluster, &[]), []);
+}
+
+#[test]
+fn volume_is_named_before_the_drain_and_keeps_its_slot_stuck() {
+    let mut cluster = on_h1(1, "{}");
+    cluster.set_task_history(0);
+    cluster.update(1, |spec| {
+        *spec = constrained(
+            ServiceSpec { local_volumes: vec!["data".into()], template: "2".into(), ..spec.clone() },
+            "node.hostname == h1",
+        );
+    });
+    cluster.settle();
+    assert_eq!(status(&cluster, &[])[0].volumes, ["data"]);
+    cluster.set_availability(1, Availability::Drain);
+    cluster.settle();
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, false)]);
+}
+
+#[test]
+fn replica_without_another_node_is_stuck_for_a_later_caller_too() {
+    let mut cluster = on_h1(1, "{}");
+    (0..NODES).for_each(|n| cluster.set_availability(n, Availability::Drain));
+    cluster.settle();
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, false)]);
+    assert!(status(&cluster, &[])[0].message.starts_with("no suitable node"));
+}
+
+#[test]
+fn lost_node_cannot_confirm_its_drain() {
+    let mut cluster = on_h1(1, "{}");
+    cluster.lose(1);
+    cluster.set_availability(1, Availability::Drain);
+    cluster.settle();
+    assert_eq!(phases(&cluster, &[1]), [(DrainPhase::Stuck, true)]);
+}
+
+#[test]
+fn drain_is_stuck_if_no_other_node_can_pull_the_image() {
+    let mut cluster = on_h1(2, "{}");
+    cluster.missing = cluster.service(1).spec.template.to_string().leak();
+    cluster.set_availability(1, Availability::Drain);
+    cluster.settle();
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, true); 2]);
+}
+
 #[test]
 fn drain_moves_one_task_at_a_time_in_the_order_of_the_service() {
     for (document, expected) in [("{}", (3, 4)), (r#"{"UpdateConfig":{"Order":"stop-first"}}"#, (2, 3))] {

@@ -5,6 +5,7 @@ mod backup;
 pub mod catalog;
 mod check;
 mod cluster;
+mod drain;
 mod endpoint;
 mod events;
 mod health;
@@ -20,6 +21,7 @@ mod secrets_and_configs;
 mod service;
 mod service_list;
 mod service_warnings;
+mod stats;
 mod task;
 mod task_list;
 mod token;
@@ -351,6 +353,16 @@ impl Control for ControlService {
     async fn list_tasks(&self, request: Request<ListTasksRequest>) -> Answer<ListTasksResponse> {
         let (permit, freshness) = self.admit_read(Method::ListTasks, request).await?;
         freshness.respond(task_list::list(&self.ctx, &permit))
+    }
+
+    async fn read_stats(&self, request: Request<ReadStatsRequest>) -> Answer<ReadStatsResponse> {
+        let (permit, freshness) = self.admit_read(Method::ReadStats, request).await?;
+        freshness.respond(stats::read(&self.ctx, &permit).await)
+    }
+
+    async fn get_drain(&self, request: Request<GetDrainRequest>) -> Answer<GetDrainResponse> {
+        let permit = self.admit_fresh(Method::GetDrain, request).await?;
+        drain::get(&self.ctx, permit.request()).map(Response::new)
     }
 
     async fn resolve_image(&self, request: Request<ResolveImageRequest>) -> Answer<ImageResolution> {

@@ -14,6 +14,7 @@ use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, SlotId, TaskId}
 use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
 use swarm_services::SpecView;
+use swarm_services::TaskTemplate;
 use swarm_state::{Refusal, State};
 use tonic::Status;
 
@@ -26,7 +27,28 @@ pub fn list(
         "" => None,
         page => Some(Position::parse(page).ok_or_else(invalid_page)?),
     };
-    ctx.replica.read(|state| select(state, request, start, view)).map_err(|e| refusal(&e))
+    let mut response =
+        ctx.replica.read(|state| select(state, request, start, view)).map_err(|e| refusal(&e))?;
+    if request.without_templates {
+        add_images(ctx, &mut response.tasks);
+    }
+    Ok(response)
+}
+
+/// Parses each template once, and without the lock on the state.
+fn add_images(ctx: &ManagerContext, tasks: &mut [v1::Task]) {
+    let image_of = |task: &v1::Task| {
+        let service: ServiceId = task.service.parse().ok()?;
+        let template = ctx
+            .replica
+            .read(|state| Some(state.service(&service)?.spec_of(task.version)?.template.clone()))?;
+        Some(TaskTemplate::parse(&template).ok()?.container.image)
+    };
+    let mut images = BTreeMap::new();
+    for task in tasks {
+        let image = images.entry((task.service.clone(), task.version)).or_insert_with(|| image_of(task));
+        task.image = image.clone().unwrap_or_default();
+    }
 }
 
 /// Where a page begins.

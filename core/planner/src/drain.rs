@@ -1,0 +1,212 @@
+//! Reports how far the drain of a node has come. It changes nothing: `replace` moves the tasks.
+
+use crate::classify::keeps_failing;
+use crate::lost::is_node_lost;
+use crate::obstacle::{Prospect, Waiting};
+use crate::slots::{ServiceView, SlotView};
+use crate::waiting;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{DnsName, Node, Service, ServiceId, SlotId, SlotResult, Task};
+use swarm_state::State;
+
+/// A replacement counts after it has run this long, so that one that crashes at startup does not.
+const SETTLE_MS: u64 = 5_000;
+
+/// A slot that the drain affects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrainSlot {
+    pub service: ServiceId,
+    pub service_name: DnsName,
+    pub slot: u32,
+    pub phase: DrainPhase,
+    /// For operators. It has no log lines.
+    pub message: String,
+    /// True until the node has reported that the slot's tasks there have stopped.
+    pub is_on_node: bool,
+    /// The slot's local volumes that have their data on the node.
+    pub volumes: Vec<String>,
+    /// True if the task may start elsewhere without them.
+    pub leaves_volumes: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrainPhase {
+    Moving,
+    /// The task has left the node, and runs elsewhere if it should.
+    Done,
+    /// Waiting does not help.
+    Stuck,
+}
+
+type Progress = (DrainPhase, String);
+
+/// The slots that have a task or data on the node, or have not run since they left it. Those in `followed` are included anyway, because
+/// the task history may not show that they were there.
+pub fn drain_status(
+    state: &State,
+    node: &Node,
+    followed: &BTreeSet<(ServiceId, u32)>,
+    now_ms: u64,
+) -> Vec<DrainSlot> {
+    let mut slots = BTreeMap::new();
+    // Tasks of global and removed services only have to stop. `ServiceDrain` overwrites the entries of the others.
+    for task in state.tasks_on(&node.id).filter(|task| !task.status.state.is_final()) {
+        let (phase, message) = stop_progress(state, node, task, now_ms);
+        let (service, service_name, slot) = (task.service, task.service_name.clone(), task.slot);
+        let entry = DrainSlot {
+            service,
+            service_name,
+            slot,
+            phase,
+            message,
+            is_on_node: true,
+            volumes: Vec::new(),
+            leaves_volumes: false,
+        };
+        slots.insert((service, slot), entry);
+    }
+    let known: BTreeSet<ServiceId> =
+        state.tasks_on(&node.id).map(|task| task.service).chain(followed.iter().map(|(id, _)| *id)).collect();
+    let may_be_affected =
+        |service: &&Service| known.contains(&service.id) || !service.spec.local_volumes.is_empty();
+    for service in state.services().filter(|service| !service.spec.mode.is_global()).filter(may_be_affected) {
+        let drain = ServiceDrain::new(ServiceView::new(state, service, now_ms), node);
+        for slot in &drain.view.wanted {
+            let key = (service.id, slot.id.number());
+            slots.extend(drain.report(slot, followed.contains(&key)).map(|entry| (key, entry)));
+        }
+    }
+    slots.into_values().collect()
+}
+
+/// The progress of a task that has not left the node yet.
+fn stop_progress(state: &State, node: &Node, task: &Task, now_ms: u64) -> Progress {
+    if is_node_lost(node, now_ms) {
+        (DrainPhase::Stuck, format!("may still run: {} or its Docker engine is down", node.hostname))
+    } else if !task.wanted {
+        (DrainPhase::Moving, "stopping".into())
+    } else if state.is_scheduling_paused() {
+        scheduling_paused()
+    } else if state.service(&task.service).is_some_and(|service| service.spec.mode.is_job()) {
+        (DrainPhase::Moving, "waiting for the job to finish".into())
+    } else {
+        (DrainPhase::Moving, "waiting for its turn".into())
+    }
+}
+
+fn scheduling_paused() -> Progress {
+    (DrainPhase::Stuck, "scheduling is paused; `swarmctl update --scheduling resume` resumes it".into())
+}
+
+struct ServiceDrain<'a> {
+    view: ServiceView<'a>,
+    node: &'a Node,
+    waiting: BTreeMap<SlotId, Waiting>,
+    /// True if tasks that keep failing use up the service's `parallelism`.
+    is_held_up: bool,
+}
+
+impl<'a> ServiceDrain<'a> {
+    fn new(view: ServiceView<'a>, node: &'a Node) -> Self {
+        let waiting = waiting(view.state, view.service, view.now_ms)
+            .into_iter()
+            .filter_map(|entry| Some((entry.slot?, entry)))
+            .collect();
+        let failing = view.wanted.iter().filter(|slot| slot.live().any(keeps_failing)).count();
+        let spec = &view.service.spec;
+        let is_held_up = !spec.mode.is_job() && (1..=failing).contains(&(spec.update.parallelism as usize));
+        Self { view, node, waiting, is_held_up }
+    }
+
+    /// `None` if the drain does not affect the slot.
+    fn report(&self, slot: &SlotView<'a>, is_followed: bool) -> Option<DrainSlot> {
+        let (state, service, number) = (self.view.state, self.view.service, slot.id.number());
+        let old = slot.tasks.iter().copied().find(|task| task.node == self.node.id);
+        let (phase, message) = self.progress(slot, old);
+        let mut volumes = service.volumes_of(service.version, number);
+        volumes.retain(|name| match state.volume_for(service, number, name) {
+            Some(volume) => volume.node == self.node.id,
+            // A cluster below `SLOTS_LEVEL` has no records.
+            None => old.is_some(),
+        });
+        let has_been_here = !volumes.is_empty() || self.has_last_run_here(slot);
+        (is_followed || old.is_some() || (has_been_here && phase != DrainPhase::Done)).then(|| DrainSlot {
+            service: service.id,
+            service_name: service.spec.name.clone(),
+            slot: number,
+            phase,
+            message,
+            is_on_node: old.is_some(),
+            volumes,
+            leaves_volumes: service.spec.leaves_volumes,
+        })
+    }
+
+    /// Lets a repeated command find the replicas that the first one left without a node.
+    fn has_last_run_here(&self, slot: &SlotView<'a>) -> bool {
+        let tasks = self.view.state.tasks_in(&self.view.service.id, slot.id);
+        let last = tasks
+            .filter(|task| task.was_good || task.status.state.is_final())
+            .max_by_key(|task| task.created_ms);
+        last.is_some_and(|task| task.node == self.node.id && !task.wanted)
+    }
+
+    fn progress(&self, slot: &SlotView<'a>, old: Option<&Task>) -> Progress {
+        let elsewhere = slot.live().filter(|task| task.node != self.node.id && !self.view.is_lost(task));
+        let new = elsewhere.max_by_key(|task| (task.is_running(), task.created_ms));
+        match (old, new.map(|new| self.start_progress(slot, new))) {
+            (None, None) => self.placement_progress(slot),
+            (Some(old), None) if old.wanted && self.is_held_up => {
+                (DrainPhase::Stuck, "waiting for other tasks of the service, which keep failing".into())
+            }
+            (Some(old), Some(start))
+                if start.0 != DrainPhase::Done && (old.wanted || self.view.is_lost(old)) =>
+            {
+                start
+            }
+            (Some(old), _) => stop_progress(self.view.state, self.node, old, self.view.now_ms),
+            (None, Some(start)) => start,
+        }
+    }
+
+    /// The progress of a slot without a task.
+    fn placement_progress(&self, slot: &SlotView<'a>) -> Progress {
+        match slot.result(self.view.service, self.view.service.version) {
+            Some(SlotResult::Completed) => (DrainPhase::Done, "completed".into()),
+            Some(SlotResult::GaveUp) => {
+                (DrainPhase::Stuck, "failed, and its restart policy allows no further attempt".into())
+            }
+            None => {
+                self.obstacle(slot).unwrap_or_else(|| (DrainPhase::Moving, "waiting to be scheduled".into()))
+            }
+        }
+    }
+
+    fn start_progress(&self, slot: &SlotView<'a>, new: &Task) -> Progress {
+        let host = self.view.state.node(&new.node).map_or("another node", |node| node.hostname.as_str());
+        let has_settled =
+            new.is_running() && self.view.now_ms.saturating_sub(new.status.since_ms) >= SETTLE_MS;
+        if has_settled || new.status.is_periodic() {
+            (DrainPhase::Done, format!("running on {host}"))
+        } else if new.status.failures > 0 {
+            let phase = if keeps_failing(new) { DrainPhase::Stuck } else { DrainPhase::Moving };
+            (phase, format!("failing on {host}: {}", new.status.without_details().failure_message()))
+        } else {
+            self.obstacle(slot)
+                .filter(|_| !new.is_running())
+                .unwrap_or_else(|| (DrainPhase::Moving, format!("starting on {host}")))
+        }
+    }
+
+    fn obstacle(&self, slot: &SlotView<'a>) -> Option<Progress> {
+        if self.view.state.is_scheduling_paused() {
+            return Some(scheduling_paused());
+        }
+        let waiting = self.waiting.get(&slot.id)?;
+        let phase = if waiting.prospect == Prospect::Soon { DrainPhase::Moving } else { DrainPhase::Stuck };
+        Some((phase, waiting.reason.clone()))
+    }
+}

@@ -1,0 +1,44 @@
+//! Reports the progress of a node's drain.
+
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::collections::BTreeSet;
+use swarm_model::{Purpose, ServiceId};
+use swarm_planner::{DrainPhase, DrainSlot, drain_status};
+use swarm_proto::v1;
+use tonic::Status;
+
+pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::GetDrainResponse, Status> {
+    let followed: Option<BTreeSet<(ServiceId, u32)>> =
+        request.followed.iter().map(|slot| Some((slot.service.parse().ok()?, slot.slot))).collect();
+    let followed =
+        followed.ok_or_else(|| Status::invalid_argument("a followed slot has an invalid service ID"))?;
+    ctx.replica.read(|state| {
+        let node = state.resolve_node(&request.node, Purpose::Change).map_err(|e| refusal(&e))?;
+        Ok(v1::GetDrainResponse {
+            node: node.id.to_string(),
+            hostname: node.hostname.clone(),
+            is_drained: node.is_drained(),
+            slots: drain_status(state, node, &followed, now_ms()).into_iter().map(to_message).collect(),
+        })
+    })
+}
+
+fn to_message(slot: DrainSlot) -> v1::DrainSlot {
+    let phase = match slot.phase {
+        DrainPhase::Moving => v1::DrainPhase::Moving,
+        DrainPhase::Done => v1::DrainPhase::Done,
+        DrainPhase::Stuck => v1::DrainPhase::Stuck,
+    };
+    v1::DrainSlot {
+        service: slot.service.to_string(),
+        service_name: slot.service_name.to_string(),
+        slot: slot.slot,
+        phase: phase.into(),
+        message: slot.message,
+        is_on_node: slot.is_on_node,
+        volumes: slot.volumes,
+        leaves_volumes: slot.leaves_volumes,
+    }
+}
