@@ -133,6 +133,13 @@ impl Daemon {
         running.control().ok_or_else(|| Status::unavailable(not_a_manager(&running)))
     }
 
+    /// Like [`Self::control`], for streams.
+    pub fn streams(&self) -> Result<swarm_manager::StreamsService, Status> {
+        let running = self.running()?;
+        let server = running.manager_server().ok_or_else(|| Status::unavailable(not_a_manager(&running)))?;
+        Ok(server.manager.local_streams())
+    }
+
     /// Stops the worker and the manager, or a running join. The network objects in the kernel stay, so traffic continues.
     pub async fn shutdown(&self) {
         match self.phase() {

@@ -7,8 +7,10 @@ use crate::filter::resolve;
 use crate::node_role::require_manager;
 use std::convert::Infallible;
 use swarm_model::SecretOrConfigKind;
+use swarm_proto::stream::{Frame, Stream};
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
+use swarm_proto::v1::streams_client::StreamsClient;
 use swarm_proto::v1::{self as pb};
 use swarm_proto::{MAX_WHOLE_BYTES, all_pages};
 use tokio::net::UnixStream;
@@ -65,6 +67,14 @@ impl Calls {
 
     pub fn control(&self) -> ControlClient<LocalCalls> {
         ControlClient::new(self.local.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
+    }
+
+    pub async fn open_stream(
+        &self,
+        open: pb::StreamOpen,
+    ) -> Result<(pb::StreamOpened, Stream), tonic::Status> {
+        let mut streams = StreamsClient::new(self.0.clone());
+        Stream::call(Frame::Open(open), |frames| streams.open_stream(frames)).await?.opened().await
     }
 
     pub async fn info(&self) -> Result<pb::InfoResponse, ApiError> {

@@ -61,6 +61,9 @@ impl DockerError {
     }
 }
 
+/// A connection that carries the input and output of a process. Shutting it down ends only the input.
+pub type RawConnection = TokioIo<hyper::upgrade::Upgraded>;
+
 /// Where requests go.
 #[derive(Debug, Clone)]
 pub enum Target {
@@ -157,6 +160,25 @@ impl Transport {
         Ok(Lines::new(response))
     }
 
+    /// Posts a request after which the engine stops speaking HTTP. `body` is JSON, or empty.
+    pub(crate) async fn upgrade(&self, path: &str, body: String) -> Result<RawConnection, DockerError> {
+        let request = Request::post(path)
+            .header(header::HOST, "docker")
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::CONNECTION, "Upgrade")
+            .header(header::UPGRADE, "tcp")
+            .body(Full::<Bytes>::from(body))
+            .map_err(|_| DockerError::Invalid(path.to_owned()))?;
+        self.while_alive(async {
+            let (head, response) = self.begin(request).await?;
+            if head.status != StatusCode::SWITCHING_PROTOCOLS {
+                return Err(DockerError::refused(head.status, &response.read().await?));
+            }
+            Ok(TokioIo::new(hyper::upgrade::on(Response::from_parts(head, ())).await?))
+        })
+        .await
+    }
+
     /// Builds a request and sends it. An error status becomes [`DockerError::Refused`].
     async fn send(&self, method: Method, path: &str, body: String) -> Result<OpenResponse, DockerError> {
         // HTTP/1.1 requires a host. The engine ignores it.
@@ -181,7 +203,7 @@ impl Transport {
     async fn begin(&self, request: Request<Full<Bytes>>) -> Result<(Parts, OpenResponse), DockerError> {
         let stream = self.target.connect().await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
         let (head, body) = sender.send_request(request).await?.into_parts();
         Ok((head, OpenResponse { body, _connection: connection }))
     }

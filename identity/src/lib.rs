@@ -42,7 +42,7 @@ pub use listen::{
     Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, OpenCounts, PendingConnection,
     PendingConnections, ReceiveRate, ServeError, Served, UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS,
-    bind_port, bind_port_when_possible, counted_address, local_server, pause_after, serve,
+    bind_port, bind_port_when_possible, client_endpoint, counted_address, local_server, pause_after, serve,
 };
 pub use lock::{UnlockKey, UnlockKeyError};
 pub use names::{MANAGER_NAME, node_name};

@@ -18,6 +18,7 @@ mod pair;
 mod port;
 mod rollout;
 mod secret;
+pub mod stream;
 mod task;
 pub mod v1;
 

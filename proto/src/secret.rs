@@ -40,6 +40,8 @@ debug_without_secrets! {
     ResolveImageRequest shows image, service;
     ResolveImage shows image;
     EngineVolume shows name, driver;
+    StreamTicket shows;
+    Exec shows user, workdir, stdin, tty;
 }
 
 #[cfg(test)]

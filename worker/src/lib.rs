@@ -22,6 +22,7 @@ mod rule_failures;
 mod sandbox;
 mod service_tasks;
 mod store;
+mod streams;
 #[cfg(test)]
 mod tests;
 

@@ -12,12 +12,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
+use swarm_proto::stream::Stream;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
+use swarm_proto::v1::{StreamOpen, StreamOpened};
 use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// Deadline for all requests except `run` and `leave`. It is longer than any wait inside the daemon, so that the daemon's own error
@@ -79,6 +81,10 @@ impl Client {
         ControlClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
+    pub async fn open_stream(&self, open: StreamOpen) -> Result<(StreamOpened, Stream), CliError> {
+        within(DEADLINE, Stream::open(self.channel.clone(), open)).await
+    }
+
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match &self.manager {
@@ -111,7 +117,7 @@ async fn local(socket: &Path) -> Result<Channel, CliError> {
         let taken = stream.lock().ok().and_then(|mut stream| stream.take());
         std::future::ready(taken.map(TokioIo::new).ok_or(io::Error::from(io::ErrorKind::NotConnected)))
     });
-    let endpoint = Endpoint::from_static("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
+    let endpoint = swarm_identity::client_endpoint("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
     endpoint.connect_with_connector(connector).await.map_err(|_| {
         CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
     })

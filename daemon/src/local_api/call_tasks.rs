@@ -68,7 +68,11 @@ impl Service<http::Request<Body>> for CallTasks {
 fn ends_with_caller(path: &str) -> bool {
     let method = path.rsplit('/').next().unwrap_or_default();
     let reads = method.starts_with("Get") || method.starts_with("List");
-    reads || matches!(method, "Info" | "Join" | "Backup" | "WatchEvents" | "CheckChanges" | "ResolveImage")
+    reads
+        || matches!(
+            method,
+            "Info" | "Join" | "Backup" | "WatchEvents" | "CheckChanges" | "ResolveImage" | "OpenStream"
+        )
 }
 
 fn response_of(

@@ -9,12 +9,14 @@ mod listener;
 mod networks;
 mod service;
 pub mod socket;
+mod streams;
 
 use crate::daemon::Daemon;
 pub use call_tasks::{CallTasks, STOP_DEADLINE};
 use std::sync::Arc;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::local_server::LocalServer;
+use swarm_proto::v1::streams_server::StreamsServer;
 use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
@@ -30,7 +32,8 @@ pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_WHOLE_BYTES);
     let forwarder = forwarder::ControlForwarder { daemon: daemon.clone(), local: control };
-    CallTasks::new(Routes::new(local).add_service(forwarder))
+    let streams = StreamsServer::new(streams::LocalStreams(daemon.clone()));
+    CallTasks::new(Routes::new(local).add_service(forwarder).add_service(streams))
 }
 
 /// Answers calls until `stop` is canceled. `socket`: the task that binds the socket.

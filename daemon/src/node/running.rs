@@ -148,6 +148,8 @@ impl RunningNode {
 /// Lets the manager ask the worker of its own host.
 fn connect(manager: &Manager, worker: &WorkerHandle) {
     manager.set_gossip_view(gossip_view(worker));
+    let streams = worker.clone();
+    manager.set_stream_handler(Arc::new(move |stream| streams.serve_stream(stream)));
     let worker = worker.clone();
     manager.set_question_handler(Arc::new(move |request| {
         let worker = worker.clone();

@@ -17,6 +17,7 @@ pub use connect::{CONNECT_DEADLINE, probe};
 pub use error::{DialError, DialErrorKind};
 
 use crate::credentials::Credentials;
+use crate::listen::client_endpoint;
 use crate::tls;
 use crate::user::UserIdentity;
 use connect::{ClientMode, ExpectedPeer, open};
@@ -24,7 +25,7 @@ use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::NodeId;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Uri};
 
 /// A lost connection is noticed after the sum of these two times, even without requests.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
@@ -93,9 +94,8 @@ async fn channel(
             }
         })
     };
-    // This URI only sets the header `:authority`. The connector knows the real address and the expected
-    // server.
-    let endpoint = Endpoint::from_static("http://manager.swarm")
+    // The connector knows the real address and the expected server.
+    let endpoint = client_endpoint("http://manager.swarm")
         .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);

@@ -30,7 +30,7 @@ pub use registry::{Connections, OpenCounts};
 pub use serve::{ServeError, Served, serve};
 pub use server::{
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, UNAUTHENTICATED_BYTES,
-    UNAUTHENTICATED_STREAMS, local_server,
+    UNAUTHENTICATED_STREAMS, client_endpoint, local_server,
 };
 
 use crate::credentials::Credentials;

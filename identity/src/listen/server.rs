@@ -1,7 +1,7 @@
-//! HTTP/2 limits of our servers.
+//! HTTP/2 limits of our servers and clients.
 
 use std::time::Duration;
-use tonic::transport::Server;
+use tonic::transport::{Endpoint, Server};
 
 /// Open streams on one connection. More are rejected, and well-behaved clients wait.
 pub const MAX_STREAMS: u32 = 1_024;
@@ -13,23 +13,41 @@ pub const MAX_RESETS: usize = MAX_STREAMS as usize;
 pub const MAX_BROKEN_STREAMS: usize = 128;
 /// Size of a request's headers: the method's path and some metadata.
 pub const MAX_HEADER_BYTES: u32 = 16 * 1_024;
+/// Bytes that a peer can send on one stream before they are read.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// Holds the windows of all streams, so that those that nobody reads cannot stall the others.
+const CONNECTION_WINDOW: u32 = STREAM_WINDOW * MAX_STREAMS;
+/// Large frames save system calls on bulk data.
+const MAX_FRAME_BYTES: u32 = 512 * 1_024;
 /// Open streams of an unauthenticated client, which needs only a few requests to get a certificate.
 pub const UNAUTHENTICATED_STREAMS: u32 = 4;
 /// Size of an unauthenticated client's request: a token, a signing request, an expired certificate, labels.
 pub const UNAUTHENTICATED_BYTES: usize = 32 * 1_024;
 /// Bytes an unauthenticated client can send before they are read. HTTP/2 allows no smaller window for a connection.
 const UNAUTHENTICATED_WINDOW: u32 = 65_535;
+const UNAUTHENTICATED_FRAME_BYTES: u32 = 16 * 1_024;
 const UNAUTHENTICATED_RESETS: usize = 16;
 const UNAUTHENTICATED_HEADER_BYTES: u32 = 8 * 1_024;
 /// A lost or unresponsive peer is noticed after the sum of these two times.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A client with the flow control of our servers. `uri` only sets the header `:authority`.
+pub fn client_endpoint(uri: &'static str) -> Endpoint {
+    Endpoint::from_static(uri)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(MAX_FRAME_BYTES)
+}
+
 /// A server for the local socket. It has no keepalive, because its clients may be stopped (Ctrl-Z) for any
 /// time.
 pub fn local_server() -> Server {
     Server::builder()
         .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(MAX_FRAME_BYTES)
         .http2_max_pending_accept_reset_streams(Some(MAX_RESETS))
         .http2_max_local_error_reset_streams(Some(MAX_BROKEN_STREAMS))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
@@ -46,6 +64,7 @@ pub fn server() -> Server {
 pub fn unauthenticated_server() -> Server {
     server()
         .max_concurrent_streams(UNAUTHENTICATED_STREAMS)
+        .max_frame_size(UNAUTHENTICATED_FRAME_BYTES)
         .initial_stream_window_size(UNAUTHENTICATED_WINDOW)
         .initial_connection_window_size(UNAUTHENTICATED_WINDOW)
         .http2_max_pending_accept_reset_streams(Some(UNAUTHENTICATED_RESETS))

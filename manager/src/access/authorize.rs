@@ -164,13 +164,15 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             LocalOperator | User(_) => false,
         },
         Renew | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks
-        | FollowPackets | FetchFile | ReadCatalog | Survey => match caller_role {
-            Manager | Worker => true,
-            LocalOperator | Anonymous | User(_) => false,
-        },
+        | FollowPackets | FetchFile | ReadCatalog | AttachStream | AwaitStreamEnd | Survey => {
+            match caller_role {
+                Manager | Worker => true,
+                LocalOperator | Anonymous | User(_) => false,
+            }
+        }
         GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListJoinTokens
         | ListUsers | ListVolumes | ListServices | ListTasks | ReadStats | GetDrain | Examine | AskNode
-        | WatchEvents => match caller_role {
+        | WatchEvents | OpenStream => match caller_role {
             LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
             Worker | Anonymous | User(_) => false,
         },
@@ -224,6 +226,8 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
             permits(Method::Examine, caller_role)
         }
         question::Kind::ReadLog(_) => permits_details(caller_role),
+        // Only a manager itself issues tickets.
+        question::Kind::DialBack(_) => false,
         question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
         question::Kind::ResolveImage(_) => permits(Method::ResolveImage, caller_role),
         // The node's log may name everything that happens there, so only callers that may make a backup can read it.
@@ -252,7 +256,9 @@ fn needs_certificate_only(method: Method) -> bool {
         | ListUsers | RemoveUser | ReadStats | GetDrain | Examine | AskNode | WatchEvents | Session
         | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets
         | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose
-        | PassQuestion | CollectFindings | AwaitProgrammed => false,
+        | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream | AttachStream | AwaitStreamEnd => {
+            false
+        }
     }
 }
 

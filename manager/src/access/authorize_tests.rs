@@ -26,10 +26,13 @@ fn allowed(caller_role: CallerRole) -> BTreeSet<&'static str> {
 
 #[test]
 fn each_kind_of_caller_reaches_only_its_services() {
-    assert_eq!(allowed(CallerRole::LocalOperator), BTreeSet::from(["Control"]));
+    assert_eq!(allowed(CallerRole::LocalOperator), BTreeSet::from(["Control", "Streams"]));
     assert_eq!(allowed(CallerRole::Anonymous), BTreeSet::from(["Ca"]));
-    assert_eq!(allowed(CallerRole::Worker), BTreeSet::from(["Attachments", "Ca", "Dispatcher", "Recovery"]));
-    assert_eq!(allowed(CallerRole::Manager).len(), 7);
+    assert_eq!(
+        allowed(CallerRole::Worker),
+        BTreeSet::from(["Attachments", "Ca", "Dispatcher", "Recovery", "Streams"])
+    );
+    assert_eq!(allowed(CallerRole::Manager).len(), 8);
     assert!(!permits(Method::Backup, CallerRole::Worker), "a backup contains the root CA's key");
     assert!(!permits(Method::Renew, CallerRole::Anonymous), "renewing needs the certificate that is renewed");
 }
@@ -157,8 +160,8 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (15, 20, 42));
-    assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control"]));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (16, 21, 43));
+    assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
     );

@@ -39,6 +39,7 @@ methods! {
         Examine, AskNode,
         WatchEvents,
     }
+    Streams { OpenStream, AttachStream, AwaitStreamEnd }
     Dispatcher { Session, Leave }
     Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, OfferNetworks, FollowPackets, FetchFile, ReadCatalog }
     Membership { JoinRaft, LeaveRaft, ReadIndex, Heard, Weigh, Propose, Greet }
@@ -84,6 +85,8 @@ impl Method {
             Self::WatchEvents => "watch events",
             Self::Examine => "run diagnostics on nodes",
             Self::AskNode => "send requests to nodes",
+            Self::OpenStream => "open streams to nodes",
+            Self::AttachStream | Self::AwaitStreamEnd => "serve streams as a node",
             Self::Backup => "create a backup",
             Self::SetLock => "lock or unlock the managers' files, or rotate the unlock key",
             Self::GetUnlockKey => "view the unlock key",

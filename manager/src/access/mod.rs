@@ -6,6 +6,7 @@ mod authorize_tests;
 mod caller;
 mod claims;
 mod method;
+mod streams;
 
 pub use authorize::{
     Authorized, Denied, authorize, authorize_by_certificate, permits_details, permits_question, permits_role,
@@ -13,3 +14,4 @@ pub use authorize::{
 pub use caller::{ApiListener, CallOrigin, Caller, CallingNode, FORWARDED};
 pub use claims::Claim;
 pub use method::Method;
+pub use streams::{permits_host_access, permits_stream};

@@ -41,6 +41,17 @@ impl PendingRecord {
         self.object.clone()
     }
 
+    /// Like [`Self::close`], for a call that starts something long. If it succeeds, a second record is begun for the end.
+    pub async fn close_and_continue<T>(
+        self,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<(T, Self), Status> {
+        let (audit, object, first) = (self.audit.clone(), self.object(), self.record.clone());
+        let started = self.close(call).await?;
+        let record = first.map(|first| Record { what: format!("end of: {}", first.what), ..first });
+        Ok((started, Self { audit, began: Instant::now(), record, object }))
+    }
+
     /// Runs the call and records its result.
     pub async fn close<T>(mut self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
         let result = call.await;

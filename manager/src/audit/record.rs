@@ -101,7 +101,7 @@ pub enum Outcome {
     GivenUp,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Record {
     pub at_ms: u64,
     pub who: CallerInfo,

@@ -31,6 +31,7 @@ use crate::rpc::health::watch_cluster;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
+use crate::rpc::streams::{ServeStream, StreamsService};
 use crate::rpc::survey::RecoveryService;
 use figures::figures;
 use std::net::SocketAddr;
@@ -44,6 +45,7 @@ use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::membership_server::MembershipServer;
 use swarm_proto::v1::recovery_server::RecoveryServer;
+use swarm_proto::v1::streams_server::StreamsServer;
 use swarm_raft::{RaftConfig, RaftNode, StartError, StoreKey};
 use swarm_state::State;
 use tokio::sync::watch;
@@ -195,6 +197,9 @@ impl Manager {
         Routes::new(ControlServer::new(control).max_decoding_message_size(max_bytes))
             .add_service(CaServer::new(self.ca.clone()).max_decoding_message_size(max_bytes))
             .add_service(dispatcher)
+            .add_service(
+                StreamsServer::new(self.streams(ApiListener::Tls)).max_decoding_message_size(max_bytes),
+            )
             .add_service(attachments.max_decoding_message_size(max_bytes))
             .add_service(membership.max_decoding_message_size(max_bytes))
             .add_service(
@@ -207,6 +212,20 @@ impl Manager {
     /// The control API for the local socket, whose callers are the operator.
     pub fn local_control(&self) -> ControlService {
         ControlService::new(self.ctx.clone(), ApiListener::Local)
+    }
+
+    /// Streams for the local socket.
+    pub fn local_streams(&self) -> StreamsService {
+        self.streams(ApiListener::Local)
+    }
+
+    fn streams(&self, listener: ApiListener) -> StreamsService {
+        StreamsService { ctx: self.ctx.clone(), listener, stop: self.stop.clone() }
+    }
+
+    /// Sets the function that serves streams to this host.
+    pub fn set_stream_handler(&self, serve: ServeStream) {
+        self.ctx.streams.set_own_host(serve);
     }
 
     /// Sets the function that reads what gossip on this host says about other nodes.

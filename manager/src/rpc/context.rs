@@ -12,6 +12,7 @@ use crate::rpc::address_hold::AddressHold;
 use crate::rpc::api::LocalGossip;
 use crate::rpc::health::ClusterHealth;
 use crate::rpc::node_requests::OwnHost;
+use crate::rpc::streams::NodeStreams;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
@@ -39,6 +40,7 @@ pub struct ManagerContext {
     pub health: ClusterHealth,
     /// Handles requests to this manager's own host.
     pub own_host: OwnHost,
+    pub streams: NodeStreams,
     /// After this time without a heartbeat from the leader, followers want a new leader.
     pub leader_silence: Duration,
     pub address_hold: AddressHold,
@@ -63,6 +65,7 @@ impl ManagerContext {
             findings: Arc::new(FindingReports::new(now_ms())),
             health: ClusterHealth::default(),
             own_host: OwnHost::default(),
+            streams: NodeStreams::default(),
             peers: Arc::new(peers),
             audit,
             leader_silence,

@@ -23,7 +23,8 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 16] = [
+const VIEWER_METHODS: [&str; 17] = [
+    "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
     "Control/GetNode",
@@ -68,12 +69,19 @@ fn may(who: CallerKind, method: &str) -> bool {
     let is_for_all_users = method == "Ca/GetRootCa" || VIEWER_METHODS.contains(&method);
     match who {
         CallerKind::Nobody => is_for_joining,
-        CallerKind::Worker => starts_with_any(&["Ca/", "Dispatcher/", "Attachments/", "Recovery/Survey"]),
+        CallerKind::Worker => starts_with_any(&[
+            "Ca/",
+            "Dispatcher/",
+            "Attachments/",
+            "Recovery/Survey",
+            "Streams/AttachStream",
+            "Streams/AwaitStreamEnd",
+        ]),
         // A removed node may join again.
         CallerKind::Removed => is_for_joining,
         CallerKind::Viewer => is_for_all_users,
         CallerKind::Operator => is_for_all_users || OPERATOR_METHODS.contains(&method),
-        CallerKind::Admin => method == "Ca/GetRootCa" || starts_with_any(&["Control/"]),
+        CallerKind::Admin => is_for_all_users || starts_with_any(&["Control/"]),
         CallerKind::RemovedUser => false,
         CallerKind::Manager => true,
     }
@@ -81,7 +89,7 @@ fn may(who: CallerKind, method: &str) -> bool {
 
 /// Whether a permitted call with an empty message leaves the calling node in the cluster, and Raft as it is.
 fn is_harmless(method: &str) -> bool {
-    ["Ca/", "Control/"].iter().any(|service| method.starts_with(service))
+    ["Ca/", "Control/", "Streams/"].iter().any(|service| method.starts_with(service))
 }
 
 async fn check_all_methods(channel: &Channel, who: CallerKind) {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 21] = [
+const SECRET_MESSAGES: [&str; 23] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -28,6 +28,8 @@ const SECRET_MESSAGES: [&str; 21] = [
     "ResolveImageRequest",
     "ResolveImage",
     "EngineVolume",
+    "StreamTicket",
+    "Exec",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -40,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // With ordered maps, equal messages have equal bytes, and maps convert to the model's without a copy.
         .btree_map(".")
+        .bytes(".swarm.v1.StreamFrame")
         .skip_debug(secret)
         .out_dir(generated)
         .compile_fds(descriptors)?;
@@ -48,8 +51,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Sorted by name, so that the result does not depend on the file system.
 fn protos(directory: &Path) -> Result<Vec<PathBuf>, std::io::Error> {
-    let mut files: Vec<PathBuf> =
-        std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<Result<_, std::io::Error>>()?;
+    let mut files: Vec<PathBuf> = std::fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<_, std::io::Error>>()?;
     files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));
     files.sort();
     Ok(files)

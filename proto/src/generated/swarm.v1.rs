@@ -66,6 +66,646 @@ pub struct MeasuredUsage {
         ::prost::alloc::string::String,
     >,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamFrame {
+    #[prost(oneof = "stream_frame::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<stream_frame::Kind>,
+}
+/// Nested message and enum types in `StreamFrame`.
+pub mod stream_frame {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Open(super::StreamOpen),
+        #[prost(message, tag = "2")]
+        Opened(super::StreamOpened),
+        #[prost(message, tag = "3")]
+        Ticket(super::StreamTicket),
+        /// frames keep their boundaries
+        #[prost(bytes, tag = "4")]
+        Data(::prost::bytes::Bytes),
+        #[prost(bytes, tag = "5")]
+        Stderr(::prost::bytes::Bytes),
+        /// half-close: the sender has no more data
+        #[prost(message, tag = "6")]
+        Eof(super::StreamEof),
+        #[prost(message, tag = "7")]
+        Resize(super::TerminalSize),
+        #[prost(message, tag = "8")]
+        End(super::StreamEnd),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamOpen {
+    /// For an operation on a task: its ID, or SERVICE, SERVICE.SLOT or SERVICE.NODE for a running one. The node gets the ID.
+    #[prost(string, tag = "1")]
+    pub task: ::prost::alloc::string::String,
+    /// for an operation on a node; as in GetNodeRequest
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(oneof = "stream_open::Operation", tags = "10, 11, 12, 13")]
+    pub operation: ::core::option::Option<stream_open::Operation>,
+}
+/// Nested message and enum types in `StreamOpen`.
+pub mod stream_open {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Operation {
+        #[prost(message, tag = "10")]
+        Exec(super::Exec),
+        #[prost(message, tag = "11")]
+        PortForward(super::PortForward),
+        #[prost(message, tag = "12")]
+        RunOneOff(super::RunOneOff),
+        #[prost(message, tag = "13")]
+        AttachOneOff(super::AttachOneOff),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamOpened {
+    /// the ID
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
+    /// the ID; empty for an operation on a node
+    #[prost(string, tag = "3")]
+    pub task: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct StreamTicket {
+    #[prost(bytes = "vec", tag = "1")]
+    pub secret: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamEof {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TerminalSize {
+    #[prost(uint32, tag = "1")]
+    pub rows: u32,
+    #[prost(uint32, tag = "2")]
+    pub columns: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamEnd {
+    /// gRPC status code; 0: the operation is complete
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    /// of a command
+    #[prost(int32, tag = "3")]
+    pub exit_code: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitStreamEndResponse {}
+/// Asks a node to call `AttachStream`. Answered with `dialed_back`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DialBack {
+    #[prost(message, optional, tag = "1")]
+    pub ticket: ::core::option::Option<StreamTicket>,
+    /// the node ID of the manager that waits
+    #[prost(string, tag = "2")]
+    pub manager: ::prost::alloc::string::String,
+    /// its advertised address
+    #[prost(string, tag = "3")]
+    pub addr: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DialedBack {}
+/// Runs a command in a task's container.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct Exec {
+    #[prost(string, repeated, tag = "1")]
+    pub command: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// NAME=VALUE
+    #[prost(string, repeated, tag = "2")]
+    pub env: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub workdir: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub stdin: bool,
+    /// all output is then `data`
+    #[prost(bool, tag = "6")]
+    pub tty: bool,
+    #[prost(message, optional, tag = "7")]
+    pub size: ::core::option::Option<TerminalSize>,
+    #[prost(bool, tag = "8")]
+    pub privileged: bool,
+    /// the stream ends once the command has started
+    #[prost(bool, tag = "9")]
+    pub detach: bool,
+    /// as in the engine's API
+    #[prost(string, tag = "10")]
+    pub detach_keys: ::prost::alloc::string::String,
+}
+/// Carries one TCP connection to a port in a task's network namespace.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortForward {
+    #[prost(uint32, tag = "1")]
+    pub port: u32,
+    /// set by the manager, from the caller's role
+    #[prost(bool, tag = "2")]
+    pub allows_host_network: bool,
+    /// the stream ends without connecting
+    #[prost(bool, tag = "3")]
+    pub check_only: bool,
+}
+/// Runs a command in a new container that is derived from a service. `opened` names no node, because none is chosen yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunOneOff {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// an empty command is the service's; without `privileged`, `detach` and `detach_keys`
+    #[prost(message, optional, tag = "2")]
+    pub process: ::core::option::Option<Exec>,
+    #[prost(string, optional, tag = "3")]
+    pub entrypoint: ::core::option::Option<::prost::alloc::string::String>,
+    /// mounts the service's named volumes, which no task may be using
+    #[prost(bool, tag = "4")]
+    pub volumes: bool,
+}
+/// Lets the container of a one-off task start, and carries its input and output. Only managers open it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttachOneOff {
+    #[prost(bool, tag = "1")]
+    pub stdin: bool,
+    #[prost(bool, tag = "2")]
+    pub tty: bool,
+    #[prost(message, optional, tag = "3")]
+    pub size: ::core::option::Option<TerminalSize>,
+}
+/// Generated client implementations.
+pub mod streams_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct StreamsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl StreamsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> StreamsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> StreamsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            StreamsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The client's first frame is `open`, and the manager's is `opened`. The manager's last frame is `end`; a stream without it broke off.
+        /// A client cancels the operation by ending its side of the call.
+        pub async fn open_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::StreamFrame>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::StreamFrame>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Streams/OpenStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Streams", "OpenStream"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// A node's response to `DialBack`, on a connection that carries only streams. The node's first frame is `ticket`, and the manager's is
+        /// `open`.
+        pub async fn attach_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::StreamFrame>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::StreamFrame>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Streams/AttachStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Streams", "AttachStream"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Returns when the manager has dropped a node's stream. The stream itself cannot say so while its unread input fills the window.
+        pub async fn await_stream_end(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StreamTicket>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitStreamEndResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Streams/AwaitStreamEnd",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Streams", "AwaitStreamEnd"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod streams_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with StreamsServer.
+    #[async_trait]
+    pub trait Streams: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the OpenStream method.
+        type OpenStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::StreamFrame, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The client's first frame is `open`, and the manager's is `opened`. The manager's last frame is `end`; a stream without it broke off.
+        /// A client cancels the operation by ending its side of the call.
+        async fn open_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::StreamFrame>>,
+        ) -> std::result::Result<tonic::Response<Self::OpenStreamStream>, tonic::Status>;
+        /// Server streaming response type for the AttachStream method.
+        type AttachStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::StreamFrame, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// A node's response to `DialBack`, on a connection that carries only streams. The node's first frame is `ticket`, and the manager's is
+        /// `open`.
+        async fn attach_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::StreamFrame>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::AttachStreamStream>,
+            tonic::Status,
+        >;
+        /// Returns when the manager has dropped a node's stream. The stream itself cannot say so while its unread input fills the window.
+        async fn await_stream_end(
+            &self,
+            request: tonic::Request<super::StreamTicket>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitStreamEndResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct StreamsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> StreamsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for StreamsServer<T>
+    where
+        T: Streams,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/swarm.v1.Streams/OpenStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct OpenStreamSvc<T: Streams>(pub Arc<T>);
+                    impl<T: Streams> tonic::server::StreamingService<super::StreamFrame>
+                    for OpenStreamSvc<T> {
+                        type Response = super::StreamFrame;
+                        type ResponseStream = T::OpenStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::StreamFrame>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Streams>::open_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OpenStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Streams/AttachStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct AttachStreamSvc<T: Streams>(pub Arc<T>);
+                    impl<T: Streams> tonic::server::StreamingService<super::StreamFrame>
+                    for AttachStreamSvc<T> {
+                        type Response = super::StreamFrame;
+                        type ResponseStream = T::AttachStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::StreamFrame>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Streams>::attach_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AttachStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Streams/AwaitStreamEnd" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitStreamEndSvc<T: Streams>(pub Arc<T>);
+                    impl<T: Streams> tonic::server::UnaryService<super::StreamTicket>
+                    for AwaitStreamEndSvc<T> {
+                        type Response = super::AwaitStreamEndResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StreamTicket>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Streams>::await_stream_end(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitStreamEndSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for StreamsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "swarm.v1.Streams";
+    impl<T> tonic::server::NamedService for StreamsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Follows packets from a sandbox of the asked node. Answered with `trace_steps`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Trace {
@@ -514,7 +1154,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 60, 61, 62"
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 60, 61, 62, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -551,6 +1191,9 @@ pub mod question {
         /// since feature level 10
         #[prost(message, tag = "62")]
         ResolveImage(super::ResolveImage),
+        /// since feature level 10
+        #[prost(message, tag = "70")]
+        DialBack(super::DialBack),
     }
 }
 /// Runs all checks of the node now. Answered with `findings`.
@@ -569,7 +1212,10 @@ pub struct Answer {
     /// gRPC status code of the error
     #[prost(int32, tag = "3")]
     pub code: i32,
-    #[prost(oneof = "answer::Kind", tags = "10, 11, 20, 21, 22, 23, 30, 31, 60, 61, 62")]
+    #[prost(
+        oneof = "answer::Kind",
+        tags = "10, 11, 20, 21, 22, 23, 30, 31, 60, 61, 62, 70"
+    )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -598,6 +1244,8 @@ pub mod answer {
         FoundVolumes(super::FoundVolumes),
         #[prost(message, tag = "62")]
         ImageResolution(super::ImageResolution),
+        #[prost(message, tag = "70")]
+        DialedBack(super::DialedBack),
     }
 }
 /// Reads the output of a task's container. Answered with `log_piece`.

@@ -8,6 +8,7 @@ use crate::context::WorkerContext;
 use crate::context::health_board::Examination;
 use crate::service_tasks;
 use crate::store::now_ms;
+use crate::streams::StreamServer;
 use futures::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +34,12 @@ pub(crate) fn findings_of(worker: &WorkerContext) -> FindingSource {
 pub(crate) struct Answerer {
     worker: Arc<WorkerContext>,
     searches: Arc<TraceSearches>,
+    pub(crate) streams: Arc<StreamServer>,
 }
 
 impl Answerer {
     pub(crate) fn new(worker: Arc<WorkerContext>) -> Self {
-        Self { worker, searches: Arc::default() }
+        Self { streams: Arc::new(StreamServer::new(worker.clone())), worker, searches: Arc::default() }
     }
 
     pub(crate) fn into_function(self) -> AnswerQuestion {
@@ -96,6 +98,9 @@ impl Answerer {
             question::Kind::ResolveImage(request) => Ok(answer::Kind::ImageResolution(
                 service_tasks::resolve_image(worker, request, within).await?,
             )),
+            question::Kind::DialBack(request) => {
+                Ok(answer::Kind::DialedBack(self.streams.dial_back(request).await?))
+            }
             question::Kind::Trace(request) => Ok(trace::answer_trace(worker, request).await?),
             question::Kind::WatchEntry(request) => Ok(trace::watch_entry(worker, searches, request).await?),
             question::Kind::TraceEntry(request) => Ok(trace::trace_entry(worker, searches, request).await?),

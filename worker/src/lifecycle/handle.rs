@@ -183,6 +183,11 @@ impl WorkerHandle {
         self.answerer.answer(request).await
     }
 
+    /// Serves a stream from this host's own manager, in the background.
+    pub fn serve_stream(&self, stream: swarm_proto::stream::Stream) {
+        self.answerer.streams.serve(stream, std::future::pending());
+    }
+
     /// Returns what gossip on this host knows about other nodes.
     pub fn node_liveness(&self) -> BTreeMap<NodeId, NodeLiveness> {
         self.host.cluster.liveness.node_liveness()

@@ -122,6 +122,12 @@ impl Managers {
         current.into_iter().chain(known).collect()
     }
 
+    /// The address of the session's manager, if that has this node ID.
+    pub(crate) fn session_address(&self, manager: &str) -> Option<String> {
+        let current = self.current.borrow().clone()?;
+        (current.node?.as_str() == manager).then_some(current.addr)
+    }
+
     pub(crate) async fn dial(&self, addr: &str) -> Result<Channel, String> {
         self.dial.manager(addr).await
     }

@@ -1,0 +1,22 @@
+//! Decides which kind of caller may open which stream.
+
+use super::Method;
+use super::authorize::{CallerRole, permits};
+use swarm_model::UserRole;
+use swarm_proto::stream::Operation;
+
+pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
+    match operation {
+        Operation::Exec(exec) if exec.privileged => permits_host_access(caller_role),
+        // A command can read the service's secrets, and databases often trust connections from localhost.
+        Operation::Exec(_) | Operation::PortForward(_) | Operation::RunOneOff(_) => {
+            permits(Method::CreateService, caller_role)
+        }
+        Operation::AttachOneOff(_) => false,
+    }
+}
+
+/// Whether this kind of caller may reach a host through a container on it.
+pub fn permits_host_access(caller_role: CallerRole) -> bool {
+    matches!(caller_role, CallerRole::LocalOperator | CallerRole::Manager | CallerRole::User(UserRole::Admin))
+}

@@ -1,0 +1,150 @@
+//! Finds the target of a client's stream, and checks that the client may open it and keep it open.
+
+use super::operations::{Scope, scope};
+use crate::access::{Authorized, Caller, Denied, authorize, permits_host_access, permits_stream};
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::time::Duration;
+use swarm_model::{NodeId, Purpose, ServiceId, Task, TaskId, TaskState};
+use swarm_proto::stream::Operation;
+use swarm_proto::v1;
+use swarm_state::State;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
+/// Without a quorum, this manager's own records decide after this time.
+const FRESH_RECORDS_DEADLINE: Duration = Duration::from_millis(500);
+
+pub struct AdmittedStream {
+    pub permit: Authorized<()>,
+    pub operation: Operation,
+    pub target: Target,
+}
+
+#[derive(Default)]
+pub struct Target {
+    /// `None` if the manager serves the stream.
+    pub node: Option<NodeId>,
+    pub task: Option<TaskId>,
+    pub service: Option<ServiceId>,
+}
+
+pub async fn admit(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::StreamOpen>,
+) -> Result<AdmittedStream, Status> {
+    let (permit, mut open) = permit.split();
+    let mut operation = open.operation.take().ok_or_else(|| {
+        Status::unimplemented(
+            "this manager runs an older release that does not support the request; upgrade it",
+        )
+    })?;
+    if let Operation::PortForward(forward) = &mut operation {
+        forward.allows_host_network = permits_host_access(permit.caller_role());
+    }
+    let find = |state: &State| {
+        let target = find_target(state, &open, &operation);
+        // A caller without permission does not learn whether the target exists.
+        check(state, &permit, &operation, target.as_ref().ok().and_then(|target| target.service))?;
+        target
+    };
+    let target = match ctx.replica.read(find) {
+        Ok(target) => target,
+        Err(_) => {
+            let _ = timeout(FRESH_RECORDS_DEADLINE, ctx.linearizer.barrier()).await;
+            ctx.replica.read(find)?
+        }
+    };
+    Ok(AdmittedStream { permit, operation, target })
+}
+
+impl AdmittedStream {
+    /// Returns the reason once the stream must end.
+    pub async fn revoked(&self, ctx: &ManagerContext) -> Status {
+        loop {
+            sleep(RECHECK_EVERY).await;
+            let checked = ctx.replica.read(|state| match self.target.node {
+                Some(node) if state.node(&node).is_none() => {
+                    Err(Status::unavailable(format!("node {node} was removed from the cluster")))
+                }
+                _ => check(state, &self.permit, &self.operation, self.target.service),
+            });
+            if let Err(status) = checked {
+                return status;
+            }
+        }
+    }
+}
+
+fn check(
+    state: &State,
+    permit: &Authorized<()>,
+    operation: &Operation,
+    _service: Option<ServiceId>,
+) -> Result<(), Status> {
+    let caller_role = authorize(permit.caller().clone(), permit.method(), (), state)?.caller_role();
+    if let Caller::User(caller) = permit.caller()
+        && state.user(&caller.user).is_some_and(|user| user.expires_ms <= now_ms())
+    {
+        return Err(Status::unauthenticated("this identity has expired; ask an admin for a new one"));
+    }
+    if !permits_stream(operation, caller_role) {
+        return Err(Denied::QuestionNotPermitted { caller_role }.into());
+    }
+    Ok(())
+}
+
+fn find_target(state: &State, open: &v1::StreamOpen, operation: &Operation) -> Result<Target, Status> {
+    match (scope(operation), operation) {
+        (Scope::Task, _) => {
+            let task = find_task(state, &open.task)?;
+            Ok(Target { node: Some(task.node), task: Some(task.id), service: Some(task.service) })
+        }
+        (Scope::Node, _) => {
+            let node = state.resolve_node(&open.node, Purpose::Change).map_err(|e| refusal(&e))?;
+            Ok(Target { node: Some(node.id), ..Target::default() })
+        }
+        (Scope::Manager, Operation::RunOneOff(run)) => {
+            let service = state.resolve_service(&run.service, Purpose::Change).map_err(|e| refusal(&e))?;
+            Ok(Target { service: Some(service.id), ..Target::default() })
+        }
+        (Scope::Manager, _) => Ok(Target::default()),
+    }
+}
+
+/// See `StreamOpen::task`.
+fn find_task<'s>(state: &'s State, reference: &str) -> Result<&'s Task, Status> {
+    if let Some(task) = reference.parse().ok().and_then(|id| state.task(&id)) {
+        return Ok(task);
+    }
+    // Hostnames can contain dots.
+    let (name, slot) = reference.split_once('.').map_or((reference, None), |(name, slot)| (name, Some(slot)));
+    let service = match state.resolve_service(name, Purpose::Change) {
+        Ok(service) => service,
+        Err(missing) => return state.resolve_task(reference, Purpose::Change).map_err(|_| refusal(&missing)),
+    };
+    let is_meant = |task: &&Task| {
+        slot.is_none_or(|slot| match slot.parse::<u32>() {
+            Ok(number) if task.slot != 0 => task.slot == number,
+            _ => task.node.as_str() == slot || state.hostname(task.node) == slot,
+        })
+    };
+    // A container that has not passed its health check yet is often the one to look into.
+    let has_container = |task: &&Task| matches!(task.status.state, TaskState::Running | TaskState::Starting);
+    let best = state.tasks_of(&service.id).filter(is_meant).filter(has_container).min_by_key(|task| {
+        (
+            state.session(&task.node).is_none(),
+            !task.wanted,
+            task.status.state != TaskState::Running,
+            task.slot,
+        )
+    });
+    best.ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "\"{reference}\" has no running task; see `swarmctl service ps {name}`, or start a separate container \
+             with `swarmctl service run {name}`"
+        ))
+    })
+}

@@ -1,0 +1,80 @@
+//! Relays byte streams between clients and nodes.
+//!
+//! Managers cannot connect to workers, which may be behind NAT. So a manager sends a ticket over the node's session, and the node
+//! dials back with it on another connection, where bulk data cannot delay heartbeats. Streams write nothing to Raft: those that are open
+//! survive the loss of the quorum, and end with their manager.
+
+mod admission;
+mod dial_back;
+mod limits;
+mod operations;
+mod relay;
+mod tickets;
+
+pub use dial_back::{NodeStreams, ServeStream, open_to_node};
+
+use crate::access::{ApiListener, Method};
+use crate::rpc::{ManagerContext, calling_node};
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_proto::stream::{Frame, ResponseFrames, Stream, unexpected_frame};
+use swarm_proto::v1::{self, streams_server::Streams};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+const FIRST_FRAME_DEADLINE: Duration = Duration::from_secs(10);
+
+pub struct StreamsService {
+    pub(crate) ctx: Arc<ManagerContext>,
+    pub(crate) listener: ApiListener,
+    /// Canceled when the manager stops.
+    pub(crate) stop: CancellationToken,
+}
+
+#[tonic::async_trait]
+impl Streams for StreamsService {
+    type OpenStreamStream = ResponseFrames;
+    type AttachStreamStream = ResponseFrames;
+
+    async fn open_stream(
+        &self,
+        request: Request<Streaming<v1::StreamFrame>>,
+    ) -> Result<Response<ResponseFrames>, Status> {
+        let (metadata, extensions, incoming) = request.into_parts();
+        let (mut client, response) = Stream::accept(incoming);
+        // Admission rejects a missing operation, but checks the caller first.
+        let open = match first_frame(&mut client).await {
+            Some(Frame::Open(open)) => open,
+            _ => v1::StreamOpen::default(),
+        };
+        relay::start(self, Request::from_parts(metadata, extensions, open), client).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn attach_stream(
+        &self,
+        request: Request<Streaming<v1::StreamFrame>>,
+    ) -> Result<Response<ResponseFrames>, Status> {
+        let admitted = self.ctx.access.admit(self.listener, Method::AttachStream, request).await?;
+        let (permit, incoming) = admitted.permit.split();
+        let (mut stream, response) = Stream::accept(incoming);
+        let Some(Frame::Ticket(ticket)) = first_frame(&mut stream).await else {
+            return Err(unexpected_frame());
+        };
+        self.ctx.streams.tickets.redeem(calling_node(&permit)?, &ticket, stream)?;
+        Ok(Response::new(response))
+    }
+
+    async fn await_stream_end(
+        &self,
+        request: Request<v1::StreamTicket>,
+    ) -> Result<Response<v1::AwaitStreamEndResponse>, Status> {
+        let permit = self.ctx.access.admit(self.listener, Method::AwaitStreamEnd, request).await?.permit;
+        self.ctx.streams.tickets.released(calling_node(&permit)?, permit.request()).await;
+        Ok(Response::new(v1::AwaitStreamEndResponse {}))
+    }
+}
+
+async fn first_frame(stream: &mut Stream) -> Option<Frame> {
+    tokio::time::timeout(FIRST_FRAME_DEADLINE, stream.rx.next()).await.ok()?.ok()
+}

@@ -1,0 +1,84 @@
+//! Says for each operation where it runs, and what the audit log records about it.
+
+use crate::access::Authorized;
+use crate::audit::AuditSummary;
+use crate::rpc::ManagerContext;
+use std::sync::Arc;
+use swarm_proto::stream::{Operation, Stream};
+use swarm_proto::v1;
+use tonic::Status;
+
+pub enum Scope {
+    /// Runs on the node of `StreamOpen::task`.
+    Task,
+    /// Runs on `StreamOpen::node`.
+    Node,
+    /// Runs in [`serve_here`].
+    Manager,
+}
+
+pub fn scope(operation: &Operation) -> Scope {
+    match operation {
+        Operation::Exec(_) | Operation::PortForward(_) | Operation::AttachOneOff(_) => Scope::Task,
+        Operation::RunOneOff(_) => Scope::Manager,
+    }
+}
+
+/// `None` if the operation is not audited.
+pub fn audit_text(operation: &Operation) -> Option<String> {
+    match operation {
+        Operation::Exec(exec) => Some(format!("exec {}", describe_process(exec))),
+        Operation::PortForward(forward) => Some(format!("forward port {}", forward.port)),
+        Operation::RunOneOff(run) => {
+            let mut process = run.process.clone().unwrap_or_default();
+            process.command.splice(..0, run.entrypoint.clone().filter(|program| !program.is_empty()));
+            Some(format!("run {} from service {}", describe_process(&process), run.service))
+        }
+        Operation::AttachOneOff(_) => Some("attach".to_owned()),
+    }
+}
+
+pub async fn serve_here(
+    ctx: &Arc<ManagerContext>,
+    permit: &Authorized<()>,
+    operation: Operation,
+    client: &mut Stream,
+) -> Result<v1::StreamEnd, Status> {
+    match operation {
+        _ => Err(Status::internal("this operation runs on a node")),
+    }
+}
+
+/// Names only the program, because arguments and variables often hold passwords. So may a first word that is really a whole command line.
+fn describe_process(exec: &v1::Exec) -> String {
+    let program =
+        exec.command.first().and_then(|word| word.split(|c: char| c.is_whitespace() || c == '=').next());
+    let user = if exec.user.is_empty() { String::new() } else { format!(" as {:?}", exec.user) };
+    let privileged = if exec.privileged { " (privileged)" } else { "" };
+    format!("{}{user}{privileged}", program.unwrap_or("the default command"))
+}
+
+impl AuditSummary for v1::StreamOpen {
+    fn audit_summary(&self) -> String {
+        let what = self.operation.as_ref().and_then(audit_text).unwrap_or_default();
+        match (self.task.as_str(), self.node.as_str()) {
+            ("", "") => what,
+            ("", node) => format!("{what} on node {node}"),
+            (task, _) => format!("{what} in {task}"),
+        }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn audit_record_of_exec_has_no_arguments_or_variables() {
+    for (command, expected) in [
+        (&["mysql", "-phunter2"][..], "exec mysql"),
+        (&["mysql -phunter2"], "exec mysql"),
+        (&["PASSWORD=hunter2", "mysql"], "exec PASSWORD"),
+    ] {
+        let command = command.iter().map(|word| (*word).to_owned()).collect();
+        let exec = v1::Exec { command, env: vec!["A=hunter2".into()], ..v1::Exec::default() };
+        assert_eq!(audit_text(&Operation::Exec(exec)).unwrap(), expected);
+    }
+}

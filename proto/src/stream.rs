@@ -1,0 +1,261 @@
+//! One end of a byte stream (`streams.proto`), for clients, managers and nodes.
+//!
+//! A sender waits while its peer does not read, so the slowest participant sets the pace. Only an `end` frame completes a stream, and only
+//! an `eof` frame completes its input: every other way to stop is an error for the receiver.
+
+use crate::v1::streams_client::StreamsClient;
+use crate::v1::{StreamEnd, StreamEof, StreamFrame, StreamOpen, StreamOpened};
+use futures::stream::{BoxStream, StreamExt};
+use prost::bytes::{BufMut, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Response, Status, Streaming};
+
+pub use crate::v1::stream_frame::Kind as Frame;
+pub use crate::v1::stream_open::Operation;
+pub use prost::bytes::Bytes;
+
+/// The size limit of a frame of bulk data.
+pub const CHUNK_BYTES: usize = 256 * 1024;
+const QUEUED_FRAMES: usize = 2;
+
+/// The frames that a server sends.
+pub type ResponseFrames = BoxStream<'static, Result<StreamFrame, Status>>;
+/// The frames that a client sends.
+pub type RequestFrames = ReceiverStream<StreamFrame>;
+
+/// Dropping both halves cancels the operation.
+pub struct Stream {
+    pub tx: StreamSender,
+    pub rx: StreamReceiver,
+}
+
+impl Stream {
+    /// Opens a stream through a manager.
+    pub async fn open(
+        channel: tonic::transport::Channel,
+        open: StreamOpen,
+    ) -> Result<(StreamOpened, Self), Status> {
+        let call = |frames| async move { StreamsClient::new(channel).open_stream(frames).await };
+        Self::call(Frame::Open(open), call).await?.opened().await
+    }
+
+    /// The client's end of a call that begins with the frame `first`.
+    pub async fn call<F>(first: Frame, call: impl FnOnce(RequestFrames) -> F) -> Result<Self, Status>
+    where
+        F: Future<Output = Result<Response<Streaming<StreamFrame>>, Status>>,
+    {
+        let (tx, outgoing) = queue();
+        tx.send(first).await?;
+        Ok(Self::new(tx, call(outgoing).await?.into_inner().boxed()))
+    }
+
+    /// Reads the manager's response to `open`.
+    pub async fn opened(mut self) -> Result<(StreamOpened, Self), Status> {
+        match self.rx.next().await? {
+            Frame::Opened(opened) => Ok((opened, self)),
+            _ => Err(unexpected_frame()),
+        }
+    }
+
+    /// The server's end of a call, and the call's response.
+    pub fn accept(incoming: Streaming<StreamFrame>) -> (Self, ResponseFrames) {
+        let (tx, outgoing) = queue();
+        (Self::new(tx, incoming.boxed()), outgoing.map(Ok).boxed())
+    }
+
+    /// Both ends of a stream inside one process.
+    pub fn pair() -> (Self, Self) {
+        let ((left, from_left), (right, from_right)) = (queue(), queue());
+        (Self::new(left, from_right.map(Ok).boxed()), Self::new(right, from_left.map(Ok).boxed()))
+    }
+
+    fn new(tx: StreamSender, frames: ResponseFrames) -> Self {
+        Self { rx: StreamReceiver { frames, held: vec![Box::new(tx.clone())], is_broken: false }, tx }
+    }
+
+    /// Keeps `guard` until the receiving half is dropped.
+    pub fn hold(&mut self, guard: impl Send + 'static) {
+        self.rx.held.push(Box::new(guard));
+    }
+
+    /// Carries a TCP connection until both directions have ended. Any other end resets the connection, so that its peer does not take
+    /// truncated data for complete.
+    pub async fn carry_tcp(&mut self, mut socket: TcpStream) -> Result<(), Status> {
+        let failed = |e: std::io::Error| Status::aborted(e.to_string());
+        socket.set_nodelay(true).and_then(|()| socket.set_zero_linger()).map_err(failed)?;
+        let (reader, mut writer) = socket.split();
+        let receive = async {
+            while let Some(data) = self.rx.data().await? {
+                writer.write_all(&data).await.map_err(failed)?;
+            }
+            writer.shutdown().await.map_err(failed)
+        };
+        tokio::try_join!(self.tx.copy_from(reader), receive)?;
+        #[allow(deprecated, reason = "only a linger time blocks, and this turns lingering off")]
+        let restored = socket.set_linger(None);
+        restored.map_err(failed)
+    }
+
+    /// Sends the result, and discards input until the peer has dropped its end. Closing first could reset the call before the result is read.
+    pub async fn finish(self, result: Result<StreamEnd, Status>) {
+        let Self { tx, mut rx } = self;
+        let discard = async { while let Some(Ok(_)) = rx.frames.next().await {} };
+        let send = async {
+            tx.end(result).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! { () = discard => {}, () = send => {} }
+    }
+}
+
+fn queue() -> (StreamSender, RequestFrames) {
+    let (sender, receiver) = mpsc::channel(QUEUED_FRAMES);
+    (StreamSender(sender), ReceiverStream::new(receiver))
+}
+
+/// Sending fails once the peer has gone. The receiving half then has the reason.
+#[derive(Clone)]
+pub struct StreamSender(mpsc::Sender<StreamFrame>);
+
+impl StreamSender {
+    pub async fn send(&self, frame: Frame) -> Result<(), Status> {
+        self.0.send(StreamFrame { kind: Some(frame) }).await.map_err(|_| broken())
+    }
+
+    /// Sends data of any length, in frames of at most [`CHUNK_BYTES`].
+    pub async fn data(&self, mut data: Bytes) -> Result<(), Status> {
+        while !data.is_empty() {
+            self.send(Frame::Data(data.split_to(data.len().min(CHUNK_BYTES)))).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a message as one `data` frame. It must be smaller than [`crate::MAX_MESSAGE_BYTES`].
+    pub async fn message(&self, message: &impl prost::Message) -> Result<(), Status> {
+        self.send(Frame::Data(message.encode_to_vec().into())).await
+    }
+
+    pub async fn eof(&self) -> Result<(), Status> {
+        self.send(Frame::Eof(StreamEof {})).await
+    }
+
+    /// Sends everything that `source` has, and then `eof`.
+    pub async fn copy_from(&self, mut source: impl AsyncRead + Unpin) -> Result<(), Status> {
+        let mut buffer = BytesMut::new();
+        loop {
+            if buffer.capacity() < CHUNK_BYTES / 4 {
+                buffer.reserve(CHUNK_BYTES);
+            }
+            match source.read_buf(&mut (&mut buffer).limit(CHUNK_BYTES)).await {
+                Ok(0) => return self.eof().await,
+                Ok(_) => {}
+                Err(e) => return Err(Status::aborted(e.to_string())),
+            }
+            self.send(Frame::Data(buffer.split().freeze())).await?;
+        }
+    }
+
+    /// Sends the last frame, unless the peer has gone.
+    pub async fn end(&self, result: Result<StreamEnd, Status>) {
+        let end = result.unwrap_or_else(|status| StreamEnd {
+            code: status.code().into(),
+            error: status.message().to_owned(),
+            ..StreamEnd::default()
+        });
+        let _ = self.send(Frame::End(end)).await;
+    }
+
+    /// Returns when the peer has gone.
+    pub async fn closed(&self) {
+        self.0.closed().await;
+    }
+}
+
+/// Canceling a wait for the next frame loses nothing.
+pub struct StreamReceiver {
+    frames: ResponseFrames,
+    /// Includes a sender, so that the call stays open for a client that only reads.
+    held: Vec<Box<dyn Send>>,
+    is_broken: bool,
+}
+
+impl StreamReceiver {
+    /// The next frame. A failed operation and a broken stream are errors, so [`Frame::End`] means success.
+    pub async fn next(&mut self) -> Result<Frame, Status> {
+        match self.frames.next().await {
+            Some(Ok(StreamFrame { kind: Some(Frame::End(end)) })) if end.code != 0 => {
+                Err(Status::new(Code::from(end.code), end.error))
+            }
+            Some(Ok(frame)) => frame.kind.ok_or_else(unexpected_frame),
+            // Only a transport error has a source.
+            Some(Err(status)) if std::error::Error::source(&status).is_none() => Err(status),
+            Some(Err(_)) | None => {
+                self.is_broken = true;
+                Err(broken())
+            }
+        }
+    }
+
+    /// True if [`Self::next`] has failed because the peer is gone, and not with an error that the peer sent.
+    pub fn is_broken(&self) -> bool {
+        self.is_broken
+    }
+
+    /// The next `data` frame; `None` at `eof` or at a successful `end`.
+    pub async fn data(&mut self) -> Result<Option<Bytes>, Status> {
+        match self.next().await? {
+            Frame::Data(data) => Ok(Some(data)),
+            Frame::Eof(_) | Frame::End(_) => Ok(None),
+            _ => Err(unexpected_frame()),
+        }
+    }
+
+    /// Like [`Self::data`], for what [`StreamSender::message`] sends.
+    pub async fn message<M: prost::Message + Default>(&mut self) -> Result<Option<M>, Status> {
+        let decoded = self.data().await?.map(M::decode).transpose();
+        decoded.map_err(|e| Status::internal(format!("the stream has an invalid message: {e}")))
+    }
+}
+
+pub fn broken() -> Status {
+    Status::unavailable("the stream broke off before it was complete")
+}
+
+pub fn unexpected_frame() -> Status {
+    Status::invalid_argument("the stream has a frame that its operation does not allow here")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[tokio::test]
+    async fn only_a_successful_end_completes_a_stream() {
+        for (result, expected) in [
+            (Some(Ok(StreamEnd::default())), Ok(None)),
+            (Some(Err(Status::not_found("gone"))), Err(Code::NotFound)),
+            (None, Err(Code::Unavailable)),
+        ] {
+            let (mut client, node) = Stream::pair();
+            node.tx.data("a".into()).await.unwrap();
+            if let Some(result) = result {
+                node.tx.end(result).await;
+            }
+            drop(node);
+            assert_eq!(client.rx.data().await.unwrap().unwrap(), "a");
+            assert_eq!(client.rx.data().await.map_err(|status| status.code()), expected);
+        }
+    }
+
+    /// I18
+    #[tokio::test]
+    async fn sender_waits_for_a_peer_that_does_not_read() {
+        let (client, _node) = Stream::pair();
+        let data = vec![0; CHUNK_BYTES * QUEUED_FRAMES + 1];
+        assert!(client.tx.data(data.into()).now_or_never().is_none());
+    }
+}

@@ -1,0 +1,86 @@
+//! Serves the streams that managers open to this node. A manager chooses from the fixed list in `operations`, and cannot send requests of
+//! its own to the engine.
+
+mod connections;
+mod engine;
+mod exec;
+mod operations;
+mod port_forward;
+mod process_io;
+
+use crate::context::WorkerContext;
+use connections::StreamConnections;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_proto::stream::{Frame, Stream};
+use swarm_proto::v1::streams_client::StreamsClient;
+use swarm_proto::{required, v1};
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+/// For all managers together.
+const MAX_STREAMS: usize = 1000;
+/// Most streams end sooner, and save the call of `AwaitStreamEnd`.
+const WATCH_AFTER: Duration = Duration::from_secs(1);
+
+pub(crate) struct StreamServer {
+    host: Arc<WorkerContext>,
+    connections: StreamConnections,
+    open: Arc<Semaphore>,
+}
+
+impl StreamServer {
+    pub(crate) fn new(host: Arc<WorkerContext>) -> Self {
+        Self { host, connections: StreamConnections::default(), open: Arc::new(Semaphore::new(MAX_STREAMS)) }
+    }
+
+    /// Attaches to a stream at the manager that asks, and serves it in the background.
+    pub(crate) async fn dial_back(&self, request: v1::DialBack) -> Result<v1::DialedBack, Status> {
+        let ticket = required("ticket", request.ticket)?;
+        // Behind NAT, the session's address may be the only one that works.
+        let addr = self.host.cluster.managers.session_address(&request.manager).unwrap_or(request.addr);
+        let unreachable = |why: &str| {
+            let hostname = &self.host.config.hostname;
+            Status::unavailable(format!("{hostname} cannot open a stream to the manager at {addr}: {why}"))
+        };
+        let (channel, lease) =
+            self.connections.to(&self.host, &addr).await.map_err(|why| unreachable(&why))?;
+        let mut manager = StreamsClient::new(channel);
+        let attached =
+            Stream::call(Frame::Ticket(ticket.clone()), |frames| manager.attach_stream(frames)).await;
+        let mut stream = attached.map_err(|status| unreachable(status.message()))?;
+        stream.hold(lease);
+        self.serve(stream, async move {
+            tokio::time::sleep(WATCH_AFTER).await;
+            // If the connection has failed, the stream itself ends.
+            if manager.await_stream_end(ticket).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        });
+        Ok(v1::DialedBack {})
+    }
+
+    /// Runs the stream's operation in the background. Cancels it when the manager goes away or `abandoned` returns.
+    pub(crate) fn serve(&self, mut stream: Stream, abandoned: impl Future<Output = ()> + Send + 'static) {
+        let (host, counted) = (self.host.clone(), self.open.clone().try_acquire_owned());
+        self.host.tasks.spawn(async move {
+            let to_manager = stream.tx.clone();
+            let serving = async {
+                let result = match &counted {
+                    Ok(_) => operations::run(&host, &mut stream).await,
+                    Err(_) => Err(Status::resource_exhausted(format!(
+                        "{} has reached its limit of {MAX_STREAMS} open streams",
+                        host.config.hostname
+                    ))),
+                };
+                stream.finish(result).await;
+            };
+            tokio::select! {
+                () = serving => {}
+                () = to_manager.closed() => {}
+                () = abandoned => {}
+                () = host.tasks.stop.cancelled() => {}
+            }
+        });
+    }
+}
