@@ -50,7 +50,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
     (TOP, &["container", "cp", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
     (TOP, &["image", "images", "pull", "build"], "use `docker` to manage images; nodes pull a service's image when they need it"),
-    (TOP, &["stats"], "use `swarmctl top` for network traffic, or `docker stats` on a node for CPU and memory"),
+    (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
     (TOP, &["context"], "use `swarmctl -H tcp://HOST:PORT --identity FILE`, or set SWARM_HOST and SWARM_IDENTITY"),

@@ -2,7 +2,7 @@
 
 use super::output::{FORMAT_LONG_NODES, InspectOutput, ListOutput};
 use super::swarm::{AvailabilityArg, RoleArg};
-use super::values::{filter, label, reference, trimmed, whole_number};
+use super::values::{duration_ms, filter, label, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -59,6 +59,15 @@ pub struct NodeUpdateArgs {
     /// Update only if the node is still at this revision (see `node inspect`)
     #[arg(long, value_name = "REVISION", value_parser = whole_number::<u64>)]
     pub if_revision: Option<u64>,
+    /// With `--availability drain`: wait until the node's tasks run on other nodes, and fail if one cannot
+    #[arg(long)]
+    pub wait: bool,
+    /// Stop waiting after this time [default: after 10m without progress]
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = duration_ms)]
+    pub timeout: Option<u64>,
+    /// With `--availability drain`: list the affected tasks and volumes, and change nothing
+    #[arg(long, conflicts_with_all = ["wait", "timeout", "label_add", "label_rm", "role", "if_revision"])]
+    pub dry_run: bool,
     /// Node name or ID (`self` for this node)
     #[arg(value_name = "NODE", value_parser = reference)]
     pub node: String,

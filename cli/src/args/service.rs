@@ -12,6 +12,8 @@ pub enum ServiceCommand {
     Ls(ServiceLsArgs),
     /// List the tasks of one or more services
     Ps(ServicePsArgs),
+    /// Show the CPU and memory usage of tasks, and their limits
+    Stats(StatsArgs),
     /// Fetch the logs of a service from all nodes
     Logs(LogsArgs),
     /// Scale one or more services and wait for the replicas to run
@@ -60,6 +62,16 @@ pub struct LogsArgs {
     /// Service name or ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "100% CPU is one busy core. For a live view, use `swarmctl top`.")]
+pub struct StatsArgs {
+    #[command(flatten)]
+    pub output: ListOutput,
+    /// Service names or IDs [default: all services]
+    #[arg(value_name = "SERVICE", value_parser = reference)]
+    pub services: Vec<String>,
 }
 
 #[derive(Debug, Args)]

@@ -83,7 +83,7 @@ impl Follower {
                     let began = Instant::now();
                     if began >= next_poll {
                         pending.cluster = true;
-                        // There is no event for a change of a task's state.
+                        // Tasks have events only when they fail.
                         pending.services = true;
                     }
                     let includes_cluster = pending.cluster;

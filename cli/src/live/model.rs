@@ -8,6 +8,7 @@ use crate::render::network::NetworkObject;
 use crate::render::node::NodeObject;
 use crate::render::service::{ServiceRow, TaskRow};
 use crate::render::sort::natural;
+use crate::render::usage::Usage;
 use crate::render::words;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,6 +47,8 @@ pub struct Model {
     /// Oldest first.
     pub events: VecDeque<v1::ClusterEvent>,
     traffic: Traffic,
+    /// By the ID of a task, service or node.
+    pub usage: BTreeMap<String, Usage>,
 }
 
 /// Bytes per second received and sent, by endpoint ID. Idle endpoints are omitted.
@@ -78,6 +81,8 @@ pub struct Patch {
     /// The traffic of all endpoints, if it has changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     traffic: Option<Traffic>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage: Option<BTreeMap<String, Usage>>,
 }
 
 fn is_false(value: &bool) -> bool {
@@ -137,6 +142,7 @@ impl Model {
             services: Some(self.service_objects()),
             events: self.events.iter().cloned().map(EventObject::new).collect(),
             traffic: Some(self.traffic.clone()),
+            usage: Some(self.usage.clone()),
         }
     }
 
@@ -189,6 +195,13 @@ impl Model {
         let changed = self.traffic != traffic;
         self.traffic = traffic;
         changed.then(|| Patch { traffic: Some(self.traffic.clone()), ..Patch::default() })
+    }
+
+    pub fn set_usage(&mut self, tasks: &[v1::TaskStats]) -> Option<Patch> {
+        let usage = Usage::by_id(tasks);
+        let changed = self.usage != usage;
+        self.usage = usage;
+        changed.then(|| Patch { usage: Some(self.usage.clone()), ..Patch::default() })
     }
 
     /// The services with their tasks, both sorted by name.

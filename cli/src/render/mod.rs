@@ -18,6 +18,7 @@ pub mod sort;
 mod table;
 mod template;
 pub mod trace;
+pub mod usage;
 pub mod volume;
 pub mod words;
 

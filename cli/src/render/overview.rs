@@ -3,6 +3,7 @@
 use super::event::EventObject;
 use super::finding::FindingObject;
 use super::pretty::Lines;
+use super::usage::Usage;
 use super::{Object, View, plain, table};
 use serde::Serialize;
 use std::ops::Add;
@@ -55,6 +56,8 @@ pub struct NodeEntry {
     pub endpoints: usize,
     /// `null` if the node does not respond.
     pub per_second: Option<Rate>,
+    /// The total of its tasks.
+    pub usage: Usage,
     /// The node's labels. The filter searches them.
     #[serde(skip)]
     pub labels: String,
@@ -89,6 +92,7 @@ pub struct ServiceEntry {
     pub image: String,
     /// Number of nodes that run it.
     pub nodes: usize,
+    pub usage: Usage,
     /// The sum of the traffic of its endpoints.
     pub per_second: Option<Rate>,
 }
@@ -141,12 +145,14 @@ pub const fn column(title: &'static str, width: u16, kind: ColumnKind) -> Column
     Column { title, width, kind }
 }
 
+const CPU: Column = column("CPU", 7, ColumnKind::Number);
+const MEMORY: Column = column("MEMORY", 8, ColumnKind::Number);
 const IN: Column = column("IN/S", 6, ColumnKind::Number);
 const OUT: Column = column("OUT/S", 6, ColumnKind::Number);
 const PACKETS: Column = column("PACKETS", 7, ColumnKind::Number);
 const DROPS: Column = column("DROPS", 5, ColumnKind::Number);
 
-/// A line of a list. All lists end with the same four columns for traffic.
+/// A line of a list. All lists have the same four columns for traffic.
 pub trait Entry {
     const COLUMNS: &'static [Column];
     fn cells(&self) -> Vec<String>;
@@ -163,6 +169,8 @@ impl Entry for NodeEntry {
         OUT,
         PACKETS,
         DROPS,
+        CPU,
+        MEMORY,
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -178,7 +186,8 @@ impl Entry for NodeEntry {
             self.problems.to_string(),
             self.endpoints.to_string(),
         ];
-        with_traffic(cells, self.per_second)
+        let [cpu, memory, _] = self.usage.cells();
+        [with_traffic(cells, self.per_second), vec![cpu, memory]].concat()
     }
 }
 
@@ -211,6 +220,9 @@ impl Entry for ServiceEntry {
         column("CONTAINERS", 10, ColumnKind::Word),
         column("NODES", 5, ColumnKind::Number),
         column("IMAGE", 12, ColumnKind::Name),
+        CPU,
+        MEMORY,
+        column("LIMIT", 5, ColumnKind::Number),
         IN,
         OUT,
         PACKETS,
@@ -220,7 +232,7 @@ impl Entry for ServiceEntry {
     fn cells(&self) -> Vec<String> {
         let cells =
             vec![self.name.clone(), self.containers.clone(), self.nodes.to_string(), self.image.clone()];
-        with_traffic(cells, self.per_second)
+        with_traffic([cells, self.usage.cells().to_vec()].concat(), self.per_second)
     }
 }
 

@@ -106,11 +106,15 @@ impl Row for ServiceRow {
     }
 }
 
-/// As in `web.2`, or `agent@h1` if the service has one task on each node.
 pub fn task_name(task: &v1::Task, hostname: &str) -> String {
-    match task.slot {
-        0 => format!("{}@{hostname}", task.service_name),
-        slot => format!("{}.{slot}", task.service_name),
+    slot_name(&task.service_name, task.slot, hostname)
+}
+
+/// As in `web.2`, or `agent@h1` if the service has one task on each node.
+pub fn slot_name(service: &str, slot: u32, hostname: &str) -> String {
+    match slot {
+        0 => format!("{service}@{hostname}"),
+        slot => format!("{service}.{slot}"),
     }
 }
 
@@ -120,6 +124,8 @@ pub struct TaskRow {
     #[serde(rename = "ID")]
     id: String,
     pub name: String,
+    /// Empty if the manager is too old to send it.
+    image: String,
     /// Empty while no node can run it.
     node: String,
     /// pending, starting, running, complete, failed or shutdown.
@@ -134,6 +140,8 @@ pub struct TaskRow {
     failures: u32,
     #[serde(skip)]
     age_ms: u64,
+    #[serde(skip)]
+    pub created_ms: u64,
 }
 
 impl TaskRow {
@@ -152,6 +160,8 @@ impl TaskRow {
         Self {
             id: task.id,
             name,
+            image: image::without_digest(&task.image).to_owned(),
+            created_ms: task.created_ms,
             node: hostname.to_owned(),
             state: state.to_owned(),
             since: rfc3339(status.since_ms),
@@ -185,12 +195,13 @@ impl View for TaskRow {
 }
 
 impl Row for TaskRow {
-    const HEADERS: &'static [&'static str] = &["ID", "NAME", "NODE", "STATE", "FOR", "MESSAGE"];
+    const HEADERS: &'static [&'static str] = &["ID", "NAME", "IMAGE", "NODE", "STATE", "FOR", "MESSAGE"];
 
     fn cells(&self, full_ids: bool) -> Vec<String> {
         vec![
             self.id(full_ids).to_owned(),
             self.name.clone(),
+            self.image.clone(),
             self.node.clone(),
             self.state.clone(),
             duration::age_ms(self.age_ms),

@@ -155,7 +155,7 @@ impl App {
             KeyCode::Char('/') => self.mode = Mode::Filter,
             KeyCode::Char('s') => {
                 let query = &mut self.page_mut().query;
-                query.order = query.order.next();
+                query.order = query.order.next(query.list);
             }
             KeyCode::Enter => self.open(),
             KeyCode::Esc => self.go_back(),
@@ -221,7 +221,8 @@ impl App {
     fn change_list(&mut self, by: usize) {
         let at = List::ALL.iter().position(|list| *list == self.tab()).unwrap_or_default();
         let list = List::ALL.into_iter().cycle().nth(at + by).unwrap_or_default();
-        let query = Query { list, order: self.list.query.order, ..Query::default() };
+        let order = Some(self.list.query.order).filter(|order| order.applies_to(list)).unwrap_or_default();
+        let query = Query { list, order, ..Query::default() };
         self.list = Page { query, ..Page::default() };
         self.opened = None;
         self.mode = Mode::List;

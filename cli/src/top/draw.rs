@@ -26,12 +26,14 @@ Up, Down, Page Up, Page Down, Home, End
 Enter              show the endpoints of a node, service or network, or an entry's details
 Esc                go back
 /                  filter by name, address, label or state; all words must match
-s                  sort by traffic, packets, drops or name; problems come first, except by name
+s                  sort by traffic, packets, drops, name, CPU or memory; problems come first, except by name
 q, Ctrl-C          quit
 
+CPU, MEMORY        usage of the tasks; 100% is one core, + lacks a task
+LIMIT              highest memory usage of a task, in percent of its limit
 IN/S, OUT/S        bytes per second that endpoints receive and send
 PACKETS, DROPS     packets per second, in both directions
--                  not known yet, or the node is not responding";
+-                  not known yet, or the node is not responding or too old";
 
 /// Color only repeats what the text says, so nothing is lost without it.
 #[derive(Debug, Clone, Copy)]

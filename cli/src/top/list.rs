@@ -7,6 +7,7 @@ use crate::render::overview::{
     Column, ColumnKind, EndpointEntry, Entry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry,
     column,
 };
+use crate::render::usage::Usage;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
@@ -29,6 +30,8 @@ pub enum Order {
     Packets,
     Drops,
     Name,
+    Cpu,
+    Memory,
 }
 
 /// Which entries of a list are shown.
@@ -81,6 +84,10 @@ impl List {
         }
     }
 
+    pub fn has_usage(self) -> bool {
+        matches!(self, Self::Nodes | Self::Services)
+    }
+
     /// True if its entries have traffic, and so can be sorted.
     pub fn has_traffic(self) -> bool {
         matches!(self, Self::Nodes | Self::Services | Self::Networks | Self::Endpoints)
@@ -88,12 +95,18 @@ impl List {
 }
 
 impl Order {
-    pub fn next(self) -> Self {
+    pub fn applies_to(self, list: List) -> bool {
+        list.has_usage() || !matches!(self, Self::Cpu | Self::Memory)
+    }
+
+    pub fn next(self, list: List) -> Self {
         match self {
             Self::Traffic => Self::Packets,
             Self::Packets => Self::Drops,
             Self::Drops => Self::Name,
-            Self::Name => Self::Traffic,
+            Self::Name if list.has_usage() => Self::Cpu,
+            Self::Cpu => Self::Memory,
+            Self::Name | Self::Memory => Self::Traffic,
         }
     }
 
@@ -103,15 +116,20 @@ impl Order {
             Self::Packets => "packets",
             Self::Drops => "drops",
             Self::Name => "name",
+            Self::Cpu => "CPU",
+            Self::Memory => "memory",
         }
     }
 
-    fn key(self, rate: Option<Rate>) -> Option<u64> {
+    fn key(self, item: Item<'_>) -> Option<u64> {
+        let rate = item.per_second();
         match self {
             Self::Traffic => rate.map(Rate::bytes),
             Self::Packets => rate.map(Rate::packets),
             Self::Drops => rate.map(|rate| rate.dropped),
             Self::Name => None,
+            Self::Cpu => item.usage()?.cpu_percent.map(|percent| (percent * 100.0) as u64),
+            Self::Memory => item.usage()?.memory_bytes,
         }
     }
 }
@@ -142,7 +160,7 @@ impl Query {
         }
         // The overview is already sorted by name, its problems by severity and its events by time.
         if self.list.has_traffic() && self.order != Order::Name {
-            items.sort_by_key(|item| (item.condition(), Reverse(self.order.key(item.per_second()))));
+            items.sort_by_key(|item| (item.condition(), Reverse(self.order.key(*item))));
         }
         items
     }
@@ -198,6 +216,14 @@ impl<'a> Item<'a> {
             Self::Network(network) => network.per_second,
             Self::Endpoint(endpoint) => endpoint.per_second,
             Self::Problem(_) | Self::Event(_) => None,
+        }
+    }
+
+    fn usage(self) -> Option<&'a Usage> {
+        match self {
+            Self::Node(node) => Some(&node.usage),
+            Self::Service(service) => Some(&service.usage),
+            Self::Network(_) | Self::Endpoint(_) | Self::Problem(_) | Self::Event(_) => None,
         }
     }
 

@@ -1,4 +1,4 @@
-//! `top`: the cluster with its traffic, live in a terminal, or printed once.
+//! `top`: the cluster with its traffic, CPU and memory usage, live in a terminal, or printed once.
 
 mod app;
 mod draw;
@@ -12,7 +12,7 @@ use crate::args::top::TopArgs;
 use crate::client::{STALE_WARNING, Target};
 use crate::error::CliError;
 use crate::error::exit::INTERRUPTED;
-use crate::live::{Follower, INTERVAL, Link, Model, SharedModel, TrafficReader};
+use crate::live::{Follower, INTERVAL, Link, Model, SharedModel, TrafficReader, poll_usage, read_usage};
 use crate::render::Printer;
 use crate::render::overview::OverviewObject;
 use crate::signals::Signals;
@@ -23,6 +23,7 @@ use overview::overview;
 use ratatui::crossterm::event::Event;
 use std::io::IsTerminal;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use terminal::{Screen, read_events};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -41,9 +42,11 @@ pub async fn run(target: &Target, args: &TopArgs) -> Result<(), CliError> {
     if !is_live {
         return print(&printer.object(snapshot(&model).await)?);
     }
+    let shows_usage = AtomicBool::new(true);
     tokio::select! {
         never = follower.run(target) => match never {},
-        ended = show(&model) => ended,
+        never = poll_usage(&model, || shows_usage.load(Ordering::Relaxed)) => match never {},
+        ended = show(&model, &shows_usage) => ended,
     }
 }
 
@@ -52,7 +55,8 @@ async fn snapshot(model: &SharedModel) -> OverviewObject {
     let (mut traffic, mut app) = (TrafficReader::default(), App::default());
     refresh(&mut app, model, &mut traffic);
     if let Some(client) = model.client() {
-        traffic.read_twice(&client, &app.nodes_with_traffic()).await;
+        let nodes = app.nodes_with_traffic();
+        tokio::join!(traffic.read_twice(&client, &nodes), read_usage(model));
     }
     refresh(&mut app, model, &mut traffic);
     if app.link == Link::Stale {
@@ -69,7 +73,7 @@ fn refresh(app: &mut App, model: &SharedModel, traffic: &mut TrafficReader) {
 }
 
 /// Returns when the user quits.
-async fn show(model: &SharedModel) -> Result<(), CliError> {
+async fn show(model: &SharedModel, shows_usage: &AtomicBool) -> Result<(), CliError> {
     let theme = Theme { has_colour: std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) };
     let (mut app, mut traffic, mut changes) = (App::default(), TrafficReader::default(), model.watch());
     let mut signals = Signals::catch()?;
@@ -80,6 +84,7 @@ async fn show(model: &SharedModel) -> Result<(), CliError> {
     let (mut is_outdated, mut refreshed) = (false, Instant::now());
     loop {
         screen.draw(|frame| draw(frame, &mut app, theme))?;
+        shows_usage.store(app.page().query.list.has_usage(), Ordering::Relaxed);
         let mut needs_redraw = false;
         while !needs_redraw {
             tokio::select! {

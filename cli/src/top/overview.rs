@@ -23,14 +23,15 @@ pub fn overview(model: &Model, rates: &Rates) -> OverviewObject {
     for task in model.tasks.values() {
         hosts.entry(&task.service).or_default().insert(&task.node);
     }
-    let mut nodes: Vec<NodeEntry> = model.nodes.values().map(|node| node_entry(node, &of_nodes)).collect();
+    let mut nodes: Vec<NodeEntry> =
+        model.nodes.values().map(|node| node_entry(node, model, &of_nodes)).collect();
     nodes.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
     let mut networks: Vec<NetworkEntry> =
         model.networks.values().map(|network| network_entry(network, &of_networks)).collect();
     networks.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
     let service = |service: &v1::Service| {
         let nodes = hosts.get(service.id.as_str()).map_or(0, BTreeSet::len);
-        service_entry(service, nodes, &of_services)
+        service_entry(service, model, nodes, &of_services)
     };
     let mut services: Vec<ServiceEntry> = model.services.iter().map(service).collect();
     services.sort_by(|a, b| natural(&a.name, &b.name));
@@ -104,7 +105,7 @@ fn endpoint_entry(endpoint: &v1::Endpoint, model: &Model, rates: &Rates) -> Endp
     }
 }
 
-fn node_entry(node: &v1::Node, sums: &HashMap<&str, Sum<'_>>) -> NodeEntry {
+fn node_entry(node: &v1::Node, model: &Model, sums: &HashMap<&str, Sum<'_>>) -> NodeEntry {
     let sum = sums.get(node.id.as_str());
     let role = match node.manager.as_ref().map(|manager| words::reachability(manager.reachability)) {
         Some("leader") => "leader",
@@ -121,11 +122,17 @@ fn node_entry(node: &v1::Node, sums: &HashMap<&str, Sum<'_>>) -> NodeEntry {
         problems: node.findings.len(),
         endpoints: sum.map_or(0, |sum| sum.endpoints),
         per_second: total_rate(sum),
+        usage: model.usage.get(&node.id).cloned().unwrap_or_default(),
         labels: labels.collect::<Vec<_>>().join(" "),
     }
 }
 
-fn service_entry(service: &v1::Service, nodes: usize, sums: &HashMap<&str, Sum<'_>>) -> ServiceEntry {
+fn service_entry(
+    service: &v1::Service,
+    model: &Model,
+    nodes: usize,
+    sums: &HashMap<&str, Sum<'_>>,
+) -> ServiceEntry {
     let sum = sums.get(service.id.as_str());
     let row = ServiceRow::new(service.clone());
     ServiceEntry {
@@ -136,6 +143,7 @@ fn service_entry(service: &v1::Service, nodes: usize, sums: &HashMap<&str, Sum<'
         is_job: row.is_job(),
         nodes,
         per_second: total_rate(sum),
+        usage: model.usage.get(&service.id).cloned().unwrap_or_default(),
         name: row.name,
         image: row.image,
     }

@@ -84,6 +84,18 @@ fn app(nodes: usize, networks: usize, endpoints: usize) -> App {
     };
     if nodes == 3 {
         model.set_services(vec![service("web", 2), service("mail", 1)], vec![task(0), task(1)]);
+        let usage = Some(v1::Usage {
+            nano_cpus: 1_500_000_000,
+            memory_bytes: Some(3 << 20),
+            memory_limit_bytes: Some(4 << 20),
+            ..Default::default()
+        });
+        model.set_usage(&[v1::TaskStats {
+            service: "web-id".into(),
+            node: "node0".into(),
+            usage,
+            ..Default::default()
+        }]);
     }
     for second in 1..=3 {
         let attributes = [("node".to_owned(), "h1".to_owned())].into();
@@ -251,10 +263,21 @@ fn services_with_too_few_containers_come_first_and_open_to_their_endpoints() {
     let shown = screen(&mut app, (80, 24), false);
     let lines: Vec<Vec<&str>> =
         shown.lines().skip(4).take(2).map(|line| line.split_whitespace().collect()).collect();
-    assert_eq!(lines[0][..5], ["mail", "1/2", "0", "web:1", "0"], "{shown}");
-    assert_eq!(lines[1][..5], ["web", "2/2", "2", "web:1", "1.0k"], "{shown}");
+    assert_eq!(lines[0][..8], ["mail", "1/2", "0", "web:1", "-", "-", "-", "0"], "{shown}");
+    assert_eq!(lines[1][..8], ["web", "2/2", "2", "web:1", "150.0%", "3MiB", "75%", "1.0k"], "{shown}");
     press(&mut app, &[KeyCode::Down, KeyCode::Enter]);
     assert_eq!(names(&screen(&mut app, (80, 24), true)).len(), 2);
+}
+
+#[test]
+fn only_lists_with_usage_are_sorted_by_it() {
+    let mut app = app(3, 2, 6);
+    write(&mut app, "sssss");
+    let shown = screen(&mut app, (120, 24), true);
+    assert!(shown.contains("by memory") && shown.contains("3MiB"), "{shown}");
+    assert_eq!(names(&shown), ["h3", "h1", "h2"]);
+    press(&mut app, &[KeyCode::Tab, KeyCode::Tab]);
+    assert!(screen(&mut app, (120, 24), true).contains("by traffic"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod site;
 use crate::args::ui::UiArgs;
 use crate::client::Target;
 use crate::error::CliError;
-use crate::live::{Follower, INTERVAL, Model, Rates, SharedModel, Traffic, TrafficReader};
+use crate::live::{Follower, INTERVAL, Model, Rates, SharedModel, Traffic, TrafficReader, poll_usage};
 use crate::stdio::print;
 use site::Site;
 use std::collections::BTreeSet;
@@ -29,6 +29,7 @@ pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
     tokio::select! {
         never = follower.run(target) => match never {},
         never = site.serve() => match never {},
+        never = poll_usage(&model, || model.has_subscribers()) => match never {},
         never = read_traffic(&model) => match never {},
     }
 }

@@ -37,7 +37,7 @@ const MAX_REQUEST_BYTES: usize = 8192;
 const HTML: &str = "text/html; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 /// Name, content type and content of each file.
-const FILES: [(&str, &str, &str); 9] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("", HTML, include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
@@ -47,6 +47,7 @@ const FILES: [(&str, &str, &str); 9] = [
     ("dom.js", JAVASCRIPT, include_str!("page/dom.js")),
     ("layout.js", JAVASCRIPT, include_str!("page/layout.js")),
     ("map.js", JAVASCRIPT, include_str!("page/map.js")),
+    ("services.js", JAVASCRIPT, include_str!("page/services.js")),
 ];
 const FORWARDING_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='0; url=./'><link rel=icon href=icon.svg>\
                              <title>swarmctl</title><a href=./>Show the cluster</a>";

@@ -10,7 +10,7 @@ use swarm_model::is_same_text;
 type Filters = [(String, String)];
 
 pub const NODE_KEYS: [&str; 5] = ["id", "name", "role", "label", "membership"];
-pub const EVENT_KEYS: [&str; 6] = ["type", "event", "id", "name", "node", "network"];
+pub const EVENT_KEYS: [&str; 7] = ["type", "event", "id", "name", "node", "network", "service"];
 pub const NETWORK_KEYS: [&str; 5] = ["id", "name", "driver", "scope", "label"];
 
 /// Rejects keys that are not in `known`. Called before any request is sent.
@@ -57,8 +57,10 @@ pub fn check_event_values(filters: &Filters) -> Result<(), CliError> {
         "no-leader",
         "begin",
         "end",
+        "fail",
+        "oom",
     ];
-    let types = &["node", "network", "endpoint", "service", "secret", "config", "cluster", "finding"];
+    let types = &["node", "network", "endpoint", "service", "task", "secret", "config", "cluster", "finding"];
     let allowed: [(&str, &[&str]); 2] = [("type", types), ("event", actions)];
     check_values("event", filters, &allowed)
 }
@@ -99,7 +101,7 @@ pub fn network(row: &NetworkRow, filters: &Filters) -> bool {
     })
 }
 
-/// The filters `node` and `network` match events of the node or network itself, by name or id, and events of the endpoints on it, by name.
+/// The filters `node`, `network` and `service` match events of the object itself, by name or id, and events of its endpoints and tasks, by name.
 pub fn event(row: &EventObject, filters: &Filters) -> bool {
     let concerns = |kind: &str, value: &str| match row.kind == kind {
         true => row.name.eq_ignore_ascii_case(value) || row.id.starts_with(value),
@@ -110,7 +112,7 @@ pub fn event(row: &EventObject, filters: &Filters) -> bool {
         "event" => row.action == value,
         "id" => row.id.starts_with(value),
         "name" => contains(&row.name, value),
-        "node" | "network" => concerns(key, value),
+        "node" | "network" | "service" => concerns(key, value),
         _ => false,
     })
 }

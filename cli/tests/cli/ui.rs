@@ -276,12 +276,14 @@ async fn page_works_in_a_browser() {
     // The address is opened from another page, as happens with a terminal that runs in the browser.
     browser.open(&format!("data:text/html,<body onload='location.href = {:?}'>", page.address)).await;
     browser.wait_for_navigation("/").await;
+    services(&mut browser).await;
+    browser.value("document.querySelector('#topology-title').click()").await;
     browser.until("document.querySelectorAll('.row.host').length == 3").await;
     // A rate appears after two readings of the counters.
     browser.until("document.querySelector('.host .rate').textContent.endsWith('/s')").await;
     browser.picture("three-hosts").await;
 
-    // On a phone, names may be shortened, but addresses are whole.
+    // On a phone, addresses are whole.
     daemon.change(|now| now.nodes[1].addr = "2001:db8:aaaa:bbbb::100:2377".into(), None);
     browser.resize(400, 900).await;
     browser.until("document.querySelector('#map').textContent.includes('bbbb::100')").await;
@@ -297,16 +299,8 @@ async fn page_works_in_a_browser() {
         .await;
     assert_eq!(browser.value("document.images.length").await, 0);
 
-    // The service that lacks a container comes first, and says why.
-    browser
-        .until("document.querySelector('#services li.risk:first-child').textContent == 'shop_web 1/2'")
-        .await;
-    browser.value("document.querySelector('#services a').click()").await;
-    browser
-        .until("document.querySelector('#details').textContent.includes('non-zero exit (3): no licence')")
-        .await;
-    browser.picture("service").await;
-    browser.press("Escape").await;
+    let is_cut = "[...document.querySelectorAll('.cell b')].some(b => b.scrollWidth > b.clientWidth)";
+    assert_eq!(browser.value(is_cut).await, false, "a name is cut");
 
     keyboard(&mut browser).await;
     browser.prefer("dark").await;
@@ -340,6 +334,22 @@ async fn page_works_in_a_browser() {
     browser.until("document.querySelector('#trouble').hidden").await;
     assert_eq!(browser.complaints(), Vec::<String>::new());
     browser.close().await;
+}
+
+/// The page opens on the services. The one that lacks a container comes first, and says why.
+async fn services(browser: &mut Browser) {
+    let cells = "[...document.querySelectorAll('#services:not([hidden]) .stack + .risk > *')]";
+    browser
+        .until(&format!(
+            "{cells}.map(cell => cell.innerText).join() == 'shop_web,1/2,–,–,host1\\nn2 is down,'"
+        ))
+        .await;
+    browser.value("document.querySelector('#services a').click()").await;
+    browser
+        .until("document.querySelector('#details').textContent.includes('non-zero exit (3): no licence')")
+        .await;
+    browser.picture("service").await;
+    browser.press("Escape").await;
 }
 
 /// Searches, opens what was found, and goes back, without a mouse.

@@ -105,8 +105,6 @@ struct ServiceDrain<'a> {
     view: ServiceView<'a>,
     node: &'a Node,
     waiting: BTreeMap<SlotId, Waiting>,
-    /// True if tasks that keep failing use up the service's `parallelism`.
-    is_held_up: bool,
 }
 
 impl<'a> ServiceDrain<'a> {
@@ -115,10 +113,7 @@ impl<'a> ServiceDrain<'a> {
             .into_iter()
             .filter_map(|entry| Some((entry.slot?, entry)))
             .collect();
-        let failing = view.wanted.iter().filter(|slot| slot.live().any(keeps_failing)).count();
-        let spec = &view.service.spec;
-        let is_held_up = !spec.mode.is_job() && (1..=failing).contains(&(spec.update.parallelism as usize));
-        Self { view, node, waiting, is_held_up }
+        Self { view, node, waiting }
     }
 
     /// `None` if the drain does not affect the slot.
@@ -159,9 +154,6 @@ impl<'a> ServiceDrain<'a> {
         let new = elsewhere.max_by_key(|task| (task.is_running(), task.created_ms));
         match (old, new.map(|new| self.start_progress(slot, new))) {
             (None, None) => self.placement_progress(slot),
-            (Some(old), None) if old.wanted && self.is_held_up => {
-                (DrainPhase::Stuck, "waiting for other tasks of the service, which keep failing".into())
-            }
             (Some(old), Some(start))
                 if start.0 != DrainPhase::Done && (old.wanted || self.view.is_lost(old)) =>
             {

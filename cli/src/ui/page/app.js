@@ -1,13 +1,14 @@
 // Connects the stream from `swarmctl ui`, the user's input and the parts of the page.
 
-import { Cluster, byName, hostname, shortage } from './cluster.js';
+import { Cluster, byName } from './cluster.js';
 import { details, eventLine, problem, quorum } from './details.js';
 import { count, h, perSecond, plain, show } from './dom.js';
 import { HostMap } from './map.js';
+import { serviceTable } from './services.js';
 
 const find = selector => document.querySelector(selector);
 const cluster = new Cluster();
-const view = { search: '', group: '', names: null, toggled: new Set() };
+const view = { tab: null, search: '', group: '', names: null, toggled: new Set() };
 const map = new HostMap(find('#map'), title => {
   if (view.toggled.has(title)) view.toggled.delete(title);
   else view.toggled.add(title);
@@ -21,9 +22,8 @@ function draw() {
   drawLink();
   drawVitals();
   drawProblems();
-  drawServices();
   drawGroups();
-  drawMap();
+  drawTab();
   drawDetails();
 }
 
@@ -52,6 +52,7 @@ function drawVitals() {
   const vital = (name, value, severity, title) => h('div', { class: severity, title }, h('dt', {}, name), h('dd', {}, value));
   show(find('#vitals'),
     vital('Hosts', hosts),
+    vital('Services', cluster.services.size),
     vital('Networks', cluster.networks.size),
     vital('Endpoints', cluster.endpoints.size),
     vital('Traffic', perSecond(cluster.trafficWhere(() => true)[0])),
@@ -68,18 +69,15 @@ function drawProblems() {
   document.title = plain(`${findings.length ? `(${findings.length}) ` : ''}${cluster.source || 'Swarm'}`);
 }
 
-// Services with missing replicas come first.
-function drawServices() {
-  const rank = service => ({ broken: 0, risk: 1 }[shortage(service)] ?? 2);
-  const services = [...cluster.services.values()].sort((a, b) => rank(a) - rank(b));
-  find('#services').hidden = !services.length;
-  show(find('#services ul'), services.map(service => {
-    const { ID, Name, Mode, Running, Completed, Wanted } = service;
-    const href = `#service/${ID}`;
-    const current = href === location.hash ? 'true' : null;
-    const number = Mode.endsWith('job') ? `${Completed}/${Wanted} completed` : `${Running}/${Wanted}`;
-    return h('li', { class: shortage(service) }, h('a', { href, 'aria-current': current }, h('b', {}, Name), ' ', h('small', {}, number)));
-  }));
+// A cluster that is used only for its networks opens on the map.
+function drawTab() {
+  view.tab ??= cluster.services.size ? 'services' : 'topology';
+  for (const button of find('#tabs').children) {
+    button.setAttribute('aria-pressed', button.value === view.tab);
+    find(`#${button.value}`).hidden = button.value !== view.tab;
+  }
+  if (view.tab === 'services') show(find('#services table'), serviceTable(cluster, view.search));
+  else drawMap();
 }
 
 // Hosts can be grouped by each label that some of them have.
@@ -139,15 +137,20 @@ function receive(patch) {
 
 function listen() {
   const words = find('#words');
-  words.addEventListener('input', () => { view.search = words.value; drawMap(); });
-  find('#search').addEventListener('submit', event => { event.preventDefault(); map.focusFirst(); });
+  words.addEventListener('input', () => { view.search = words.value; drawTab(); });
+  find('#search').addEventListener('submit', event => {
+    event.preventDefault();
+    if (view.tab === 'topology') map.focusFirst();
+    else find('#services a')?.focus();
+  });
+  for (const button of find('#tabs').children) button.addEventListener('click', () => { view.tab = button.value; drawTab(); });
   find('#group').addEventListener('change', ({ target }) => { view.group = target.value; drawMap(); });
   find('#names').addEventListener('change', ({ target }) => {
     view.names = { names: true, counts: false }[target.value] ?? null;
     drawMap();
   });
-  addEventListener('hashchange', () => { drawServices(); drawMap(); drawDetails(); });
-  new ResizeObserver(() => cluster.info.Cluster && drawMap()).observe(find('#map'));
+  addEventListener('hashchange', () => { drawTab(); drawDetails(); });
+  new ResizeObserver(() => view.tab === 'topology' && drawMap()).observe(find('#map'));
   document.addEventListener('visibilitychange', connect);
   document.addEventListener('click', async ({ target }) => {
     if (!target.dataset?.copy) return;
@@ -168,7 +171,7 @@ function onKey(event) {
   else if (words.value) {
     words.value = '';
     view.search = '';
-    drawMap();
+    drawTab();
   }
 }
 

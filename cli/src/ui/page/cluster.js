@@ -24,6 +24,7 @@ export class Cluster {
     this.services = new Map();
     this.events = [];
     this.traffic = {};
+    this.usage = {};
   }
 
   apply(patch) {
@@ -37,6 +38,7 @@ export class Cluster {
     change(this.endpoints, patch.Endpoints);
     if (patch.Services) this.services = new Map(patch.Services.map(service => [service.ID, service]));
     this.traffic = patch.Traffic ?? this.traffic;
+    this.usage = patch.Usage ?? this.usage;
     this.events = [...this.events, ...patch.Events ?? []].slice(-KEPT_EVENTS);
   }
 

@@ -2,6 +2,7 @@
 
 import { byName, hostname } from './cluster.js';
 import { h, perSecond } from './dom.js';
+import { cpu, memory } from './services.js';
 
 const MAX_LISTED = 100;
 // Hosts that are named beside a problem.
@@ -58,6 +59,8 @@ export function details(cluster, place) {
 // Empty if there is no traffic.
 const traffic = ([received, sent]) => received + sent > 0 && `${perSecond(received)} in, ${perSecond(sent)} out`;
 
+const usageFacts = usage => [['CPU of tasks', cpu(usage)], ['Memory of tasks', memory(usage)], ['Not measured', usage?.Error]];
+
 const endpointLink = ([id, { Name, Addresses }], where) => h('a', { href: `#endpoint/${id}` }, h('b', {}, Name),
   h('small', {}, [Addresses[0]?.split('/')[0], where].filter(Boolean).join(' · ')));
 
@@ -77,6 +80,7 @@ function hostDetails(cluster, id, node) {
       ['Manager', manager?.filter(Boolean).join(': ')],
       ['Availability', Spec.Availability],
       ['Address', Status.Addr],
+      ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ NodeID }) => NodeID === id))],
       ['Data path', Status.DataPathAddr !== Status.Addr && Status.DataPathAddr],
       ['Gossip', [Liveness.Gossip, Liveness.RoundTrip].filter(Boolean).join(', ')],
@@ -138,11 +142,13 @@ function endpointDetails(cluster, id, endpoint) {
 
 function serviceDetails(cluster, id, service) {
   const { Name, Mode, Running, Wanted, Completed, Image, Update, Ports, Labels, Tasks } = service;
-  const task = ({ Name: name, Node, State, Message, Output }) => {
-    const why = State === 'running' ? null : [Message, Output].filter(Boolean).join(': ');
+  const task = ({ ID, Name: name, Node, State, Message, Output }) => {
+    const usage = cluster.usage[ID];
+    const why = State === 'running' ? usage?.Error : [Message, Output].filter(Boolean).join(': ');
     const link = h('a', { href: `#host/${cluster.idsByHostname.get(Node) ?? Node}` }, h('b', {}, name),
       h('small', {}, [Node, State].join(' · ')));
-    return why ? [link, h('p', { class: 'warning' }, why)] : link;
+    const amounts = cpu(usage) && h('small', {}, `CPU ${cpu(usage)} · memory ${memory(usage) ?? 'unknown'}`);
+    return [link, amounts, why && h('p', { class: 'warning' }, why)];
   };
   // The sandbox of a task has the task's id.
   const own = new Set(Tasks.map(({ ID }) => ID));
@@ -152,6 +158,7 @@ function serviceDetails(cluster, id, service) {
       ['Containers', Mode.endsWith('job') ? `${Completed} of ${Wanted} completed` : `${Running} of ${Wanted} running`],
       ['Mode', Mode],
       ['Image', Image],
+      ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
       ['Last update', Update],
       ['Published', Ports],
@@ -243,6 +250,8 @@ const SENTENCES = {
   'node remove': () => 'was removed from the cluster',
   'node trouble': ({ message }) => message,
   'node trouble-over': () => 'has recovered',
+  'task fail': ({ node, reason, exitCode }) => `failed on ${node}: ${[reason, exitCode && `code ${exitCode}`].filter(Boolean).join(' ') || 'unknown reason'}`,
+  'task oom': ({ node }) => `ran out of memory on ${node}`,
   'cluster leader': () => 'is the new leader',
   'cluster no-leader': () => 'The cluster has no leader; no changes are possible',
 };
@@ -250,7 +259,7 @@ const SENTENCES = {
 // Shows unknown events, too, with everything they say.
 export function eventLine({ Time, Type, Action, ID, Name, Attributes }) {
   const sentence = SENTENCES[`${Type} ${Action}`]?.(Attributes) ?? `${Type} ${Action}: ${changes(Attributes).join(', ')}`;
-  const isBad = Attributes['state.new'] === 'down' || ['trouble', 'no-leader'].includes(Action);
+  const isBad = Attributes['state.new'] === 'down' || ['trouble', 'no-leader', 'fail', 'oom'].includes(Action);
   const place = { node: 'host', network: 'network', endpoint: 'endpoint' }[Type];
   const name = place && Action !== 'remove' ? h('a', { href: `#${place}/${ID}` }, Name || ID) : Name && h('b', {}, Name);
   return h('li', { class: isBad && 'broken' }, when(Time), h('span', {}, name, ' ', sentence));

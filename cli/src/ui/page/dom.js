@@ -4,6 +4,7 @@
 const CONTROL = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
+const BINARY_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
 export const plain = text => String(text).replace(CONTROL, c => `\\u{${c.codePointAt(0).toString(16)}}`);
 
@@ -20,6 +21,13 @@ export function perSecond(bytes) {
   }
   const hasDecimal = unit > 0 && value < 10;
   return `${hasDecimal ? value.toFixed(1) : Math.round(value)} ${UNITS[unit]}/s`;
+}
+
+// `1.5 GiB`
+export function binarySize(bytes) {
+  const unit = Math.max(0, BINARY_UNITS.findLastIndex((_, index) => bytes >= 1024 ** index));
+  const value = bytes / 1024 ** unit;
+  return `${Number(value.toFixed(value < 100 ? 1 : 0))} ${BINARY_UNITS[unit]}`;
 }
 
 // An element with attributes and children. `null`, `undefined`, `false` and '' are left out.

@@ -16,8 +16,9 @@ const LETTER = 7.3;
 const NAMES = { column: 132, widest: 320, head: 46, row: 56, line: 20, margin: 22 };
 const COUNTS = { column: 38, widest: 38, head: 132, row: 28, line: 0, margin: 0 };
 const GROUP_HEIGHT = 30;
-// Narrower columns have no room for addresses.
-const ADDRESS_WIDTH = 200;
+// A column's padding, and the width that an address needs beside a name.
+const BESIDE_NAME = 30;
+const ADDRESS_WIDTH = 100;
 const PROBLEM_GROUP = 'Hosts with problems';
 
 // view: { search, group, names, toggled, width }. An empty `group` and `names: null` leave the choice to this file.
@@ -33,10 +34,10 @@ export function layout(cluster, view) {
   const columns = columnsOf(shown.networks, size, { hostWidth, width: view.width }, rows);
   return {
     names, size, rows, columns, unhealthy, hostWidth,
-    addresses: columns.every(({ width }) => width >= ADDRESS_WIDTH),
+    addresses: columns.every(({ width, nameWidth }) => width >= nameWidth + ADDRESS_WIDTH),
     hosts: shown.hosts.length,
     endpoints: shown.endpoints,
-    width: hostWidth + columns.length * (columns[0]?.width ?? 0),
+    width: columns.reduce((sum, { width }) => sum + width, hostWidth),
     height: size.head + (rows.at(-1)?.bottom ?? 0),
   };
 }
@@ -127,18 +128,28 @@ function sums(hosts) {
   return sums;
 }
 
-// Networks of users come first. Columns share the width if there is more than they need. Each knows its first and last host.
+// Networks of users come first. A column fits its longest name, and gets a share of the spare width. Each knows its first and last host.
 function columnsOf(networks, size, { hostWidth, width }, rows) {
   networks.sort(([, a], [, b]) => a.Ingress - b.Ingress || byName(a.Name, b.Name));
-  const share = Math.floor((width - hostWidth) / Math.max(1, networks.length));
-  const each = Math.min(size.widest, Math.max(size.column, share));
+  const nameWidths = networks.map(([key, network]) => size === NAMES ? longestName(network, key, rows) * LETTER + BESIDE_NAME : 0);
+  const needed = nameWidths.map(nameWidth => Math.ceil(Math.max(size.column, nameWidth)));
+  const spare = Math.max(0, needed.reduce((rest, one) => rest - one, width - hostWidth));
+  const share = Math.min(size.widest - size.column, Math.floor(spare / networks.length));
   const lines = new Map();
   for (const row of rows) {
     for (const network of row.cells.keys()) lines.set(network, { first: lines.get(network)?.first ?? row, last: row });
   }
+  let right = hostWidth;
   return networks.map(([key, network], index) => {
-    return { key, network, index, left: hostWidth + index * each, width: each, ...lines.get(key) };
+    const left = right;
+    right += needed[index] + share;
+    return { key, network, index, left, width: right - left, nameWidth: nameWidths[index], ...lines.get(key) };
   });
+}
+
+function longestName(network, key, rows) {
+  const endpoints = rows.filter(row => row.kind === 'host').flatMap(row => row.cells.get(key) ?? []);
+  return endpoints.reduce((longest, { endpoint }) => Math.max(longest, endpoint.Name.length), network.Name.length);
 }
 
 // What a cell shows with names: its endpoints, and how many there are beyond the last one.

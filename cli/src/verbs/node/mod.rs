@@ -1,5 +1,6 @@
 //! Commands about nodes.
 
+mod drain;
 mod inspect;
 mod ls;
 mod ps;

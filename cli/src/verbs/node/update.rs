@@ -1,22 +1,57 @@
 //! `node update`: changes the availability, labels or role of a node.
 
+use super::drain::Drain;
 use super::resolve;
 use crate::args::node::NodeUpdateArgs;
 use crate::args::swarm::AvailabilityArg;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::{CliError, list_help};
+use crate::error::{CliError, exit, list_help};
 use crate::render::words::changed;
 use crate::stdio::{print, say};
+use std::time::Duration;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> {
+    check(&args)?;
+    let client = Client::connect(target).await?;
+    let reference = resolve(&client, &args.node).await?;
+    if args.availability != Some(AvailabilityArg::Drain) {
+        return update(&client, reference, args).await;
+    }
+    let drain = match Drain::read(&client, &reference).await {
+        Ok(drain) => drain,
+        Err(error) if args.wait || args.dry_run || error.exit_code() == exit::UNAVAILABLE => {
+            return Err(error);
+        }
+        // An older manager can drain a node, but not report on it.
+        Err(_) => return update(&client, reference, args).await,
+    };
+    drain.warn_about_volumes();
+    if args.dry_run {
+        return drain.print_tasks();
+    }
+    let (waits, timeout) = (args.wait, args.timeout.map(Duration::from_millis));
+    update(&client, reference, args).await?;
+    if waits { drain.wait(&client, timeout).await } else { Ok(()) }
+}
+
+fn check(args: &NodeUpdateArgs) -> Result<(), CliError> {
+    if (args.wait || args.dry_run) && args.availability != Some(AvailabilityArg::Drain) {
+        return Err(CliError::Usage("`--wait` and `--dry-run` need `--availability drain`".into()));
+    }
+    if args.timeout == Some(0) {
+        return Err(CliError::Usage("`--timeout` must be longer than 0".into()));
+    }
     if args.changes_nothing() {
         return Err(CliError::Usage("nothing to change".into())
             .with_help("use `--availability`, `--label-add`, `--label-rm` or `--role`"));
     }
-    let client = Client::connect(target).await?;
+    Ok(())
+}
+
+async fn update(client: &Client, reference: String, args: NodeUpdateArgs) -> Result<(), CliError> {
     let request = v1::UpdateNodeRequest {
-        reference: resolve(&client, &args.node).await?,
+        reference,
         role: args.role.map_or(v1::Role::Unspecified, Into::into).into(),
         availability: args.availability.map_or(v1::Availability::Unspecified, Into::into).into(),
         labels_add: args.label_add.into_iter().collect(),
@@ -32,12 +67,11 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
     if args.availability.is_some_and(|availability| availability != AvailabilityArg::Active) {
         warn_about_remaining_endpoints(&response.endpoints);
     }
-    if args.availability == Some(AvailabilityArg::Drain) && response.tasks > 0 {
+    if args.availability == Some(AvailabilityArg::Drain) && response.tasks > 0 && !args.wait {
         let what =
             if response.tasks == 1 { "1 task".to_owned() } else { format!("{} tasks", response.tasks) };
         say(&format!(
-            "{what} will be drained from this node; `docker ps` on {} shows those that still run",
-            node.hostname
+            "{what} will be drained from this node; repeat the command with `--wait` to follow the drain"
         ));
     }
     Ok(())

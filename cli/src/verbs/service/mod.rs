@@ -8,6 +8,7 @@ pub mod ps;
 mod rm;
 mod scale;
 pub mod secrets_and_configs;
+mod stats;
 pub mod stopping;
 mod update;
 pub mod wait;
@@ -25,6 +26,7 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Ls(args) => ls::run(target, args).await,
         ServiceCommand::Ps(args) => ps::run(target, args).await,
         ServiceCommand::Logs(args) => logs::run(target, args).await,
+        ServiceCommand::Stats(args) => stats::run(target, args).await,
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
         ServiceCommand::Update(args) => update::run(target, args).await,
         ServiceCommand::Rollback(args) => scale::rollback(target, args).await,

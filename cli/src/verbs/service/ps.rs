@@ -41,9 +41,14 @@ pub async fn print_tasks(
             TaskRow::new(task, &host, now_ms)
         }));
     }
-    rows.sort_by(|a, b| natural(&a.name, &b.name));
+    sort(&mut rows);
     let full_ids = false;
     print(&printer.rows(&rows, full_ids)?)
+}
+
+/// By slot, and within a slot the newest task first.
+fn sort(rows: &mut [TaskRow]) {
+    rows.sort_by(|a, b| natural(&a.name, &b.name).then(b.created_ms.cmp(&a.created_ms)));
 }
 
 fn state(task: &v1::Task) -> v1::TaskState {
@@ -74,6 +79,15 @@ pub async fn hosts(client: &Client) -> Result<BTreeMap<String, String>, CliError
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn newest_task_of_each_slot_comes_first() {
+        let row =
+            |(slot, created_ms)| TaskRow::new(v1::Task { slot, created_ms, ..Default::default() }, "h1", 0);
+        let mut rows = [(10, 9), (2, 5), (2, 7), (2, 6)].map(row);
+        sort(&mut rows);
+        assert_eq!(rows.map(|row| row.created_ms), [7, 6, 5, 9]);
+    }
 
     #[test]
     fn failed_task_is_listed_while_its_rollout_is_paused() {

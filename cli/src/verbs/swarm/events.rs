@@ -42,8 +42,8 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     Err(CliError::Unavailable("the manager closed the event stream".into()))
 }
 
-/// Adds a filter by name for each `node` or `network` filter that gives an id or `self`. Events of endpoints carry only the names
-/// of their node and network, so an id would not match them.
+/// Adds a filter by name for each `node`, `network` or `service` filter that gives an id or `self`. Events of endpoints and tasks carry
+/// only the names of these objects, so an id would not match them.
 async fn with_names(
     client: &Client,
     filters: Vec<(String, String)>,
@@ -68,6 +68,11 @@ async fn with_names(
                     call(client.control().list_networks(v1::ListNetworksRequest {})).await?.networks;
                 let matching = networks.into_iter().filter(|network| has_id_prefix(&network.id));
                 named.extend(matching.filter_map(|network| Some((key.clone(), network.spec?.name))));
+            }
+            "service" => {
+                let matching =
+                    client.services("").await?.into_iter().filter(|service| has_id_prefix(&service.id));
+                named.extend(matching.map(|service| (key.clone(), service.name)));
             }
             _ => {}
         }

@@ -1,0 +1,67 @@
+// Renders the table of stacks and their services, with CPU and memory usage.
+
+import { byName, folded, shortage } from './cluster.js';
+import { binarySize, count, h } from './dom.js';
+
+const STACK_LABEL = 'com.docker.stack.namespace';
+const COLUMNS = ['Service', 'Tasks', 'CPU', 'Memory', 'Hosts', 'Image and ports'];
+const MAX_HOSTS = 3;
+// In percent of a limit.
+const NEAR_LIMIT = 90;
+
+const stackOf = service => service.Labels[STACK_LABEL] ?? '';
+const hostsOf = service => [...new Set(service.Tasks.map(task => task.Node))].sort(byName);
+const rank = service => ({ broken: 0, risk: 1 }[shortage(service)] ?? 2);
+
+// The head and one body for each stack. Stacks and services with missing replicas come first.
+export function serviceTable(cluster, search) {
+  const words = folded(search).split(/\s+/).filter(Boolean);
+  const services = [...cluster.services.values()].filter(service => {
+    const text = folded([service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...hostsOf(service)].join('\n'));
+    return words.every(word => text.includes(word));
+  });
+  services.sort((a, b) => rank(a) - rank(b) || !stackOf(a) - !stackOf(b) || byName(a.Name, b.Name));
+  const stacks = new Map(services.map(service => [stackOf(service), []]));
+  for (const service of services) stacks.get(stackOf(service)).push(service);
+  const hint = words.length ? 'No service matches the search.' : 'No services yet. Deploy a stack with `swarmctl stack deploy`.';
+  return [
+    h('thead', {}, h('tr', {}, COLUMNS.map(title => h('th', { scope: 'col' }, title)))),
+    [...stacks].map(([stack, members]) => h('tbody', {},
+      h('tr', { class: 'stack' }, h('th', { scope: 'rowgroup', colspan: COLUMNS.length },
+        stack || 'Without a stack', ' ', h('small', {}, count(members.length, 'service')))),
+      members.map(service => row(service, cluster.usage[service.ID])))),
+    !services.length && h('tbody', {}, h('tr', {}, h('td', { colspan: COLUMNS.length }, hint))),
+  ];
+}
+
+function row(service, usage) {
+  const { ID, Name, Mode, Running, Completed, Wanted, Image, Ports, Update } = service;
+  const href = `#service/${ID}`;
+  const hosts = hostsOf(service);
+  const cpuShare = usage?.CPULimitPercent && 100 * usage.CPUPercent / usage.CPULimitPercent;
+  return h('tr', { class: shortage(service) },
+    h('th', { scope: 'row' }, h('a', { href, 'aria-current': href === location.hash ? 'true' : null }, Name)),
+    h('td', { class: 'number' }, Mode.endsWith('job') ? `${Completed}/${Wanted} completed` : `${Running}/${Wanted}`,
+      Update && Update !== 'completed' && h('small', {}, Update.replace('_', ' '))),
+    h('td', { class: 'number' }, cpu(usage) ?? '–', meter(cpuShare, 'CPU usage')),
+    h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
+    h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'host') : hosts.join(', '),
+      usage?.Error && h('small', { class: 'warning' }, usage.Error)),
+    h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', '))));
+}
+
+function meter(percent, name) {
+  if (!Number.isFinite(percent)) return null;
+  const value = Math.round(percent);
+  return h('meter', { value, max: 100, high: NEAR_LIMIT, title: `${name}: ${value}% of the limit` });
+}
+
+// `null` if the value is unknown. A total that lacks a task ends in `+`.
+function amount(value, limit, error, format) {
+  if (!Number.isFinite(value)) return null;
+  return error ? `${format(value)}+` : [value, limit].filter(Number.isFinite).map(format).join(' / ');
+}
+
+export const cpu = (usage = {}) => amount(usage.CPUPercent, usage.CPULimitPercent, usage.Error, value => `${Number(value.toFixed(1))}%`);
+
+export const memory = (usage = {}) => amount(usage.MemoryBytes, usage.MemoryLimitBytes, usage.Error, binarySize);
