@@ -19,7 +19,7 @@ FUZZ := target/tools/bin/cargo-fuzz
 FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_file netlink_reply gossip_frame machine_frame path_frame stack_file
 
 # They build without tonic and openraft, whose users take minutes to compile.
-CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-stack
+CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack
 
 .PHONY: help proto bpf build package demo quick lint check advisories test test-engines test-vm bench bench-vm chaos crash fuzz sim planted fmt packages bench-packages clean
 

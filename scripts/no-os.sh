@@ -21,5 +21,5 @@ fi
 
 # With --target, the flags apply to the crates, but not to their build scripts and procedural macros.
 RUSTFLAGS="--sysroot $bare" cargo check --locked --target "$target" \
-  -p swarm-model -p swarm-state -p swarm-overlay -p swarm-gossip -p swarm-health -p swarm-spec -p swarm-services -p swarm-planner
+  -p swarm-model -p swarm-state -p swarm-overlay -p swarm-gossip -p swarm-health -p swarm-spec -p swarm-services -p swarm-planner -p swarm-deployer
 echo "no-os: the crates in core/, except core/stack, build on core and alloc alone"

@@ -33,6 +33,8 @@ pub struct EngineVolume {
     pub driver: String,
     #[serde(deserialize_with = "null_as_default")]
     pub options: HashMap<String, String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub labels: HashMap<String, String>,
 }
 
 /// A container in a list.

@@ -334,6 +334,15 @@ impl Service {
         if version == self.version { Some(&self.spec) } else { self.earlier.get(&version) }
     }
 
+    /// The version that a requested rollback returns to: the last stable one, or the spec before the last change if the service has the
+    /// stable spec already.
+    pub fn rollback_target(&self) -> Option<&EarlierVersion> {
+        match &self.previous {
+            Some(stable) if stable.spec != self.spec => Some(stable),
+            previous => self.last_changed.as_ref().or(previous.as_ref()),
+        }
+    }
+
     /// True while its tasks get another version.
     pub fn is_in_update(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase.is_open())

@@ -31,10 +31,10 @@ mod work;
 
 pub use compare::{asks_for_stop_first, has_update_config, is_same_container, treats_success_differently};
 pub use container::{
-    ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, Host, RequestError,
-    SecretOrConfigContentsError, container_request, file_contents, task_name,
+    ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
+    RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
 };
-pub use document::{AcceptedService, DocumentError, FoundNetwork, read_service, with_host_ips};
+pub use document::{AcceptedService, DocumentError, FoundNetwork, parse_stored, read_service, with_host_ips};
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};

@@ -3,6 +3,7 @@
 //! A call is carried out only with a value of type [`Authorized`], which only this module makes.
 
 use crate::access::{Caller, CallingNode, Method};
+use swarm_deployer::StackScope;
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
 use swarm_proto::v1::question;
 use swarm_services::SpecView;
@@ -61,6 +62,7 @@ pub struct Authorized<R> {
     caller: Caller,
     method: Method,
     caller_role: CallerRole,
+    scope: StackScope,
     request: R,
 }
 
@@ -86,6 +88,10 @@ impl<R> Authorized<R> {
         }
     }
 
+    pub fn scope(&self) -> &StackScope {
+        &self.scope
+    }
+
     pub fn request(&self) -> &R {
         &self.request
     }
@@ -101,14 +107,15 @@ impl<R> Authorized<R> {
             caller: self.caller,
             method: self.method,
             caller_role: self.caller_role,
+            scope: self.scope,
             request: f(self.request),
         }
     }
 
     /// Separates the request from the permission to carry it out. [`Authorized::map`] joins them again.
     pub fn split(self) -> (Authorized<()>, R) {
-        let Self { caller, method, caller_role, request } = self;
-        (Authorized { caller, method, caller_role, request: () }, request)
+        let Self { caller, method, caller_role, scope, request } = self;
+        (Authorized { caller, method, caller_role, scope, request: () }, request)
     }
 
     pub fn try_map<T, E>(self, f: impl FnOnce(R) -> Result<T, E>) -> Result<Authorized<T>, E> {
@@ -121,7 +128,13 @@ impl<R> Authorized<R> {
 impl<R> Authorized<R> {
     /// For this manager's own actions: the leader's loops, creating a cluster.
     pub fn of_this_manager(me: CallingNode, request: R) -> Self {
-        Self { caller: Caller::Node(me), method: Method::Propose, caller_role: CallerRole::Manager, request }
+        Self {
+            caller: Caller::Node(me),
+            method: Method::Propose,
+            caller_role: CallerRole::Manager,
+            scope: StackScope::Cluster,
+            request,
+        }
     }
 }
 
@@ -152,7 +165,10 @@ pub enum Denied {
 pub fn permits(method: Method, caller_role: CallerRole) -> bool {
     use CallerRole::{Anonymous, LocalOperator, Manager, User, Worker};
     use Method::*;
-    use UserRole::{Admin, Operator, Viewer};
+    use UserRole::{Admin, Deployer, Operator, Viewer};
+    if caller_role == User(Deployer) {
+        return permits_deployer(method);
+    }
     match method {
         GetRootCa => match caller_role {
             Manager | Worker | Anonymous | User(_) => true,
@@ -207,6 +223,32 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             }
         }
     }
+}
+
+/// The handler of each of these methods limits what it reads to [`Authorized::scope`]. The leader checks the commands.
+fn permits_deployer(method: Method) -> bool {
+    use Method::*;
+    matches!(
+        method,
+        GetRootCa
+            | GetCluster
+            | ListNodes
+            | ListNetworks
+            | GetNetwork
+            | CreateNetwork
+            | RemoveNetwork
+            | ListServices
+            | ListTasks
+            | CreateService
+            | UpdateService
+            | RemoveService
+            | ListFiles
+            | CreateFile
+            | UpdateFile
+            | RemoveFile
+            | CheckChanges
+            | ResolveImage
+    )
 }
 
 /// Whether this kind of caller may promote and demote nodes.
@@ -300,9 +342,9 @@ pub fn authorize<R>(
     request: R,
     records: &impl CallerRecords,
 ) -> Result<Authorized<R>, Denied> {
-    let caller_role = caller_role(&caller, method, records)?;
+    let (caller_role, scope) = role_and_scope(&caller, method, records)?;
     if permits(method, caller_role) {
-        Ok(Authorized { caller, method, caller_role, request })
+        Ok(Authorized { caller, method, caller_role, scope, request })
     } else if caller_role == CallerRole::Anonymous {
         Err(Denied::NoCertificate { method })
     } else {
@@ -310,15 +352,19 @@ pub fn authorize<R>(
     }
 }
 
-fn caller_role(caller: &Caller, method: Method, records: &impl CallerRecords) -> Result<CallerRole, Denied> {
+fn role_and_scope(
+    caller: &Caller,
+    method: Method,
+    records: &impl CallerRecords,
+) -> Result<(CallerRole, StackScope), Denied> {
     match caller {
-        Caller::LocalOperator => Ok(CallerRole::LocalOperator),
-        Caller::Anonymous => Ok(CallerRole::Anonymous),
-        Caller::Node(identity) => node_role(identity, method, records),
+        Caller::LocalOperator => Ok((CallerRole::LocalOperator, StackScope::Cluster)),
+        Caller::Anonymous => Ok((CallerRole::Anonymous, StackScope::Cluster)),
+        Caller::Node(identity) => Ok((node_role(identity, method, records)?, StackScope::Cluster)),
         Caller::User(identity) => {
             check_cluster(identity.cluster, records)?;
             let user = records.user(identity.user).ok_or(Denied::NotAUser { user: identity.user })?;
-            Ok(CallerRole::User(user.role))
+            Ok((CallerRole::User(user.role), StackScope::of(user)))
         }
     }
 }

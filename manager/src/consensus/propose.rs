@@ -24,6 +24,9 @@ use tonic::{Code, Request, Status};
 /// and asking together take less than five seconds, even for a worker that tried another manager first.
 const PROPOSE_DEADLINE: Duration = Duration::from_millis(3_500);
 
+/// How often the leader checks a deployer's command while its stack keeps changing.
+const MAX_CHECKS: usize = 10;
+
 /// A command that the leader has committed and applied.
 #[derive(Debug, Clone)]
 pub struct Done {
@@ -178,22 +181,45 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command as the leader, once, with the current time. The reply may be a rejection.
+    /// Proposes a command as the leader, with the current time. The reply may be a rejection.
     pub async fn propose_as_leader(
         &self,
         permit: &Authorized<Command>,
         request: RequestId,
     ) -> Result<Done, LeaderProposeFailed> {
         self.check_level(permit.request())?;
-        // The text is checked here again, because managers of earlier releases forward commands without checking it.
-        let refused = self.replica.read(|state| match state.check_text(permit.request()) {
-            Ok(()) => None,
-            Err(refusal) => Some(Done { index: state.revision(), reply: Reply::Refused(refusal) }),
-        });
-        if let Some(done) = refused {
-            return Ok(done);
+        let mut done = self.check_and_commit(permit, request).await?;
+        for _ in 1..MAX_CHECKS {
+            if done.reply != Reply::Refused(Refusal::CheckOutdated) {
+                break;
+            }
+            done = self.check_and_commit(permit, request).await?;
         }
-        let entry = Entry { request: Some(request), now_ms: now_ms(), command: permit.request().clone() };
+        if let Reply::Refused(refusal) = done.reply {
+            done.reply = Reply::Refused(self.replica.read(|state| permit.scope().redact(state, refusal)));
+        }
+        Ok(done)
+    }
+
+    async fn check_and_commit(
+        &self,
+        permit: &Authorized<Command>,
+        request: RequestId,
+    ) -> Result<Done, LeaderProposeFailed> {
+        let command = permit.request().clone();
+        let checked = self.replica.read(|state| {
+            // The text is checked here again, because managers of earlier releases forward commands without checking it.
+            let admitted = state.check_text(&command).and_then(|()| permit.scope().admit(state, command));
+            admitted.map_err(|refusal| {
+                // A repeated request can fail the check because of its own effect.
+                let earlier = state.answered(&request, permit.request().verb());
+                Box::new(Done { index: state.revision(), reply: earlier.unwrap_or(Reply::Refused(refusal)) })
+            })
+        });
+        let entry = match checked {
+            Ok(command) => Entry { request: Some(request), now_ms: now_ms(), command },
+            Err(done) => return Ok(*done),
+        };
         let committed = self.raft.propose(entry.encode()?).await?;
         Ok(Done { index: committed.index, reply: Reply::decode(&committed.reply)? })
     }

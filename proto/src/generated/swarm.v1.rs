@@ -3263,7 +3263,7 @@ pub struct GetClusterResponse {
     /// what this manager knows without asking, as in ExamineResponse
     #[prost(message, repeated, tag = "8")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
-    /// if the caller is a deployer: its stack. It gets only this, `nodes` and the feature level
+    /// if the caller is a deployer: its stack. It gets no warnings, findings or endpoints
     #[prost(string, tag = "9")]
     pub deployer_stack: ::prost::alloc::string::String,
 }

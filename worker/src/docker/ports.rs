@@ -12,6 +12,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use swarm_health::EngineTrouble;
 use swarm_model::{Publication, PublishMode, PublishedPort};
+use swarm_services::TaskTemplate;
 
 /// For example `docker run --label swarm.publish=8080:80,53:53/udp`.
 pub(super) const LABEL: &str = "swarm.publish";
@@ -20,6 +21,9 @@ pub(super) const LABEL: &str = "swarm.publish";
 pub(super) async fn publish(host: &Arc<WorkerContext>, container: &ContainerDetails) {
     let error = match labelled_ports(container) {
         Ok(None) => return,
+        Ok(Some(_)) if is_from_task_image(host, container) => {
+            Some("an image cannot publish the ports of a service; use `ports` in the stack file".to_owned())
+        }
         Ok(Some(((addresses, container_names), ports))) => {
             sandbox::publish_container(host, &addresses, container_names, ports)
                 .await
@@ -32,6 +36,16 @@ pub(super) async fn publish(host: &Arc<WorkerContext>, container: &ContainerDeta
     let problem =
         error.map(|reason| EngineTrouble::LabelIgnored { label: LABEL.into(), container: name, reason });
     host.engine.set_container_trouble(&container.id, problem);
+}
+
+/// A container inherits the labels of its image, which managers cannot check against the ports that a deployer may publish.
+fn is_from_task_image(host: &WorkerContext, container: &ContainerDetails) -> bool {
+    let Some(task) = host.task_board.containers.task_of(&container.id) else { return false };
+    let template = host
+        .cluster
+        .assignments
+        .read(|assigned| TaskTemplate::parse(&assigned.tasks.get(&task)?.template).ok());
+    template.is_none_or(|template| !template.container.labels.contains_key(LABEL))
 }
 
 type LabelledPorts = ((Vec<IpAddr>, ContainerNames), Vec<PublishedPort>);

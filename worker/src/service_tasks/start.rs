@@ -13,9 +13,9 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform};
+use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL};
 use swarm_services::{
-    ContainerRequest, Host, OtherRegistry, TaskTemplate, check_task_login, container_request,
+    ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
 };
 
 /// After this time a starting container returns its permit, so that the next one can start.
@@ -66,6 +66,21 @@ fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), St
     Err(StartError::refused(format!("this node does not allow tasks that need host access: {fields}")))
 }
 
+async fn check_volumes(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<(), StartError> {
+    for volume in StackVolume::of_task(task, &this_host(host, docker)).map_err(StartError::refused)? {
+        if let Some(found) = docker.inspect_volume(&volume.name).await? {
+            volume
+                .check(found.labels.get(STACK_LABEL), &found.driver, !found.options.is_empty())
+                .map_err(StartError::refused)?;
+        }
+    }
+    Ok(())
+}
+
 /// Does the work that need not wait until the task's predecessor has stopped.
 pub(super) async fn prepare(
     host: &WorkerContext,
@@ -75,6 +90,7 @@ pub(super) async fn prepare(
     check_host_access(host, task)?;
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
     template.check_engine(docker.version()).map_err(StartError::refused)?;
+    check_volumes(host, docker, task).await?;
     fetch_images(host, docker, task).await
 }
 
@@ -170,18 +186,22 @@ async fn start_container(
     task: &AssignedTask,
     request: &ContainerRequest,
 ) -> Result<String, StartError> {
+    // Creating a container already copies files from the image into an empty volume.
+    check_volumes(host, docker, task).await?;
     let container = create(host, docker, task.id, request).await?;
     let starting = async {
+        // Somebody may have created the volume in between. Now the container keeps it from being replaced.
+        check_volumes(host, docker, task).await?;
         for (network, endpoint) in &request.more_networks {
             docker.connect_with(network, &container, endpoint).await?;
         }
         let _starting = Starting::new(host, &container, &task.endpoints);
-        docker.start_container(&container).await
+        docker.start_container(&container).await.map_err(StartError::from)
     };
     if let Err(e) = starting.await {
         // Otherwise the next attempt would find its name taken.
         docker.remove_container(&container).await?;
-        return Err(e.into());
+        return Err(e);
     }
     Ok(container)
 }

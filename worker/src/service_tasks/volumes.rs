@@ -24,7 +24,7 @@ pub(crate) async fn find_volumes(
     };
     let mut found = v1::FoundVolumes::default();
     for name in request.names {
-        if let Some(EngineVolume { driver, options }) =
+        if let Some(EngineVolume { driver, options, .. }) =
             docker.inspect_volume(&name).await.map_err(unavailable)?
         {
             let users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;

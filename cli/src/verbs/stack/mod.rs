@@ -7,6 +7,7 @@ mod ls;
 mod ps;
 mod read;
 mod rm;
+mod scope;
 
 use crate::args::stack::StackCommand;
 use crate::client::Target;

@@ -8,6 +8,7 @@ use crate::verbs::service::ps::print_tasks;
 
 pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
+    super::scope::check_stack(&client, &args.stack).await?;
     let services = client.services("").await?;
     let of_stack =
         services.iter().filter(|service| stack_of(&service.document).as_ref() == Some(&args.stack));

@@ -22,6 +22,7 @@ pub async fn run(target: &Target, args: StackRmArgs) -> Result<(), CliError> {
 }
 
 async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
+    super::scope::check_stack(client, stack).await?;
     let cluster = Cluster::read(client).await?;
     let services: Vec<&v1::Service> = cluster.services_of(stack).collect();
     let of_stack = |network: &&v1::Network| {

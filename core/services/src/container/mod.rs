@@ -7,12 +7,14 @@ mod file_contents;
 mod file_mounts;
 mod mounts;
 mod security;
+mod stack_volumes;
 
 pub use config::FieldError;
 pub(crate) use config::{container_config, driver_options, find_invalid_env};
 pub(crate) use engine::ContainerConfig;
 pub use file_contents::{FetchedContents, SecretOrConfigContentsError, file_contents};
 pub(crate) use security::seccomp_profile;
+pub use stack_volumes::{ForeignVolume, StackVolume};
 
 use crate::engine_run::{ENGINE_RUN_LABEL, EngineRun};
 use crate::placeholders::{Placeholders, TaskValues};

@@ -75,6 +75,7 @@ pub fn read_service(
         if gains_host_rights && is_same_container(previous.stored, &stored) {
             stored.has_host_rights = false;
         }
+        stored.checked_volumes = still_checked_volumes(&spec, &previous);
         keep_unchanged_text(&mut stored, spec, previous);
     }
     Ok(AcceptedService { spec: stored, warnings })
@@ -96,9 +97,20 @@ pub fn whole_document(stored: &StoredSpec) -> String {
 }
 
 /// Cannot fail for a spec that [`read_service`] has accepted, in any release: parsing only needs JSON objects.
-pub(crate) fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
+pub fn parse_stored(stored: &StoredSpec) -> ServiceSpec {
     let task = TaskTemplate::parse(&stored.template).unwrap_or_default();
     ServiceSpec { task, ..ServiceSpec::parse(&stored.document).unwrap_or_default() }
+}
+
+/// An admin's update does not approve the volumes that a deployer has chosen, unless it changes their options.
+fn still_checked_volumes(spec: &ServiceSpec, previous: &PreviousSpec<'_>) -> Vec<String> {
+    let is_unchanged = |source: &&String| {
+        let mut before = previous.parsed.task.container.mounts.iter().filter(|old| old.source == **source);
+        before.any(|old| {
+            spec.task.container.mounts.iter().any(|new| new.source == old.source && new.volume == old.volume)
+        })
+    };
+    previous.stored.checked_volumes.iter().filter(is_unchanged).cloned().collect()
 }
 
 /// Keeps the previous text of a part whose meaning is unchanged. Managers below feature level 10 compare the text, and would replace all

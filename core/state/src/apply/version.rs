@@ -26,13 +26,9 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
     Ok(Reply::Service { service: before.id, revision: step.index })
 }
 
-/// Returns to the last stable version, or to the spec before the last change if the service has the stable spec already. A second
-/// request undoes the first.
+/// A second request undoes the first.
 fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Refusal> {
-    let target = match &before.previous {
-        Some(stable) if stable.spec != before.spec => Some(stable),
-        previous => before.last_changed.as_ref().or(previous.as_ref()),
-    };
+    let target = before.rollback_target();
     let mut service =
         roll_back(step, before, target, "manually requested rollback", RolloutCause::Requested)?;
     capacity::check_replicas(step.state, &service.spec, Some(before))?;

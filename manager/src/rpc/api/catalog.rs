@@ -29,7 +29,7 @@ pub async fn read(
         }
         List::Tasks(request) => response.tasks = Some(task_list::list(ctx, &permit.map(|()| request))?),
         List::Nodes(reference) => response.nodes = node::list_records(ctx, reference.parse().ok()).await,
-        List::Networks(_) => response.networks = network::list(ctx).networks,
+        List::Networks(_) => response.networks = network::list(ctx, permit.scope()).networks,
     }
     Ok(response)
 }

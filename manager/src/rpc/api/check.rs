@@ -9,6 +9,7 @@ use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
+use swarm_deployer::StackScope;
 use swarm_model::HostRoutes;
 use swarm_proto::required;
 use swarm_proto::v1::{self, planned_change::Request};
@@ -20,6 +21,8 @@ use tonic::{Status, Streaming};
 
 /// Each check holds a copy of the state's indices, so only a few run at once, and none for long.
 static RUNNING_CHECKS: Semaphore = Semaphore::const_new(4);
+/// Deployers have their own limit, so that they cannot hold up an admin.
+static RUNNING_DEPLOYER_CHECKS: Semaphore = Semaphore::const_new(4);
 const DEADLINE: Duration = Duration::from_secs(100);
 /// Large enough for a plan that replaces every service, secret, config and network of a cluster.
 const MAX_CHANGES: usize = 50_000;
@@ -27,15 +30,17 @@ const MAX_CHANGES: usize = 50_000;
 /// The caller must have passed the read barrier, so that the copy includes everything committed before the request.
 pub async fn check_changes(
     ctx: &ManagerContext,
+    scope: &StackScope,
     mut changes: Streaming<v1::PlannedChange>,
 ) -> Result<v1::CheckChangesResponse, Status> {
     let check = async {
-        let _running = RUNNING_CHECKS.acquire().await;
+        let limit = if scope.grants().is_some() { &RUNNING_DEPLOYER_CHECKS } else { &RUNNING_CHECKS };
+        let _running = limit.acquire().await;
         let snapshot = ctx.replica.read(State::snapshot);
         let copied = spawn_blocking(|| State::from_snapshot(snapshot)).await;
         let state =
             copied.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot copy the state"))?;
-        let mut copy = StateCopy { state, routes: (ctx.host_routes)() };
+        let mut copy = StateCopy { state, scope: scope.clone(), routes: (ctx.host_routes)() };
         let mut results = Vec::new();
         while let Some(change) = changes.message().await? {
             if results.len() == MAX_CHANGES {
@@ -55,6 +60,7 @@ pub async fn check_changes(
 
 struct StateCopy {
     state: State,
+    scope: StackScope,
     routes: HostRoutes,
 }
 
@@ -68,7 +74,7 @@ impl StateCopy {
     }
 
     fn try_change(&mut self, change: v1::PlannedChange) -> Result<v1::ChangeResult, Status> {
-        let state = &self.state;
+        let (state, scope) = (&self.state, &self.scope);
         let mut result = v1::ChangeResult::default();
         let command = match required("request", change.request)? {
             Request::CreateNetwork(params) => {
@@ -83,28 +89,28 @@ impl StateCopy {
                 Command::CreateFile(secrets_and_configs::create_command(id, params)?)
             }
             Request::UpdateFile(params) => {
-                let before = secrets_and_configs::find(state, params.kind, &params.reference)?;
+                let before = secrets_and_configs::find(state, scope, params.kind, &params.reference)?;
                 let update = secrets_and_configs::update_command(&before, params)?;
                 result.has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
                 Command::UpdateFile(update)
             }
             Request::CreateService(params) => {
-                let (create, warnings) = service::create_command(state, &params)?;
+                let (create, warnings) = service::create_command(state, scope, &params)?;
                 result.warnings = warnings;
                 // The data of a service is its registry login.
                 result.has_new_data = create.spec.login.is_some();
                 Command::CreateService(Box::new(create))
             }
             Request::UpdateService(params) => {
-                let before = service::find(state, &params.reference)?;
-                let (update, warnings) = service::update_command(state, &before, &params)?;
+                let before = service::find(state, scope, &params.reference)?;
+                let (update, warnings) = service::update_command(state, scope, &before, &params)?;
                 result.warnings = warnings;
                 result.has_new_data = matches!(&update.change,
                     ServiceChange::To(spec) if spec.login.is_some() && spec.login != before.spec.login);
                 Command::UpdateService(Box::new(update))
             }
             Request::RemoveService(params) => {
-                let service = service::find(state, &params.reference)?.id;
+                let service = service::find(state, scope, &params.reference)?.id;
                 Command::RemoveService { service }
             }
         };
@@ -121,9 +127,10 @@ impl StateCopy {
             )));
         }
         self.state.check_text(&command).map_err(|e| refusal(&e))?;
+        let command = self.scope.admit(&self.state, command).map_err(|e| refusal(&e))?;
         let (index, entry) = (self.state.revision() + 1, Entry { request: None, now_ms: now_ms(), command });
         match apply(&mut self.state, index, &entry).reply {
-            Reply::Refused(reason) => Err(refusal(&reason)),
+            Reply::Refused(reason) => Err(refusal(&self.scope.redact(&self.state, reason))),
             _ => Ok(()),
         }
     }

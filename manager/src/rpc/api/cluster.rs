@@ -7,13 +7,14 @@ use crate::rpc::api::is_being_demoted;
 use crate::rpc::api::root::{exposure, rotation};
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
+use swarm_deployer::StackScope;
 use swarm_identity::{CaDigest, JoinToken, random};
 use swarm_model::{Cluster, Role};
 use swarm_proto::{enum_field, v1};
 use swarm_state::{Command, Reply, RotateJoinSecret};
 use tonic::Status;
 
-pub async fn get(ctx: &ManagerContext) -> Result<v1::GetClusterResponse, Status> {
+pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClusterResponse, Status> {
     let (quorum, mut warnings) = quorum_and_losses(&ctx.peers).await;
     if quorum.leader.is_none() && is_being_demoted(ctx) {
         let why = ctx.proposer.no_leader().await;
@@ -25,16 +26,27 @@ pub async fn get(ctx: &ManagerContext) -> Result<v1::GetClusterResponse, Status>
     ctx.replica.read(|state| {
         warnings.extend(state.cluster().and_then(exposure));
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        Ok(v1::GetClusterResponse {
+        let overview = v1::GetClusterResponse {
             cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),
             quorum: Some((&quorum).into()),
             nodes: count(state.nodes().len()),
-            networks: count(state.open_networks().count()),
+            networks: count(state.open_networks().filter(|network| scope.includes_network(network)).count()),
             endpoints: count(state.endpoints().len()),
             warnings,
             rotation: rotation(state),
             deployer_stack: String::new(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
+        };
+        Ok(match scope.grants() {
+            None => overview,
+            Some(grants) => v1::GetClusterResponse {
+                deployer_stack: grants.stack.clone(),
+                cluster: overview.cluster,
+                quorum: overview.quorum,
+                nodes: overview.nodes,
+                networks: overview.networks,
+                ..Default::default()
+            },
         })
     })
 }

@@ -2,6 +2,7 @@
 
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::{AskFailed, ask};
+use swarm_deployer::StackScope;
 use swarm_model::{Node, NodeId, NodeState, RegistryLogin, ServiceId};
 use swarm_proto::v1::{self, answer, question};
 use swarm_services::{check_login, login_for};
@@ -15,11 +16,12 @@ const MAX_OTHER_NODES: usize = 3;
 
 pub async fn resolve(
     ctx: &ManagerContext,
+    scope: &StackScope,
     request: v1::ResolveImageRequest,
 ) -> Result<v1::ImageResolution, Status> {
     let v1::ResolveImageRequest { image, registry_login, service } = request;
     let login = if registry_login.is_empty() {
-        ctx.replica.read(|state| stored_login(state, &service, &image))
+        ctx.replica.read(|state| stored_login(state, scope, &service, &image))
     } else {
         Some(RegistryLogin(registry_login))
     };
@@ -47,8 +49,10 @@ pub async fn resolve(
     Ok(v1::ImageResolution { error, ..Default::default() })
 }
 
-fn stored_login(state: &State, service: &str, image: &str) -> Option<RegistryLogin> {
-    let service = state.service(&service.parse::<ServiceId>().ok()?)?;
+fn stored_login(state: &State, scope: &StackScope, service: &str, image: &str) -> Option<RegistryLogin> {
+    let service = state
+        .service(&service.parse::<ServiceId>().ok()?)
+        .filter(|service| scope.includes(&service.stack))?;
     login_for(&service.spec, image).cloned()
 }
 

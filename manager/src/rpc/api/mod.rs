@@ -182,8 +182,8 @@ impl Freshness {
 impl Control for ControlService {
     /// Responds from this manager's view, even without a leader, because the caller may want to know why there is none.
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Answer<GetClusterResponse> {
-        self.admit(Method::GetCluster, request).await?;
-        cluster::get(&self.ctx).await.map(Response::new)
+        let permit = self.admit(Method::GetCluster, request).await?;
+        cluster::get(&self.ctx, permit.scope()).await.map(Response::new)
     }
 
     async fn get_join_token(&self, request: Request<GetJoinTokenRequest>) -> Answer<JoinTokenResponse> {
@@ -223,7 +223,10 @@ impl Control for ControlService {
     }
 
     async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
-        let (_, freshness) = self.admit_read(Method::ListNodes, request).await?;
+        let (permit, freshness) = self.admit_read(Method::ListNodes, request).await?;
+        if permit.scope().grants().is_some() {
+            return Ok(freshness.mark(self.ctx.replica.read(node::list_for_deployer)));
+        }
         Ok(freshness.mark(node::list(&self.ctx).await))
     }
 
@@ -265,13 +268,13 @@ impl Control for ControlService {
     }
 
     async fn list_networks(&self, request: Request<ListNetworksRequest>) -> Answer<ListNetworksResponse> {
-        let (_, freshness) = self.admit_read(Method::ListNetworks, request).await?;
-        Ok(freshness.mark(network::list(&self.ctx)))
+        let (permit, freshness) = self.admit_read(Method::ListNetworks, request).await?;
+        Ok(freshness.mark(network::list(&self.ctx, permit.scope())))
     }
 
     async fn get_network(&self, request: Request<GetNetworkRequest>) -> Answer<GetNetworkResponse> {
         let (permit, freshness) = self.admit_read(Method::GetNetwork, request).await?;
-        freshness.respond(network::get(&self.ctx, permit.request()))
+        freshness.respond(network::get(&self.ctx, permit.scope(), permit.request()))
     }
 
     async fn remove_network(&self, request: Request<RemoveNetworkRequest>) -> Answer<RemoveNetworkResponse> {
@@ -366,16 +369,16 @@ impl Control for ControlService {
     }
 
     async fn resolve_image(&self, request: Request<ResolveImageRequest>) -> Answer<ImageResolution> {
-        let (_, request) = self.admit(Method::ResolveImage, request).await?.split();
-        image::resolve(&self.ctx, request).await.map(Response::new)
+        let (permit, request) = self.admit(Method::ResolveImage, request).await?.split();
+        image::resolve(&self.ctx, permit.scope(), request).await.map(Response::new)
     }
 
     async fn check_changes(
         &self,
         request: Request<Streaming<PlannedChange>>,
     ) -> Answer<CheckChangesResponse> {
-        let (_, changes) = self.admit_fresh(Method::CheckChanges, request).await?.split();
-        check::check_changes(&self.ctx, changes).await.map(Response::new)
+        let (permit, changes) = self.admit_fresh(Method::CheckChanges, request).await?.split();
+        check::check_changes(&self.ctx, permit.scope(), changes).await.map(Response::new)
     }
 
     async fn create_file(&self, request: Request<CreateFileRequest>) -> Answer<CreateFileResponse> {
@@ -409,7 +412,7 @@ impl Control for ControlService {
 
     async fn list_files(&self, request: Request<ListFilesRequest>) -> Answer<ListFilesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListFiles, request).await?;
-        freshness.respond(secrets_and_configs::list(&self.ctx, permit.request()))
+        freshness.respond(secrets_and_configs::list(&self.ctx, permit.scope(), permit.request()))
     }
 
     async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {

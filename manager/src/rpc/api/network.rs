@@ -6,8 +6,9 @@ use crate::audit::AuditObject;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use ipnet::IpNet;
+use swarm_deployer::StackScope;
 use swarm_identity::random;
-use swarm_model::{HOST_NETWORKS, HostRoutes, NetworkId, NetworkSpec, Purpose, check_network_name};
+use swarm_model::{Endpoint, HOST_NETWORKS, HostRoutes, NetworkId, NetworkSpec, Purpose, check_network_name};
 use swarm_proto::{required, v1};
 use swarm_state::{Command, CreateNetwork, Refusal, Reply, State, Verb, routes_to_avoid};
 use tonic::Status;
@@ -47,18 +48,29 @@ pub fn create_command(
     Ok(CreateNetwork { id: random::new_id(), spec, avoid, is_ingress })
 }
 
-pub fn list(ctx: &ManagerContext) -> v1::ListNetworksResponse {
-    let networks = ctx.replica.read(|state| state.open_networks().map(Into::into).collect());
+pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListNetworksResponse {
+    let networks = ctx.replica.read(|state| {
+        state.open_networks().filter(|network| scope.includes_network(network)).map(Into::into).collect()
+    });
     v1::ListNetworksResponse { networks }
 }
 
-pub fn get(ctx: &ManagerContext, request: &v1::GetNetworkRequest) -> Result<v1::GetNetworkResponse, Status> {
+pub fn get(
+    ctx: &ManagerContext,
+    scope: &StackScope,
+    request: &v1::GetNetworkRequest,
+) -> Result<v1::GetNetworkResponse, Status> {
     ctx.replica.read(|state| {
-        let network = state.resolve_network(&request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        let network = scope.network(state, &request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        let sees_all = scope.grants().is_none();
+        let is_visible = |endpoint: &&Endpoint| {
+            sees_all
+                || state.task_with(endpoint).is_some_and(|task| scope.includes_service(state, &task.service))
+        };
         Ok(v1::GetNetworkResponse {
             network: Some(network.into()),
-            endpoints: state.endpoints_on(&network.id).map(Into::into).collect(),
-            peers: state.peers_on(&network.id).map(|peer| (&peer).into()).collect(),
+            endpoints: state.endpoints_on(&network.id).filter(is_visible).map(Into::into).collect(),
+            peers: state.peers_on(&network.id).filter(|_| sees_all).map(|peer| (&peer).into()).collect(),
         })
     })
 }
@@ -80,7 +92,7 @@ pub async fn remove(
     // one may be removing the network at this moment.
     let removal = ctx.replica.read(|state| match state.answered(&request, Verb::RemoveNetwork) {
         Some(reply) => removed(&reply).map(Removal::AlreadyDone),
-        None => find_removable(state, permit.request(), object).map(Removal::Propose),
+        None => find_removable(state, permit.scope(), permit.request(), object).map(Removal::Propose),
     });
     let network = match removal? {
         Removal::AlreadyDone(response) => return Ok(response),
@@ -99,10 +111,11 @@ enum Removal {
 /// Finds the network to remove, and passes it to the audit log.
 fn find_removable(
     state: &State,
+    scope: &StackScope,
     params: &v1::RemoveNetworkRequest,
     object: &AuditObject,
 ) -> Result<NetworkId, Status> {
-    let network = state.resolve_network(&params.reference, Purpose::Change).map_err(|e| refusal(&e))?;
+    let network = scope.network(state, &params.reference, Purpose::Change).map_err(|e| refusal(&e))?;
     let is_ingress = network.predefined;
     if is_ingress && !params.even_ingress {
         return Err(refusal(&Refusal::NetworkPredefined(network.name().clone())));

@@ -40,6 +40,24 @@ pub async fn list_records(ctx: &ManagerContext, id: Option<NodeId>) -> Vec<v1::N
     })
 }
 
+/// Only what a client needs to show where tasks run, and to wait for them.
+pub fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
+    let outline = |node: v1::Node| v1::Node {
+        id: node.id,
+        hostname: node.hostname,
+        role: node.role,
+        availability: node.availability,
+        features: node.features,
+        status: node.status.map(|status| v1::NodeStatus { state: status.state, ..Default::default() }),
+        engine: node.engine.map(|engine| v1::Engine { is_away: engine.is_away, ..Default::default() }),
+        ..Default::default()
+    };
+    v1::ListNodesResponse {
+        nodes: state.nodes().map(|node| outline(node.into())).collect(),
+        warnings: Vec::new(),
+    }
+}
+
 pub async fn get(ctx: &ManagerContext, request: &v1::GetNodeRequest) -> Result<v1::GetNodeResponse, Status> {
     let reachable = reachabilities(&ctx.peers).await;
     let liveness = LivenessView::new(ctx, &reachable);

@@ -6,6 +6,7 @@ use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use std::sync::Arc;
+use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{Purpose, SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind};
 use swarm_proto::{enum_field, v1};
@@ -51,7 +52,7 @@ pub async fn update(
 ) -> Result<v1::UpdateFileResponse, Status> {
     let (permit, params) = permit.split();
     let request = request_id(&params.request_id)?;
-    let before = find(&*ctx.replica, params.kind, &params.reference)?;
+    let before = find(&*ctx.replica, permit.scope(), params.kind, &params.reference)?;
     object.set(&before.name, before.id.as_str());
     let update = update_command(&before, params)?;
     let name_object = naming(format!("{} {:?}", before.kind, before.name));
@@ -82,11 +83,15 @@ pub fn update_command(before: &SecretOrConfig, params: v1::UpdateFileRequest) ->
 }
 
 /// `kind` is a `v1::SecretOrConfigKind`.
-pub fn find(records: &impl Records, kind: i32, reference: &str) -> Result<SecretOrConfig, Status> {
+pub fn find(
+    records: &impl Records,
+    scope: &StackScope,
+    kind: i32,
+    reference: &str,
+) -> Result<SecretOrConfig, Status> {
     let kind = enum_field("kind", kind)?;
-    records.read(|state| {
-        state.resolve_secret_or_config(kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e))
-    })
+    records
+        .read(|state| scope.file(state, kind, reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
 }
 
 /// Removes a secret or config that no service uses. The caller must have waited for current records.
@@ -100,7 +105,8 @@ pub async fn remove(
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveFile)) == Some(Reply::Done) {
         return Ok(v1::RemoveFileResponse::default());
     }
-    let SecretOrConfig { id, name, .. } = find(&*ctx.replica, params.kind, &params.reference)?;
+    let SecretOrConfig { id, name, .. } =
+        find(&*ctx.replica, permit.scope(), params.kind, &params.reference)?;
     object.set(&name, id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveFile { file: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveFileResponse { id: id.to_string(), name }),
@@ -108,13 +114,20 @@ pub async fn remove(
     }
 }
 
-pub fn list(ctx: &ManagerContext, request: &v1::ListFilesRequest) -> Result<v1::ListFilesResponse, Status> {
+pub fn list(
+    ctx: &ManagerContext,
+    scope: &StackScope,
+    request: &v1::ListFilesRequest,
+) -> Result<v1::ListFilesResponse, Status> {
     let kind: SecretOrConfigKind = enum_field("kind", request.kind)?;
     let files = ctx.replica.read(|state| match request.reference.as_str() {
-        "" => Ok(state.files().filter(|file| file.kind == kind).map(to_message).collect()),
+        "" => Ok(state
+            .files()
+            .filter(|file| file.kind == kind && scope.includes(&file.stack))
+            .map(to_message)
+            .collect()),
         reference => {
-            let found =
-                state.resolve_secret_or_config(kind, reference, Purpose::Show).map_err(|e| refusal(&e));
+            let found = scope.file(state, kind, reference, Purpose::Show).map_err(|e| refusal(&e));
             found.map(|file| vec![to_message(file)])
         }
     });

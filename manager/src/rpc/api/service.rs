@@ -6,6 +6,7 @@ use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
+use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
     DnsName, Purpose, READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec, has_read_socket,
@@ -23,7 +24,7 @@ pub async fn create(
     permit: Authorized<v1::CreateServiceRequest>,
 ) -> Result<v1::CreateServiceResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
-    let (create, warnings) = create_command(&*ctx.replica, permit.request())?;
+    let (create, warnings) = create_command(&*ctx.replica, permit.scope(), permit.request())?;
     let name_object = naming(format!("service \"{}\"", create.spec.name));
     let command = permit.map(|_| Command::CreateService(Box::new(create)));
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
@@ -38,25 +39,26 @@ pub async fn create(
 /// Returns the command and the warnings about its spec.
 pub fn create_command(
     records: &impl Records,
+    scope: &StackScope,
     params: &v1::CreateServiceRequest,
 ) -> Result<(CreateService, Vec<String>), Status> {
     let id: ServiceId = random::new_id();
     let default_name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
     let AcceptedService { spec, warnings } =
-        read_spec(records, &params.document, &params.registry_login, &default_name, None)?;
+        read_spec(records, scope, (&params.document, &params.registry_login), &default_name, None)?;
     Ok((CreateService { id, spec }, warnings))
 }
 
 fn read_spec(
     records: &impl Records,
-    document: &str,
-    login: &str,
+    scope: &StackScope,
+    (document, login): (&str, &str),
     default_name: &DnsName,
     previous: Option<&ServiceSpec>,
 ) -> Result<AcceptedService, Status> {
     let login = if login.is_empty() { None } else { Some(RegistryLogin(login.to_owned())) };
     let find_network = |reference: &str| {
-        let found = records.read(|state| Some(state.resolve_network(reference, Purpose::Show).ok()?.id));
+        let found = records.read(|state| Some(scope.network(state, reference, Purpose::Show).ok()?.id));
         match found {
             Some(id) => Some(FoundNetwork::Cluster(id)),
             None => is_built_in_network(reference).then_some(FoundNetwork::BuiltIn),
@@ -64,6 +66,9 @@ fn read_spec(
     };
     let mut accepted =
         read_service(document, login, default_name, previous, &find_network).map_err(|e| match e {
+            DocumentError::NoNetwork(name) if scope.grants().is_some() => {
+                refusal(&network_outside_stack(&name))
+            }
             DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
             DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
             _ => Status::invalid_argument(e.to_string()),
@@ -89,9 +94,9 @@ pub async fn update(
 ) -> Result<v1::UpdateServiceResponse, Status> {
     let params = permit.request();
     let request = request_id(&params.request_id)?;
-    let before = find(&*ctx.replica, &params.reference)?;
+    let before = find(&*ctx.replica, permit.scope(), &params.reference)?;
     object.set(before.spec.name.as_str(), before.id.as_str());
-    let (update, warnings) = update_command(&*ctx.replica, &before, params)?;
+    let (update, warnings) = update_command(&*ctx.replica, permit.scope(), &before, params)?;
     let name_object = naming(format!("service \"{}\"", before.spec.name));
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
@@ -106,6 +111,7 @@ pub async fn update(
 /// Returns the command and the warnings about its spec.
 pub fn update_command(
     records: &impl Records,
+    scope: &StackScope,
     before: &Service,
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
@@ -116,7 +122,7 @@ pub fn update_command(
     let restored = if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
     let document = restored.as_ref().unwrap_or(&params.document);
     let AcceptedService { mut spec, mut warnings } =
-        read_spec(records, document, &params.registry_login, &before.spec.name, Some(&before.spec))?;
+        read_spec(records, scope, (document, &params.registry_login), &before.spec.name, Some(&before.spec))?;
     if restored.is_some() {
         warnings.push("kept HostIP, which this client does not know".to_owned());
     }
@@ -150,8 +156,8 @@ fn rollback_command(before: &Service, params: &v1::UpdateServiceRequest) -> Resu
     })
 }
 
-pub fn find(records: &impl Records, reference: &str) -> Result<Service, Status> {
-    records.read(|state| state.resolve_service(reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
+pub fn find(records: &impl Records, scope: &StackScope, reference: &str) -> Result<Service, Status> {
+    records.read(|state| scope.service(state, reference, Purpose::Change).cloned().map_err(|e| refusal(&e)))
 }
 
 /// Removes a service. The caller must have waited for current records.
@@ -165,7 +171,7 @@ pub async fn remove(
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveService)) == Some(Reply::Done) {
         return Ok(v1::RemoveServiceResponse::default());
     }
-    let Service { id, spec, .. } = find(&*ctx.replica, &params.reference)?;
+    let Service { id, spec, .. } = find(&*ctx.replica, permit.scope(), &params.reference)?;
     object.set(spec.name.as_str(), id.as_str());
     match ctx.proposer.propose(permit.map(|_| Command::RemoveService { service: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveServiceResponse { id: id.to_string(), name: spec.name.to_string() }),

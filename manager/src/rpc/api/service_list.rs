@@ -6,6 +6,7 @@ use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::sync::Arc;
+use swarm_deployer::StackScope;
 use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
@@ -19,7 +20,8 @@ pub fn list(
 ) -> Result<v1::ListServicesResponse, Status> {
     let view = permit.spec_view();
     let has_details = view == SpecView::Whole;
-    let (page, next) = ctx.replica.read(|state| select(state, permit.request(), has_details))?;
+    let (page, next) =
+        ctx.replica.read(|state| select(state, permit.scope(), permit.request(), has_details))?;
     // Documents are parsed after the lock on the state is released, so that parsing does not delay writes.
     let document = |spec: &ServiceSpec| view.document(spec);
     let with_documents = |Listed { message, spec, previous }| v1::Service {
@@ -64,11 +66,12 @@ fn spec_before_last_change(state: &State, service: &Service) -> Option<Arc<Servi
 /// Returns one page, and the first service of the next one.
 fn select(
     state: &State,
+    scope: &StackScope,
     request: &v1::ListServicesRequest,
     has_details: bool,
 ) -> Result<(Vec<Listed>, Option<ServiceId>), Status> {
     if !request.reference.is_empty() {
-        let found = state.resolve_service(&request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
+        let found = scope.service(state, &request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
         return Ok((vec![Listed::new(state, found, has_details)], None));
     }
     let first: Option<ServiceId> = match request.page() {
@@ -76,7 +79,10 @@ fn select(
         page => Some(page.parse().map_err(|_| invalid_page())?),
     };
     let (mut page, mut budget) = (Vec::new(), PageBudget::new(request.page.as_deref()));
-    for service in state.services().filter(|service| first.is_none_or(|first| service.id >= first)) {
+    for service in state
+        .services()
+        .filter(|service| first.is_none_or(|first| service.id >= first) && scope.includes(&service.stack))
+    {
         if budget.is_spent() {
             return Ok((page, Some(service.id)));
         }

@@ -10,6 +10,7 @@ use prost::Message;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use swarm_deployer::StackScope;
 use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, SlotId, TaskId};
 use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
@@ -27,8 +28,10 @@ pub fn list(
         "" => None,
         page => Some(Position::parse(page).ok_or_else(invalid_page)?),
     };
-    let mut response =
-        ctx.replica.read(|state| select(state, request, start, view)).map_err(|e| refusal(&e))?;
+    let mut response = ctx
+        .replica
+        .read(|state| select(state, permit.scope(), request, start, view))
+        .map_err(|e| refusal(&e))?;
     if request.without_templates {
         add_images(ctx, &mut response.tasks);
     }
@@ -78,14 +81,20 @@ impl fmt::Display for Position {
 
 fn select(
     state: &State,
+    scope: &StackScope,
     request: &v1::ListTasksRequest,
     start: Option<Position>,
     view: SpecView,
 ) -> Result<v1::ListTasksResponse, Refusal> {
     let services: BTreeSet<ServiceId> = match request.service.as_str() {
         // The tasks of a removed service stay until they have stopped.
-        "" => state.services().map(|service| service.id).chain(state.services_with_tasks()).collect(),
-        reference => [state.resolve_service(reference, Purpose::Show)?.id].into(),
+        "" => state
+            .services()
+            .map(|service| service.id)
+            .chain(state.services_with_tasks())
+            .filter(|id| scope.includes_service(state, id))
+            .collect(),
+        reference => [scope.service(state, reference, Purpose::Show)?.id].into(),
     };
     let mut page = Page::new(state, request, view)?;
     for service in services.into_iter().filter(|id| start.is_none_or(|start| *id >= start.service)) {

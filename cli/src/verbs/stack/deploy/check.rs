@@ -55,7 +55,8 @@ pub async fn validate(
             print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
         }
         say("note: nothing was changed");
-        return Err(CliError::Reported(exit::FAILED));
+        let is_denied = rejected.iter().any(|(_, result)| result.code == i32::from(Code::PermissionDenied));
+        return Err(CliError::Reported(if is_denied { exit::NOT_PERMITTED } else { exit::FAILED }));
     }
     response.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
     let mut warnings: BTreeSet<String> = response.warnings.iter().cloned().collect();

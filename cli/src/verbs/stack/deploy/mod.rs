@@ -7,6 +7,7 @@ mod requests;
 
 use super::cluster::Cluster;
 use super::read::read;
+use super::scope;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::args::values::Host;
 use crate::client::{Client, Target};
@@ -29,7 +30,11 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let mut stack = read(&args.files, &args.stack, is_remote)?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
+    let is_deployer = scope::check_stack(&client, &args.stack).await?;
     let cluster = Cluster::read(&client).await?;
+    if is_deployer {
+        scope::check_externals(&args.stack, &stack, &cluster)?;
+    }
     let lookups = image_lookups(&stack, &cluster, &logins, args.resolve_image);
     let images = Images::look_up(&client, lookups, "--resolve-image never").await?;
     stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));

@@ -1,0 +1,110 @@
+//! Keeps an admin's deploy from handing data or traffic to a deployer that took a name first.
+//!
+//! The deployer of `shop` can create the secret `shop_a_key`. A later deploy of the stack `shop_a` would find it under the name of its
+//! own secret `key`, and write to it.
+
+use crate::aliases::names_on;
+use crate::names::short_name;
+use crate::volumes::{NamePattern, stacks_using};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use swarm_model::{Service, ServiceSpec, stack_name};
+use swarm_spec::SecretOrConfigDocument;
+use swarm_state::{Command, Refusal, ServiceChange, State};
+
+pub fn check(state: &State, command: &Command) -> Result<(), Refusal> {
+    match command {
+        Command::CreateService(create) => {
+            Rivals::of(state, stack_name(&create.spec.labels)).check_service(&create.spec, None)
+        }
+        Command::UpdateService(update) => match (&update.change, state.service(&update.service)) {
+            (ServiceChange::To(spec), Some(before)) => {
+                let rivals = Rivals::of(state, stack_name(&spec.labels));
+                rivals.check_owner("service", spec.name.as_str(), before.stack.as_deref())?;
+                rivals.check_service(spec, Some(&before.spec))
+            }
+            _ => Ok(()),
+        },
+        Command::UpdateFile(update) => {
+            let Some(file) = state.file(&update.file) else { return Ok(()) };
+            let labels = SecretOrConfigDocument::parse(&update.document).unwrap_or_default().labels;
+            Rivals::of(state, stack_name(&labels)).check_owner(
+                file.kind.as_str(),
+                &file.name,
+                file.stack.as_deref(),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The stacks that have a deployer, other than the one that is being deployed.
+struct Rivals<'s> {
+    state: &'s State,
+    deployed: Option<&'s str>,
+    stacks: BTreeSet<&'s str>,
+}
+
+impl<'s> Rivals<'s> {
+    fn of(state: &'s State, deployed: Option<&'s str>) -> Self {
+        let stacks = state.users().filter_map(|user| Some(user.grants.as_ref()?.stack.as_str()));
+        Self { state, deployed, stacks: stacks.filter(|stack| Some(*stack) != deployed).collect() }
+    }
+
+    fn check_owner(&self, kind: &str, name: &str, owner: Option<&str>) -> Result<(), Refusal> {
+        match owner.filter(|owner| self.stacks.contains(owner)) {
+            Some(owner) => Err(Refusal::Invalid(format!(
+                "{kind} {name:?} belongs to stack {owner:?}, which has a deployer; remove it from that stack, or use another name"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// An admin may use the objects of a deployer's stack on purpose, so only those that look like the deployed stack's own are rejected.
+    fn check_service(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Refusal> {
+        if self.stacks.is_empty() {
+            return Ok(());
+        }
+        let state = self.state;
+        let looks_own = |name: &str| self.deployed.is_some_and(|stack| short_name(stack, name).is_some());
+        let networks = spec.networks.iter().filter_map(|attachment| state.network(&attachment.network));
+        for network in networks.filter(|network| looks_own(network.name().as_str())) {
+            self.check_owner("network", network.name().as_str(), network.stack.as_deref())?;
+        }
+        for file in
+            spec.files.iter().filter_map(|used| state.file(&used.file)).filter(|file| looks_own(&file.name))
+        {
+            self.check_owner(file.kind.as_str(), &file.name, file.stack.as_deref())?;
+        }
+        for source in spec
+            .local_volumes
+            .iter()
+            .filter(|source| before.is_none_or(|before| !before.local_volumes.contains(source)))
+        {
+            if let Some(pattern) =
+                NamePattern::parse(source, &spec.name).filter(|pattern| looks_own(&pattern.start))
+            {
+                stacks_using(state, &pattern)
+                    .try_for_each(|owner| self.check_owner("volume", source, owner))?;
+            }
+        }
+        self.check_dns_name(spec, before)
+    }
+
+    /// The service `shop_wiki_web` has the alias `wiki_web`, and would share the virtual IP of a later service of that name.
+    fn check_dns_name(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Refusal> {
+        let name = spec.name.key();
+        let is_rival =
+            |other: &&Service| other.stack.as_deref().is_some_and(|stack| self.stacks.contains(stack));
+        for attachment in
+            spec.networks.iter().filter(|new| before.is_none_or(|before| !before.networks.contains(new)))
+        {
+            for other in self.state.services_on(&attachment.network).filter(is_rival) {
+                if names_on(&other.spec, attachment.network).contains(&name) {
+                    self.check_owner("DNS name", &name, other.stack.as_deref())?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Decides which commands a deployer may propose. A command that is not listed here is rejected.
+
+use crate::names::short_name;
+use crate::violation::{Violation, excerpt};
+use crate::{aliases, allow_list, volumes};
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use swarm_model::{
+    DEPLOYER_LEVEL, FailureAction, Grants, SecretOrConfig, SecretOrConfigId, Service, ServiceId, ServiceSpec,
+};
+use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
+
+pub struct CommandCheck<'s> {
+    pub state: &'s State,
+    pub grants: &'s Grants,
+}
+
+impl CommandCheck<'_> {
+    /// Also sets the `checked_volumes` of a service spec.
+    pub fn confine(&self, command: &mut Command) -> Result<(), Violation> {
+        match command {
+            Command::CreateService(create) => self.create_service(create),
+            Command::UpdateService(update) => self.update_service(update),
+            Command::RemoveService { service } => self.controlled_service(service).map(drop),
+            Command::CreateNetwork(create) => self.create_network(create),
+            Command::RemoveNetwork { network } => match self.state.network(network) {
+                Some(found) if self.grants.owns(&found.stack) && !found.predefined => Ok(()),
+                _ => Err(Violation::outside("network", network)),
+            },
+            Command::CreateFile(create) => {
+                let holder =
+                    self.state.files().find(|file| file.kind == create.kind && file.name == create.name);
+                self.check_new_name(&create.name, holder.map(|file| &file.stack))?;
+                allow_list::check_secret_or_config(self.grants, &create.document)
+            }
+            Command::UpdateFile(update) => self.update_file(update),
+            Command::RemoveFile { file } => self.own_file(file).map(drop),
+            _ => Err(Violation::Command),
+        }
+    }
+
+    fn create_service(&self, create: &mut CreateService) -> Result<(), Violation> {
+        let spec = &mut create.spec;
+        self.check_new_name(
+            spec.name.as_str(),
+            self.state.service_named(&spec.name).map(|other| &other.stack),
+        )?;
+        self.check_next_spec(spec, None)?;
+        spec.checked_volumes = volumes::checked_by_nodes(self.grants, spec, None);
+        Ok(())
+    }
+
+    fn update_service(&self, update: &mut UpdateService) -> Result<(), Violation> {
+        let service = self.controlled_service(&update.service)?;
+        let before = Some(&*service.spec);
+        let spec = match &mut update.change {
+            ServiceChange::To(spec) => {
+                spec.checked_volumes = volumes::checked_by_nodes(self.grants, spec, before);
+                &**spec
+            }
+            ServiceChange::Back => match service.rollback_target() {
+                Some(target) => &*target.spec,
+                // `apply` rejects the command.
+                None => return Ok(()),
+            },
+        };
+        self.check_next_spec(spec, before)?;
+        self.check_automatic_rollback(service, spec)
+    }
+
+    /// A deployer can make its update fail. That must not bring back rights that an admin has just removed from the service.
+    fn check_automatic_rollback(&self, service: &Service, next: &ServiceSpec) -> Result<(), Violation> {
+        match &service.previous {
+            Some(stable) if !service.is_good && next.update.on_failure == FailureAction::Rollback => {
+                allow_list::check_service(self.state, self.grants, &stable.spec)
+                    .map_err(|cause| Violation::RollbackTarget(Box::new(cause)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_next_spec(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Violation> {
+        let Self { state, grants } = *self;
+        allow_list::check_service(state, grants, spec)?;
+        if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {
+            return Err(Violation::outside(missing.kind.as_str(), missing.file));
+        }
+        aliases::check(state, grants, spec, before)?;
+        // An older node mounts any volume, and publishes the ports that an image's label names.
+        match state.nodes().find(|node| node.engine.is_some() && node.features < DEPLOYER_LEVEL) {
+            Some(node) => Err(Violation::OldNode(node.hostname.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn create_network(&self, create: &CreateNetwork) -> Result<(), Violation> {
+        let CreateNetwork { spec, is_ingress, id: _, avoid: _ } = create;
+        if *is_ingress {
+            return Err(Violation::Command);
+        }
+        self.check_new_name(
+            spec.name.as_str(),
+            self.state.network_named(&spec.name).map(|other| &other.stack),
+        )?;
+        allow_list::check_network(self.grants, spec)
+    }
+
+    /// New data reaches every service that mounts the secret or config, and can be code for it.
+    fn update_file(&self, update: &UpdateFile) -> Result<(), Violation> {
+        let file = self.own_file(&update.file)?;
+        allow_list::check_secret_or_config(self.grants, &update.document)?;
+        let Some(data) = &update.data else { return Ok(()) };
+        let is_new = *data != file.data;
+        let gets_data = |service: &&Service| {
+            service
+                .spec
+                .files
+                .iter()
+                .any(|used| used.file == file.id && (is_new || used.version != file.version))
+        };
+        for service in self.state.services().filter(gets_data) {
+            if !self.grants.owns(&service.stack) {
+                return Err(Violation::SharedFile(file.name.clone()));
+            }
+            self.controlled_service(&service.id)?;
+            self.check_automatic_rollback(service, &service.spec)?;
+        }
+        Ok(())
+    }
+
+    /// `holder` is the owner of the object that already has the name.
+    fn check_new_name(&self, name: &str, holder: Option<&Option<Arc<str>>>) -> Result<(), Violation> {
+        if short_name(&self.grants.stack, name).is_none() {
+            return Err(Violation::Prefix { name: excerpt(name), stack: self.grants.stack.clone() });
+        }
+        if holder.is_some_and(|stack| !self.grants.owns(stack)) {
+            return Err(Violation::NameTaken(name.into()));
+        }
+        Ok(())
+    }
+
+    fn controlled_service(&self, id: &ServiceId) -> Result<&Service, Violation> {
+        let service = self.state.service(id).ok_or_else(|| Violation::outside("service", id))?;
+        allow_list::check_deployed(self.state, self.grants, service, &service.spec)?;
+        Ok(service)
+    }
+
+    fn own_file(&self, id: &SecretOrConfigId) -> Result<&SecretOrConfig, Violation> {
+        let file = self.state.file(id).filter(|file| self.grants.owns(&file.stack));
+        file.ok_or_else(|| Violation::outside("secret or config", id))
+    }
+}

@@ -1,0 +1,22 @@
+//! Confines a user with the deployer role to one stack.
+//!
+//! [`StackScope::admit`] checks commands instead of requests, so no API or kind of request can bypass it. The leader calls it, and
+//! `apply` rejects the command if the stack has changed in between. The other methods of [`StackScope`] limit what a request reads.
+//!
+//! A rejection is the same for an object of another stack as for one that does not exist.
+#![no_std]
+
+extern crate alloc;
+
+mod aliases;
+mod allow_list;
+mod collisions;
+mod commands;
+mod names;
+mod scope;
+#[cfg(test)]
+mod tests;
+mod violation;
+mod volumes;
+
+pub use scope::{StackScope, network_outside_stack};

@@ -1,0 +1,173 @@
+//! The part of the cluster that a caller can see and change.
+
+use crate::commands::CommandCheck;
+use crate::names::short_name;
+use crate::violation::{Violation, excerpt};
+use crate::{allow_list, collisions};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use swarm_model::{
+    Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId, Task, User,
+    UserId, UserRole,
+};
+use swarm_state::{Command, Confined, Refusal, State};
+
+#[derive(Debug, Clone)]
+pub enum StackScope {
+    /// Only the caller's role limits it.
+    Cluster,
+    Deployer(UserId, Arc<Grants>),
+}
+
+impl StackScope {
+    pub fn of(user: &User) -> Self {
+        match user.role {
+            // The default grants own nothing.
+            UserRole::Deployer => Self::Deployer(user.id, user.grants.clone().unwrap_or_default()),
+            UserRole::Viewer | UserRole::Operator | UserRole::Admin => Self::Cluster,
+        }
+    }
+
+    /// `None` unless the caller is a deployer.
+    pub fn grants(&self) -> Option<&Grants> {
+        match self {
+            Self::Cluster => None,
+            Self::Deployer(_, grants) => Some(grants),
+        }
+    }
+
+    /// Checks a command, and returns the form in which it must be applied.
+    pub fn admit(&self, state: &State, mut command: Command) -> Result<Command, Refusal> {
+        let Self::Deployer(user, grants) = self else {
+            return collisions::check(state, &command).map(|()| command);
+        };
+        CommandCheck { state, grants }.confine(&mut command)?;
+        Ok(Command::Confined(Box::new(Confined { user: *user, checked_at: state.revision(), command })))
+    }
+
+    /// Removes from a rejection by `apply` what it says about other stacks.
+    pub fn redact(&self, state: &State, refusal: Refusal) -> Refusal {
+        let Some(grants) = self.grants() else { return refusal };
+        let is_own = |name| state.service_named(name).is_some_and(|service| grants.owns(&service.stack));
+        match &refusal {
+            Refusal::PortOfService { port, service, .. } | Refusal::PortBound { port, service }
+                if !is_own(service) =>
+            {
+                Refusal::InUse(format!("port {port}"))
+            }
+            Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
+            Refusal::NetworkOfService { network, service } if !is_own(service) => {
+                Refusal::InUse(format!("network \"{network}\""))
+            }
+            Refusal::NetworkInUse { network, .. } => Refusal::InUse(format!("network \"{network}\"")),
+            Refusal::FileInUse { kind, name, services } if !services.iter().all(is_own) => {
+                Refusal::InUse(format!("{kind} {name:?}"))
+            }
+            Refusal::TooManyReplicas { limit, .. } => {
+                Refusal::Limit { what: "replicas".into(), limit: *limit }
+            }
+            Refusal::SpecsTooLarge { limit, .. } => {
+                Refusal::Limit { what: "bytes of service specs".into(), limit: *limit }
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// Takes the `stack` field of a record.
+    pub fn includes(&self, stack: &Option<Arc<str>>) -> bool {
+        self.grants().is_none_or(|grants| grants.owns(stack))
+    }
+
+    /// Also true for a removed service whose tasks are still stopping.
+    pub fn includes_service(&self, state: &State, id: &ServiceId) -> bool {
+        let of_tasks = || state.tasks_of(id).map(|task| &task.stack).find(|stack| stack.is_some());
+        self.includes(state.service(id).map(|service| &service.stack).or_else(of_tasks).unwrap_or(&None))
+    }
+
+    /// Also true for a shared network that the caller may join.
+    pub fn includes_network(&self, network: &Network) -> bool {
+        self.grants().is_none_or(|grants| allow_list::may_join(grants, network))
+    }
+
+    /// Checks that the caller may run a command in a container of this version, or connect to it.
+    pub fn check_exec(&self, state: &State, service: &ServiceId, version: Revision) -> Result<(), Refusal> {
+        let Some(grants) = self.grants() else { return Ok(()) };
+        if !grants.exec {
+            return Err(Violation::Exec.into());
+        }
+        let found = state.service(service).and_then(|service| Some((service, service.spec_of(version)?)));
+        let (service, spec) = found.ok_or_else(|| Violation::outside("service", service))?;
+        Ok(allow_list::check_deployed(state, grants, service, spec)?)
+    }
+
+    pub fn service<'s>(
+        &self,
+        state: &'s State,
+        reference: &str,
+        purpose: Purpose,
+    ) -> Result<&'s Service, Refusal> {
+        self.narrow(state.resolve_service(reference, purpose), |service| self.includes(&service.stack))
+            .unwrap_or_else(|| {
+                Err(self.missing("service", reference, Refusal::ServiceNotFound(reference.into())))
+            })
+    }
+
+    pub fn task<'s>(&self, state: &'s State, reference: &str, purpose: Purpose) -> Result<&'s Task, Refusal> {
+        self.narrow(state.resolve_task(reference, purpose), |task| {
+            self.includes_service(state, &task.service)
+        })
+        .unwrap_or_else(|| Err(Refusal::TaskNotFound(reference.into())))
+    }
+
+    pub fn network<'s>(
+        &self,
+        state: &'s State,
+        reference: &str,
+        purpose: Purpose,
+    ) -> Result<&'s Network, Refusal> {
+        self.narrow(state.resolve_network(reference, purpose), |network| self.includes_network(network))
+            .unwrap_or_else(|| Err(network_outside_stack(reference)))
+    }
+
+    pub fn file<'s>(
+        &self,
+        state: &'s State,
+        kind: SecretOrConfigKind,
+        reference: &str,
+        purpose: Purpose,
+    ) -> Result<&'s SecretOrConfig, Refusal> {
+        self.narrow(state.resolve_secret_or_config(kind, reference, purpose), |file| {
+            self.includes(&file.stack)
+        })
+        .unwrap_or_else(|| {
+            Err(self.missing(
+                kind.as_str(),
+                reference,
+                Refusal::FileNotFound { kind, reference: reference.into() },
+            ))
+        })
+    }
+
+    /// `None` if the caller must not learn the result of a lookup. Even an ambiguous prefix says that other objects exist.
+    fn narrow<'s, T>(
+        &self,
+        found: Result<&'s T, Refusal>,
+        is_included: impl Fn(&T) -> bool,
+    ) -> Option<Result<&'s T, Refusal>> {
+        (self.grants().is_none() || found.as_ref().is_ok_and(|object| is_included(object))).then_some(found)
+    }
+
+    /// The error depends only on the reference: a name that could be the stack's own is not found, and any other is not permitted.
+    fn missing(&self, kind: &'static str, reference: &str, not_found: Refusal) -> Refusal {
+        match self.grants().and_then(|grants| short_name(&grants.stack, reference)) {
+            Some(_) => not_found,
+            None => Violation::outside(kind, reference).into(),
+        }
+    }
+}
+
+/// The rejection for a network that a deployer cannot see.
+pub fn network_outside_stack(reference: &str) -> Refusal {
+    Violation::Network(excerpt(reference)).into()
+}

@@ -1,0 +1,90 @@
+//! Decides which volumes a deployer may mount.
+//!
+//! Managers do not know every volume of every engine. So the node checks each of [`checked_by_nodes`] again, under its expanded name.
+
+use crate::names::short_name;
+use crate::violation::{Violation, excerpt};
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{DnsName, Grants, STACK_LABEL, ServiceSpec, is_plain_volume_name};
+use swarm_services::is_same_container;
+use swarm_spec::{Mount, MountType};
+use swarm_state::State;
+
+pub fn check_mount(
+    state: &State,
+    grants: &Grants,
+    service: &DnsName,
+    mount: &Mount,
+) -> Result<(), Violation> {
+    let source = &mount.source;
+    if mount.kind != Some(MountType::Volume) || source.is_empty() || grants.volumes.contains(source) {
+        return Ok(());
+    }
+    let pattern =
+        NamePattern::parse(source, service).ok_or_else(|| Violation::VolumeName(excerpt(source)))?;
+    // The engine copies the label to a volume that it creates for the mount.
+    let is_declared = short_name(&grants.stack, &pattern.start).is_some()
+        && mount.volume.labels.get(STACK_LABEL) == Some(&grants.stack);
+    // An admin can share one of the stack's volumes, for example with a backup service.
+    let stacks: Vec<Option<&str>> = stacks_using(state, &pattern).collect();
+    if is_declared && (stacks.is_empty() || stacks.contains(&Some(grants.stack.as_str()))) {
+        Ok(())
+    } else {
+        Err(Violation::Volume(excerpt(source)))
+    }
+}
+
+/// The owners of the records and services that have such a volume.
+pub fn stacks_using<'s>(state: &'s State, pattern: &NamePattern) -> impl Iterator<Item = Option<&'s str>> {
+    let records = state.volumes().filter(|volume| pattern.matches(&volume.name));
+    let services = state
+        .services()
+        .filter(|service| service.spec.local_volumes.iter().any(|name| pattern.matches(name)));
+    records.map(|volume| volume.stack.as_deref()).chain(services.map(|service| service.stack.as_deref()))
+}
+
+/// The `checked_volumes` of a deployer's spec. Scaling an admin's container adds none, or running tasks could fail at their next restart.
+pub fn checked_by_nodes(grants: &Grants, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Vec<String> {
+    let unchanged = before.filter(|before| is_same_container(before, spec));
+    let sources = unchanged.map_or(&spec.local_volumes, |before| &before.checked_volumes);
+    sources.iter().filter(|source| !grants.volumes.contains(*source)).cloned().collect()
+}
+
+/// The names to which the source of a mount can expand.
+pub struct NamePattern {
+    /// The text before the first placeholder that differs between tasks.
+    pub start: String,
+    /// The text after the last one. `None` if there is none.
+    end: Option<String>,
+}
+
+impl NamePattern {
+    /// `None` for placeholders that can expand to any text, such as labels and string literals.
+    pub fn parse(source: &str, service: &DnsName) -> Option<Self> {
+        let mut parts = source.split("{{");
+        let mut pattern = Self { start: parts.next()?.into(), end: None };
+        let mut sample = pattern.start.clone();
+        for part in parts {
+            let (expression, text) = part.split_once("}}")?;
+            sample.extend(["x", text]);
+            match expression.trim() {
+                ".Service.Name" => {
+                    pattern.end.as_mut().unwrap_or(&mut pattern.start).extend([service.as_str(), text])
+                }
+                ".Service.ID" | ".Task.Slot" | ".Task.ID" | ".Task.Name" | ".Node.ID" | ".Node.Hostname" => {
+                    pattern.end = Some(text.into())
+                }
+                _ => return None,
+            }
+        }
+        is_plain_volume_name(&sample).then_some(pattern)
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        match &self.end {
+            None => name == self.start,
+            Some(end) => name.strip_prefix(&self.start).is_some_and(|rest| rest.ends_with(end)),
+        }
+    }
+}
