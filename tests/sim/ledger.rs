@@ -67,6 +67,7 @@ impl Ledger {
                 | Event::ServiceChanged(_)
                 | Event::TaskChanged { .. }
                 | Event::VolumesChanged
+                | Event::MovePhaseChanged
                 | Event::FileChanged(_) => {}
             }
         }

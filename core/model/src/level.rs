@@ -30,6 +30,8 @@ pub const DEPLOYER_LEVEL: u32 = 10;
 pub const STATS_LEVEL: u32 = 10;
 /// The first level at which nodes open streams to managers, and run one-off tasks.
 pub const STREAMS_LEVEL: u32 = 10;
+/// The first level at which the data of volumes can be moved, exported, imported and removed.
+pub const VOLUME_MOVES_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

@@ -55,6 +55,7 @@ pub mod text;
 mod time;
 pub mod typed;
 mod volume;
+mod volume_move;
 mod wipe;
 
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
@@ -80,7 +81,7 @@ pub use level::{
     DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL,
     LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL,
     SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL,
-    STREAMS_LEVEL, TEXT_LEVEL,
+    STREAMS_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -128,3 +129,4 @@ pub use task::{
 };
 pub use time::rfc3339;
 pub use volume::{Volume, volume_name};
+pub use volume_move::{MovePhase, OutdatedCopy, VolumeMove};

@@ -1,6 +1,6 @@
 //! Local volumes: which node holds the data of each replica.
 
-use crate::{DnsName, NodeId, Revision, ServiceId};
+use crate::{Alias, DnsName, Node, NodeId, Revision, ServiceId};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,31 @@ pub struct Volume {
     /// The stack that owns it. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<Arc<str>>,
+}
+
+/// Takes the place of the service in the record of an imported volume. No service has a dot in its name.
+const NO_SERVICE: &str = "no.service";
+
+impl Volume {
+    /// The record of a volume that was imported before any service mounted it. The first task to mount it takes the record over.
+    pub fn unclaimed(name: &str, node: &Node, stack: Option<Arc<str>>) -> Option<Self> {
+        let Alias(service) = NO_SERVICE.parse().ok()?;
+        let (name, hostname) = (name.to_string(), node.hostname.clone());
+        Some(Self {
+            service,
+            slot: 0,
+            name,
+            node: node.id,
+            hostname,
+            has_data: true,
+            scaled_down: None,
+            stack,
+        })
+    }
+
+    pub fn is_unclaimed(&self) -> bool {
+        self.service.as_str() == NO_SERVICE
+    }
 }
 
 /// The name under which a volume is recorded: `source` with the placeholders for the service and the slot filled in. Others stay as

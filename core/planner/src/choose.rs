@@ -9,7 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, Revision, ServiceSpec, SlotId, Task};
+use swarm_model::{Node, NodeId, NodeState, Revision, ServiceSpec, SlotId, Task, volume_name};
 use swarm_services::describe_host_access;
 
 /// How long new tasks avoid a node on which a task of the service has kept failing.
@@ -97,8 +97,14 @@ impl<'v, 'a> Candidates<'v, 'a> {
         {
             let at_home = self.try_node(request, node);
             if home.is_binding {
-                return at_home
-                    .map_err(|obstacle| Blocked::by_volume(&home.volume.name, &node.hostname, &obstacle));
+                return at_home.map_err(|obstacle| {
+                    if home.volume.node == node.id {
+                        Blocked::by_volume(&home.volume.name, &node.hostname, &obstacle)
+                    } else {
+                        // The volume is still on its way there.
+                        Blocked::by_nodes(&[(&node.hostname, obstacle)])
+                    }
+                });
             }
             if let Ok(choice) = at_home
                 && !self.failing.contains(&node.id)
@@ -144,7 +150,23 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.rejected_host_access(spec, node)
             .or_else(|| mismatch(spec, node))
             .or_else(|| unavailability(node))
+            .or_else(|| self.outdated_copy(spec, node))
             .or_else(|| self.loads.shortage(spec, node, freed))
+    }
+
+    /// Only a name that all slots share matters here: a slot with a name of its own has a record that leads to the current copy.
+    fn outdated_copy(&self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+        if spec.leaves_volumes {
+            return None;
+        }
+        let (state, service, no_slot) = (self.view.state, self.view.service, 0);
+        let mut names = spec
+            .local_volumes
+            .iter()
+            .filter_map(|source| volume_name(source, &spec.name, service.id, no_slot));
+        names
+            .find(|name| state.is_outdated_copy(node.id, name) && state.move_at(node.id, name).is_none())
+            .map(Obstacle::OutdatedCopy)
     }
 
     /// New tasks are checked against this release's allow-list, which the node applies too. Running tasks use the stored flag, so that

@@ -20,6 +20,8 @@ pub enum Replacement {
     Evicted,
     /// It keeps failing on its node.
     Failing,
+    /// Its volumes are moving to another node. The move stops it.
+    Moving,
 }
 
 /// The unfinished tasks of one slot. Each is in exactly one set.
@@ -56,6 +58,8 @@ impl<'a> SlotTasks<'a> {
                 sets.lost.push(task);
             } else if task.is_held && (task_version != version || !can_start(view, task, task_version)) {
                 sets.superseded.push(task);
+            } else if !task.is_held && volumes::check_not_moving(view, task.node, &task.volumes).is_err() {
+                old.push((task, Replacement::Moving));
             } else if is_evicted(view, task, task_version) {
                 old.push((task, Replacement::Evicted));
             } else if task_version != version {

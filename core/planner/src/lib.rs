@@ -34,6 +34,7 @@ mod slots;
 mod status;
 mod surplus;
 mod timers;
+mod volume_move;
 mod volumes;
 
 use alloc::vec::Vec;
@@ -46,6 +47,7 @@ use slots::ServiceView;
 use swarm_model::Service;
 use swarm_state::{Command, State};
 pub use timers::{Now, Timers};
+pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {

@@ -32,6 +32,8 @@ pub enum Obstacle {
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
     Endpoints(DnsName),
+    /// A task on this node would start on data that a move has left behind.
+    OutdatedCopy(String),
 }
 
 /// A task that cannot be placed or started now.
@@ -63,7 +65,7 @@ pub enum WaitCause {
     /// The restart policy allows no further attempt, and the failed task is gone with its node or the history.
     GaveUp,
     SchedulingPaused,
-    /// Another task has to exit first. That is part of a normal replacement.
+    /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
 }
 
@@ -131,13 +133,21 @@ impl Blocked {
 }
 
 impl Obstacle {
+    /// As in `h1 is drained`.
+    pub fn describe(&self, host: &str) -> String {
+        format!("{host} {}", self.phrases().0)
+    }
+
     fn prospect(&self) -> Prospect {
         match self {
             Self::State(NodeState::Unknown) | Self::EngineAway => Prospect::Soon,
             Self::State(_) | Self::Availability(_) | Self::NoEngine => Prospect::NodeUnavailable,
-            Self::Cpus | Self::Memory | Self::Port(_) | Self::Full(_) | Self::Endpoints(_) => {
-                Prospect::NoRoom
-            }
+            Self::Cpus
+            | Self::Memory
+            | Self::Port(_)
+            | Self::Full(_)
+            | Self::Endpoints(_)
+            | Self::OutdatedCopy(_) => Prospect::NoRoom,
             Self::HostRights(_)
             | Self::CannotBindPorts
             | Self::NoReadSocket
@@ -172,6 +182,7 @@ impl Obstacle {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
             }
+            Self::OutdatedCopy(volume) => has(&format!("an outdated copy of volume {volume}")),
             Self::Endpoints(network) => has(&format!("the maximum number of endpoints on network {network}")),
         }
     }

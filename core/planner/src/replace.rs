@@ -232,7 +232,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         result: SlotResult,
     ) -> Result<(), Blocked> {
         let old = match (result, tasks.old) {
-            (SlotResult::GaveUp, Some((_, Replacement::Outdated))) => None,
+            (SlotResult::GaveUp, Some((_, Replacement::Moving | Replacement::Outdated))) => None,
             (_, old) => old.map(|(task, _)| task),
         };
         let unstarted = tasks.current.filter(|task| task.is_held);
@@ -256,7 +256,8 @@ impl<'v, 'a> Pass<'v, 'a> {
         }
         // Only an idle slot whose old task serves has to wait for its turn.
         let has_turn = stage != Stage::Idle || !tasks.is_old_serving() || self.budget.may_begin();
-        if !has_turn || self.placed >= MAX_PLACED {
+        let is_moving = matches!(tasks.old, Some((_, Replacement::Moving)));
+        if !(has_turn || is_moving) || self.placed >= MAX_PLACED {
             return Ok(());
         }
         let old = tasks.old.map(|(task, _)| task);
@@ -286,7 +287,8 @@ impl<'v, 'a> Pass<'v, 'a> {
         let previous_volume_user = volumes
             .iter()
             .find_map(|name| self.view.state.closing_user(self.view.service, choice.node.id, name));
-        let is_held = waits_for_exit || previous_volume_user.is_some();
+        let awaits_move = volumes::check_not_moving(self.view, choice.node.id, &volumes).is_err();
+        let is_held = waits_for_exit || awaits_move || previous_volume_user.is_some();
         self.stop(tasks.superseded.iter().copied().chain(idle_evicted.map(|(old, _)| old)));
         if is_held && !self.can_hold(choice.node) {
             // A later plan places the new task, after the old one has exited.
@@ -344,6 +346,7 @@ impl<'v, 'a> Pass<'v, 'a> {
 
     /// Stops the old task once the held one could start at once.
     fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
+        volumes::check_not_moving(self.view, new.node, &new.volumes)?;
         let is_reachable = self.view.state.node(&new.node).is_some_and(|node| unavailability(node).is_none());
         if new.status.is_prepared && is_reachable {
             self.room.check_endpoints(target.version, target.spec, ForTask::Held, &[old])?;
@@ -361,6 +364,7 @@ impl<'v, 'a> Pass<'v, 'a> {
 
     /// Lets a held task start once the tasks before it, and the previous users of its volumes, have exited.
     fn release(&mut self, target: &Target<'v, 'a>, new: &Task) -> Result<(), Blocked> {
+        volumes::check_not_moving(self.view, new.node, &new.volumes)?;
         let (state, tasks) = (self.view.state, &target.tasks);
         let in_slot = tasks.stopping.iter().chain(&tasks.superseded).copied().filter(|task| !task.is_held);
         let mut predecessors = in_slot.chain(

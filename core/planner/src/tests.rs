@@ -7,6 +7,7 @@ mod short_programs;
 mod slots;
 mod updates;
 mod upgrade;
+mod volume_moves;
 mod volumes;
 
 use super::*;

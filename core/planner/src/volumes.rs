@@ -1,11 +1,11 @@
-//! Finds the node that holds a slot's local volumes.
+//! Finds the node that holds a slot's local volumes. While they are being moved, that is the target.
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::ServiceView;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeState, Revision, SlotId, Volume};
+use swarm_model::{Node, NodeId, NodeState, Revision, SlotId, Volume};
 
 pub struct Home<'v> {
     pub node: &'v Node,
@@ -32,14 +32,16 @@ pub fn home<'v>(
     // A volume with data decides before one that is only reserved.
     records.sort_by_key(|volume| !volume.has_data);
     let Some(volume) = records.first().copied() else { return Ok(None) };
+    let move_target = |volume: &Volume| view.state.move_target(volume.node, &volume.name);
+    let node_of = |volume: &Volume| move_target(volume).unwrap_or(volume.node);
     let node_if_member = |volume: &Volume| {
-        view.state.node(&volume.node).filter(|node| node.status.state != NodeState::Disconnected)
+        view.state.node(&node_of(volume)).filter(|node| node.status.state != NodeState::Disconnected)
     };
-    let is_binding = !view.service.spec.leaves_volumes;
+    let is_binding = !view.service.spec.leaves_volumes || move_target(volume).is_some();
     if is_binding && let Some(lost) = records.iter().find(|volume| node_if_member(volume).is_none()) {
         return Err(Blocked::by_lost_volume(&lost.name, &lost.hostname));
     }
-    if is_binding && let Some(other) = records.iter().find(|other| other.node != volume.node) {
+    if is_binding && let Some(other) = records.iter().find(|other| node_of(other) != node_of(volume)) {
         let reason = format!(
             "no suitable node (its volume {} is on {}, but its volume {} is on {})",
             volume.name, volume.hostname, other.name, other.hostname
@@ -53,4 +55,14 @@ pub fn home<'v>(
 pub fn own_reservation<'v>(view: &'v ServiceView<'_>, slot: SlotId, version: Revision) -> Option<&'v String> {
     let Ok(Some(Home { volume, is_binding, .. })) = home(view, slot, version) else { return None };
     (is_binding && !volume.has_data && volume.service == view.service.spec.name).then_some(&volume.name)
+}
+
+/// Fails while a move reads or writes one of these volumes on the node.
+pub fn check_not_moving(view: &ServiceView<'_>, node: NodeId, volumes: &[String]) -> Result<(), Blocked> {
+    let Some((name, record)) = volumes.iter().find_map(|name| Some((name, view.state.move_at(node, name)?)))
+    else {
+        return Ok(());
+    };
+    let reason = format!("waiting for volume {name} to move to {}", view.state.hostname(record.to));
+    Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason))
 }

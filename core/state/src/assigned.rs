@@ -91,6 +91,7 @@ impl State {
                 | Event::ServiceChanged(_)
                 | Event::FileChanged(_)
                 | Event::VolumesChanged
+                | Event::MovePhaseChanged
                 | Event::NodeChanged(_)
                 | Event::NodeRemoved(_)
                 | Event::NetworkCreated(_)
@@ -251,6 +252,7 @@ impl AffectedObjects {
             | Event::ServiceChanged(_)
             | Event::FileChanged(_)
             | Event::VolumesChanged
+            | Event::MovePhaseChanged
             | Event::NodeChanged(_)
             | Event::NodeRemoved(_)
             | Event::NetworkCreated(_)

@@ -69,6 +69,8 @@ pub enum Event {
     },
     /// The record of a local volume was written or removed.
     VolumesChanged,
+    /// A volume move has begun, ended or reached another phase.
+    MovePhaseChanged,
     /// A secret or config was created, changed or removed.
     FileChanged(SecretOrConfigId),
     /// A node has its first endpoint on a network, or no longer has one.

@@ -30,6 +30,7 @@ mod state;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod volume_conflict;
 mod wipe;
 
 pub use apply::apply;
@@ -42,6 +43,7 @@ pub use entry::services::{
     AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
     ReportTasks, ServiceChange, TaskChange, UpdateService, Verdict,
 };
+pub use entry::volumes::{AdvanceMove, BeginMove, MoveStep, NoteImport};
 pub use entry::{
     AddKeyGeneration, AdmitNode, Command, CreateCluster, CreateEndpoints, CreateNetwork, Entry,
     LeaderRecords, NameEndpoint, NewEndpoint, NoteIncarnation, RegisterNode, ReplaceManagers,
@@ -62,3 +64,4 @@ pub use reply::{Applied, Reply};
 pub use snapshot::{FORMAT, Snapshot, SnapshotError};
 pub use state::State;
 pub use tables::{EndpointRow, Session};
+pub use volume_conflict::VolumeConflict;

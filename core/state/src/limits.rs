@@ -23,6 +23,12 @@ pub const MAX_TASKS: usize = 20_000;
 pub const MAX_SLOTS: usize = 100_000;
 /// Records of local volumes: one for each volume of each slot, including those of removed services.
 pub const MAX_VOLUMES: usize = 100_000;
+/// Volume moves that run at a time.
+pub const MAX_ACTIVE_MOVES: usize = 16;
+/// Moves that have ended stay on record up to this number, so that a client that reconnects learns the result.
+pub const MAX_RECORDED_MOVES: usize = 32;
+/// Volumes that move together.
+pub const MAX_VOLUMES_PER_MOVE: usize = 64;
 /// The longest name of a recorded volume. An engine cannot create one with a longer name.
 pub const MAX_VOLUME_NAME_BYTES: usize = 512;
 /// Failed attempts that are kept with one task, if the history limit is not lower.

@@ -8,6 +8,7 @@
 //!   `IngressOfService`, `BoundPortUnreachable` and all `Port*` variants.
 
 use crate::Verb;
+use crate::VolumeConflict;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -308,6 +309,8 @@ pub enum Refusal {
     NoVolumesOnNode(String),
     #[error("node {0:?} is still a member of the cluster")]
     VolumeNodeIsMember(String),
+    #[error(transparent)]
+    Volume(#[from] VolumeConflict),
     #[error("{kind} {reference} not found")]
     FileNotFound { kind: SecretOrConfigKind, reference: String },
     #[error("secret or config {0} was removed meanwhile")]
@@ -457,6 +460,7 @@ impl Refusal {
             | Self::NoTasksOnNode(_)
             | Self::VolumeInUse { .. }
             | Self::VolumeNodeIsMember(_)
+            | Self::Volume(_)
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
             | Self::TooManyReplicas { .. }

@@ -241,6 +241,7 @@ impl KnownObjects {
             | Event::IncarnationChanged(_)
             | Event::KeyGenerationsChanged
             | Event::VolumesChanged
+            | Event::MovePhaseChanged
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)
             | Event::RetirementChanged { .. }

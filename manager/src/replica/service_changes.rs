@@ -32,6 +32,7 @@ impl ServiceChanges {
                     changed.services.insert(*service);
                     changed.has_freed_resources = true;
                 }),
+                Event::MovePhaseChanged => self.note_all(),
                 _ if !has_services => {}
                 Event::TaskChanged { task, .. } => self.note(|changed| {
                     let task = state.task(task);

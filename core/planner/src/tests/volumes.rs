@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn with_volume(name: &str, replicas: u32, volume: &str) -> ServiceSpec {
+pub(super) fn with_volume(name: &str, replicas: u32, volume: &str) -> ServiceSpec {
     let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
     ServiceSpec {
         local_volumes: vec![volume.to_string()],
@@ -12,7 +12,7 @@ fn with_volume(name: &str, replicas: u32, volume: &str) -> ServiceSpec {
 }
 
 /// Service 1 runs on h2 with the volume `data`, and has no constraint.
-fn database() -> Cluster {
+pub(super) fn database() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.set_task_history(0);
     cluster.create(1, constrained(with_volume("db", 1, "data"), "node.hostname == h2"));

@@ -33,6 +33,7 @@ mod text;
 mod version;
 mod virtuals;
 mod volume;
+mod volume_move;
 
 use crate::{Applied, Command, Entry, Event, Refusal, Reply, State};
 use alloc::string::{String, ToString};
@@ -141,6 +142,10 @@ impl Step<'_> {
             Command::ChangeTasks(change) => task::change(self, change),
             Command::ReassignVolumes(reassign) => volume::reassign(self, reassign),
             Command::ForgetVolume { name, node } => volume::forget(self, name, *node),
+            Command::BeginMove(begin) => volume_move::begin(self, begin),
+            Command::AdvanceMove(advance) => volume_move::advance(self, advance),
+            Command::AbortMove { id, reason } => volume_move::abort(self, *id, reason),
+            Command::NoteImport(import) => volume_move::note_import(self, import),
         }
     }
 

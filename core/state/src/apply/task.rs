@@ -229,7 +229,7 @@ pub fn stop(step: &mut Step<'_>, tasks: &[TaskId]) -> Result<Reply, Refusal> {
     Ok(Reply::Done)
 }
 
-fn stop_one(step: &mut Step<'_>, id: TaskId) {
+pub fn stop_one(step: &mut Step<'_>, id: TaskId) {
     let Some(task) = step.state.task(&id).filter(|task| task.is_live()) else { return };
     let has_connections = task.is_running() && !task.endpoints.is_empty();
     // Below `SLOTS_LEVEL`, tasks without connections hand over too.

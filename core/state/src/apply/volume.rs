@@ -2,7 +2,7 @@
 //!
 //! The home of a slot's volume is the record that says on which node the volume is (`State::volume_for`).
 
-use super::{Step, node};
+use super::{Step, node, volume_move};
 use crate::limits::MAX_VOLUMES;
 use crate::tables::VolumeKey;
 use crate::tables::rows::Row;
@@ -15,8 +15,10 @@ use swarm_model::{NodeId, NodeState, Service, Task, Volume};
 /// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
     let state = &*step.state;
-    let is_on_other_node =
-        |name: &String| state.volume_for(service, task.slot, name).is_some_and(|home| home.node != task.node);
+    let is_on_other_node = |name: &String| {
+        let home = state.volume_for(service, task.slot, name);
+        home.is_some_and(|home| state.move_target(home.node, name).unwrap_or(home.node) != task.node)
+    };
     if !service.spec.leaves_volumes && task.volumes.iter().any(is_on_other_node) {
         return Err(Refusal::TaskOutdated(task.id));
     }
@@ -33,6 +35,7 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
         other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
     };
     for name in &task.volumes {
+        state.check_not_moving(task.node, name)?;
         let mut predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
         let user_in_slot = predecessors.find(|other| other.volumes.contains(name));
         if let Some(user) = user_in_slot.or_else(|| state.closing_user(service, task.node, name)) {
@@ -89,7 +92,7 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
         let has_data = match step.state.volume_for(service, task.slot, name) {
             None => false,
             Some(home) if home.node == task.node => home.has_data,
-            // The task leaves its data behind. The record moves once it has a container.
+            // The record follows when the data has been moved, or when a task that leaves it behind has a container.
             Some(_) => continue,
         };
         if gets_own_record(step, service, task, name) {
@@ -101,6 +104,9 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
 /// Updates the records of a task's volumes when the task gets its first container or ends. The reported task must be stored already.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
+    if has_first_container {
+        task.volumes.iter().for_each(|name| volume_move::unmark_outdated(step, task.node, name));
+    }
     let service = step.state.tables.services.get(&task.service).cloned();
     if has_first_container
         && task.wanted
@@ -171,28 +177,40 @@ pub fn reassign(step: &mut Step<'_>, reassign: &ReassignVolumes) -> Result<Reply
     if volumes.is_empty() {
         return Err(Refusal::NoVolumesOnNode(step.host(reassign.from)));
     }
+    for volume in &volumes {
+        step.state.check_not_moving(volume.node, &volume.name)?;
+        step.state.check_not_moving(to.id, &volume.name)?;
+    }
     let reply = names_of(&volumes);
     for volume in volumes {
+        volume_move::unmark_outdated(step, to.id, &volume.name);
         step.state
             .put_volume(Volume { node: to.id, hostname: to.hostname.clone(), ..volume }, &mut step.events);
     }
     Ok(reply)
 }
 
-/// Removes the records of a volume, on one node or on all, unless a task there still uses the volume.
+/// Removes the records of a volume and its outdated copies, on one node or on all, unless a task there still uses the volume.
 pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<Reply, Refusal> {
     let matches = |volume: &&Volume| volume.name == name && node.is_none_or(|node| volume.node == node);
     let volumes: Vec<Volume> = step.state.volumes().filter(matches).cloned().collect();
-    if volumes.is_empty() {
+    let outdated = step
+        .state
+        .outdated_copies()
+        .filter(|copy| copy.name == name && node.is_none_or(|node| copy.node == node));
+    let nodes: BTreeSet<NodeId> =
+        volumes.iter().map(|volume| volume.node).chain(outdated.map(|copy| copy.node)).collect();
+    if nodes.is_empty() {
         return Err(Refusal::VolumeNotFound(name.to_string()));
     }
-    let nodes: BTreeSet<NodeId> = volumes.iter().map(|volume| volume.node).collect();
+    nodes.iter().try_for_each(|node| step.state.check_not_moving(*node, name))?;
     let uses = |task: &&Task| !task.status.state.is_final() && task.volumes.iter().any(|used| used == name);
     if let Some(user) = nodes.iter().flat_map(|node| step.state.tasks_on(node)).find(uses) {
         return Err(in_use(step, name, user));
     }
     volumes.iter().for_each(|volume| step.state.remove_volume(&volume.key(), &mut step.events));
-    Ok(names_of(&volumes))
+    nodes.into_iter().for_each(|node| volume_move::unmark_outdated(step, node, name));
+    Ok(Reply::Volumes([name.to_string()].into()))
 }
 
 fn names_of(volumes: &[Volume]) -> Reply {

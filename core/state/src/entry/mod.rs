@@ -12,6 +12,7 @@ pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
 mod verb;
+pub mod volumes;
 
 pub use verb::Verb;
 
@@ -36,6 +37,7 @@ use swarm_model::{
     RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId, SessionId,
     SettingsChange, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
 };
+use volumes::{AdvanceMove, BeginMove, NoteImport};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
@@ -189,6 +191,17 @@ pub enum Command {
     },
     /// From the leader, for a deployer. → The reply to the inner command.
     Confined(Box<Confined>),
+    /// From an operator. → `Done`. This command and the next three exist since `VOLUME_MOVES_LEVEL`.
+    BeginMove(BeginMove),
+    /// From the leader. → `Done`.
+    AdvanceMove(AdvanceMove),
+    /// From the leader or an operator. → `Done`.
+    AbortMove {
+        id: RequestId,
+        reason: String,
+    },
+    /// From an operator. → `Done`.
+    NoteImport(NoteImport),
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they have been released since.

@@ -5,7 +5,7 @@ use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL,
-    RESTARTS_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    RESTARTS_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -60,6 +60,10 @@ pub enum Verb {
     ChangeTasks,
     ReassignVolumes,
     ForgetVolume,
+    BeginMove,
+    AdvanceMove,
+    AbortMove,
+    NoteImport,
 }
 
 impl Command {
@@ -143,6 +147,9 @@ impl Command {
             | Self::JudgeVersion(_)
             | Self::AnnounceStop(_) => SERVICES_LEVEL,
             Self::FinishHandOvers(_) | Self::ExpireRetiredAddresses => HAND_OVER_LEVEL,
+            Self::BeginMove(_) | Self::AdvanceMove(_) | Self::AbortMove { .. } | Self::NoteImport(_) => {
+                VOLUME_MOVES_LEVEL
+            }
             Self::ChangeTasks(_) | Self::ReassignVolumes(_) | Self::ForgetVolume { .. } => SLOTS_LEVEL,
         }
     }
@@ -198,6 +205,10 @@ impl Command {
             Self::ChangeTasks(_) => Verb::ChangeTasks,
             Self::ReassignVolumes(_) => Verb::ReassignVolumes,
             Self::ForgetVolume { .. } => Verb::ForgetVolume,
+            Self::BeginMove(_) => Verb::BeginMove,
+            Self::AdvanceMove(_) => Verb::AdvanceMove,
+            Self::AbortMove { .. } => Verb::AbortMove,
+            Self::NoteImport(_) => Verb::NoteImport,
         }
     }
 }

@@ -6,6 +6,7 @@ pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
 mod slots;
+mod volume_moves;
 mod volumes;
 
 use crate::pool::find_address;

@@ -42,7 +42,10 @@ impl State {
             let is_shared = service.spec.mode.is_job() || self.service_named(&other.service).is_some();
             // The record of a removed service passes to the slot with the same number, or to the first slot.
             let is_inherited = other.slot == slot || slot == 1;
-            is_inherited || is_shared
+            // An imported volume passes to a later slot only if its name is that slot's own.
+            let is_imported_for_slot =
+                other.is_unclaimed() && !service.volumes_of(service.version, 1).contains(&other.name);
+            is_inherited || is_shared || is_imported_for_slot
         };
         // Prefer a record with data, then one that is in use or was scaled down last, then that of the same slot.
         let preference = |other: &&Volume| {
@@ -53,7 +56,7 @@ impl State {
         self.volumes_of_others(service, slot, name).filter(applies).min_by_key(preference)
     }
 
-    fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
+    pub(super) fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
         self.tables.volumes.get(&(service.clone(), slot, name.to_string())).map(|volume| &**volume)
     }
 

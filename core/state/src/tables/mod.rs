@@ -12,9 +12,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, Revision,
-    SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, Slot, SlotId, Task, TaskId, TokenId,
-    User, UserId, Volume,
+    Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
+    RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, Slot, SlotId, Task,
+    TaskId, TokenId, User, UserId, Volume, VolumeMove,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -59,6 +59,12 @@ pub struct Tables {
     /// `CLOSING_NETWORKS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub closing_networks: BTreeSet<NetworkId>,
+    /// Since `VOLUME_MOVES_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_moves: BTreeMap<RequestId, Arc<VolumeMove>>,
+    /// Since `VOLUME_MOVES_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub outdated_copies: BTreeMap<(String, NodeId), Arc<OutdatedCopy>>,
 }
 
 /// The service's name, the slot and the volume's name.

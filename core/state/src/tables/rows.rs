@@ -2,12 +2,14 @@
 
 use super::{EndpointRow, VolumeKey};
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
-    EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
+    EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy, RequestId, SecretOrConfig,
+    SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
+    VolumeMove,
 };
 
 /// A row that contains its key.
@@ -76,6 +78,18 @@ impl Row for Volume {
     type Key = VolumeKey;
     fn key(&self) -> VolumeKey {
         (self.service.clone(), self.slot, self.name.clone())
+    }
+}
+impl Row for VolumeMove {
+    type Key = RequestId;
+    fn key(&self) -> RequestId {
+        self.id
+    }
+}
+impl Row for OutdatedCopy {
+    type Key = (String, NodeId);
+    fn key(&self) -> Self::Key {
+        (self.name.clone(), self.node)
     }
 }
 

@@ -1,0 +1,139 @@
+//! Decides the next step of a volume move.
+//!
+//! During a move, the target counts as the home of the volumes, so `plan` places held tasks there. They reserve resources and pull their
+//! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual.
+
+use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use swarm_model::{MovePhase, Node, NodeId, NodeState, Task, VOLUME_MOVES_LEVEL, VolumeMove};
+use swarm_state::{State, VolumeConflict};
+
+/// How long a move waits for a node or an engine to come back. The service is down in the meantime.
+const OUTAGE_MS: u64 = 30_000;
+/// How long the target may pull images, and how long the old tasks may take to exit.
+const PHASE_MS: u64 = 30 * 60_000;
+/// Attempts to copy, by all leaders together.
+pub const MAX_COPY_ATTEMPTS: u32 = 5;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MoveAction {
+    /// Abort for this reason if the action is still the same after `limit_ms`.
+    Wait {
+        reason: String,
+        limit_ms: u64,
+    },
+    StopTasks,
+    /// Begin to copy, or continue.
+    Copy,
+    Abort(String),
+}
+
+/// `None` if the move has ended.
+pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Option<MoveAction> {
+    if !record.is_active() {
+        return None;
+    }
+    if let Some(hindrance) = move_hindrance(state, &record.volumes, record.from, record.to) {
+        return Some(match hindrance {
+            MoveHindrance::Outage(reason) => MoveAction::Wait { reason, limit_ms: OUTAGE_MS },
+            MoveHindrance::Permanent(reason) => MoveAction::Abort(reason),
+        });
+    }
+    let mut users = record.volumes.iter().flat_map(|name| state.volume_users(record.from, name));
+    if record.phase == MovePhase::Preparing {
+        let actions =
+            users.filter(|old| old.wanted).filter_map(|old| await_replacement(state, record, old, now_ms));
+        let aborts_first = actions.min_by_key(|action| !matches!(action, MoveAction::Abort(_)));
+        return Some(aborts_first.unwrap_or(MoveAction::StopTasks));
+    }
+    Some(users.next().map_or(MoveAction::Copy, |task| MoveAction::Wait {
+        reason: format!("task {} of service \"{}\" has not exited", task.id.short(), task.service_name),
+        limit_ms: PHASE_MS,
+    }))
+}
+
+/// `None` if the task's replacement could start at once.
+fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64) -> Option<MoveAction> {
+    let (service, host) = (state.service(&old.service)?, state.hostname(record.to));
+    let abort = |why: &str| {
+        MoveAction::Abort(format!("service \"{}\" cannot start on {host}: {why}", old.service_name))
+    };
+    match state
+        .tasks_in(&old.service, old.slot_id())
+        .find(|task| task.is_live() && task.is_held && task.node == record.to)
+    {
+        Some(new) if new.status.is_prepared => return None,
+        Some(new) if new.status.failures > 0 => return Some(abort(&new.status.describe_failure())),
+        Some(_) => {}
+        None => {
+            let mut waiting = crate::waiting(state, service, now_ms).into_iter();
+            if let Some(blocked) = waiting.find(|waiting| waiting.slot == Some(old.slot_id()))
+                && blocked.prospect != Prospect::Soon
+            {
+                return Some(abort(&blocked.reason));
+            }
+            let slot = state.slot(service.id, old.slot_id());
+            if slot.is_some_and(|slot| slot.runs_of(service.container()).result.is_some())
+                && !service.is_paused()
+            {
+                return Some(abort("its restart policy allows no further attempt"));
+            }
+        }
+    }
+    let reason = format!("{host} is not ready to start service \"{}\"", old.service_name);
+    Some(MoveAction::Wait { reason, limit_ms: PHASE_MS })
+}
+
+/// Why volumes cannot move now, as a sentence for operators.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MoveHindrance {
+    /// A node or an engine is away, and may be restarting.
+    Outage(String),
+    Permanent(String),
+}
+
+/// Checked before a move begins, and until it ends. The source may be drained.
+pub fn move_hindrance(
+    state: &State,
+    volumes: &BTreeSet<String>,
+    from: NodeId,
+    to: NodeId,
+) -> Option<MoveHindrance> {
+    let permanent = |reason: String| Some(MoveHindrance::Permanent(reason));
+    let member = |id| state.node(&id).filter(|node| node.status.state != NodeState::Disconnected);
+    let (Some(source), Some(target)) = (member(from), member(to)) else {
+        let gone = if member(from).is_none() { from } else { to };
+        return permanent(format!("node {} is no longer a member", state.hostname(gone)));
+    };
+    if let Some(old) = [source, target].into_iter().find(|node| node.features < VOLUME_MOVES_LEVEL) {
+        return permanent(format!("{} runs a swarmd that cannot move volumes; upgrade it", old.hostname));
+    }
+    if state.is_scheduling_paused() {
+        return permanent("scheduling is paused; `swarmctl update --scheduling resume` resumes it".into());
+    }
+    if let Some(obstacle @ Obstacle::Availability(_)) = unavailability(target) {
+        return permanent(obstacle.describe(&target.hostname));
+    }
+    if !state.can_move_alone(from, volumes) {
+        return permanent(VolumeConflict::MountsChanged.to_string());
+    }
+    for (service, names) in state.mounts_on(from) {
+        if names.iter().any(|name| volumes.contains(name))
+            && let Some(obstacle) = mismatch(&service.spec, target)
+        {
+            let (name, why) = (&service.spec.name, obstacle.describe(&target.hostname));
+            return permanent(format!(
+                "service \"{name}\" cannot run there: {why}; first let the service run on both nodes"
+            ));
+        }
+    }
+    [source, target].into_iter().find(|node| !is_reachable(node)).map(|node| {
+        MoveHindrance::Outage(format!("{} or its Docker engine is not responding", node.hostname))
+    })
+}
+
+fn is_reachable(node: &Node) -> bool {
+    node.status.state == NodeState::Ready && node.engine.as_ref().is_some_and(|engine| !engine.is_away)
+}
