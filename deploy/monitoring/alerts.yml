@@ -54,6 +54,15 @@ groups:
           summary: "{{ $labels.job }}: service {{ $labels.service }} has fewer running tasks than desired"
           description: Run `swarmctl doctor` on a manager to see why the tasks are not running.
 
+      - alert: SwarmdMemoryNearLimit
+        expr: max by (job, service) (swarmd_task_memory_bytes / swarmd_task_memory_limit_bytes) > 0.9
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: a task of service {{ $labels.service }} uses over 90% of its memory limit"
+          description: The kernel kills the task at its limit. Run `swarmctl service stats` on a manager.
+
       - alert: SwarmdSilent
         expr: up{job=~"swarmd.*"} == 0
         for: 5m

@@ -150,3 +150,24 @@ tests:
             exp_annotations:
               summary: "swarmd: service shop_web has fewer running tasks than desired"
               description: Run `swarmctl doctor` on a manager to see why the tasks are not running.
+
+  - name: one task stays near its memory limit, and another has no limit
+    interval: 1m
+    input_series:
+      - series: swarmd_task_memory_bytes{job="swarmd",instance="host1",service="shop_web",task="a"}
+        values: 50x9 95x20
+      - series: swarmd_task_memory_limit_bytes{job="swarmd",instance="host1",service="shop_web",task="a"}
+        values: 100x30
+      - series: swarmd_task_memory_bytes{job="swarmd",instance="host1",service="shop_db",task="b"}
+        values: 900x30
+    alert_rule_test:
+      - alertname: SwarmdMemoryNearLimit
+        eval_time: 20m
+        exp_alerts: []
+      - alertname: SwarmdMemoryNearLimit
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: swarmd, service: shop_web, severity: warning}
+            exp_annotations:
+              summary: "swarmd: a task of service shop_web uses over 90% of its memory limit"
+              description: The kernel kills the task at its limit. Run `swarmctl service stats` on a manager.

@@ -9,7 +9,7 @@ use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario};
 
 /// A node is Down only after its grace period, and a problem that a node reports is recorded at most every ten seconds.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
-const METRICS: &str = "127.0.0.1:9090";
+pub const METRICS: &str = "127.0.0.1:9090";
 
 /// A `swarmctl events` in the background, and what it has printed.
 pub struct Watch {
@@ -39,7 +39,7 @@ impl Watch {
     }
 
     /// Waits for a line that contains all of these parts.
-    fn waits_for(&self, parts: &[&str]) -> Result<()> {
+    pub fn waits_for(&self, parts: &[&str]) -> Result<()> {
         let told = within(EVENT_TIMEOUT, &format!("{parts:?} is printed"), || {
             let text = self.text()?;
             let found = text.lines().any(|line| parts.iter().all(|part| line.contains(part)));
@@ -58,7 +58,7 @@ impl Drop for Watch {
 }
 
 /// The values of one metric, one line each.
-fn read_metric(host: &Host, name: &str) -> Result<Vec<String>> {
+pub fn read_metric(host: &Host, name: &str) -> Result<Vec<String>> {
     let (ip, port) = METRICS.split_once(':').context("no port")?;
     let script = format!(
         "exec 3<>/dev/tcp/{ip}/{port}; printf 'GET /metrics HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n' >&3; cat <&3"

@@ -156,7 +156,7 @@ pub enum Command {
     Events(events::EventsArgs),
     /// Trace a connection and show where and why its packets are dropped
     Trace(trace::TraceArgs),
-    /// Display a live view of nodes, services, networks and their traffic
+    /// Display a live view of nodes, services and networks, with CPU, memory and traffic
     Top(top::TopArgs),
     /// Serve a read-only web UI on localhost
     Ui(ui::UiArgs),
