@@ -13,6 +13,7 @@ pub mod service;
 pub mod shell;
 pub mod stack;
 pub mod swarm;
+pub mod task_access;
 pub mod top;
 pub mod trace;
 pub mod ui;

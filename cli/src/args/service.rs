@@ -1,6 +1,7 @@
 //! Arguments of `service …`, `secret …` and `config …`.
 
 use super::output::ListOutput;
+use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs};
 use super::values::{env, label, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -16,6 +17,12 @@ pub enum ServiceCommand {
     Stats(StatsArgs),
     /// Fetch the logs of a service from all nodes
     Logs(LogsArgs),
+    /// Execute a command in a running task, on any node
+    Exec(ServiceExecArgs),
+    /// Run a command in a one-off container with a service's image, networks and secrets
+    Run(ServiceRunArgs),
+    /// Forward local TCP ports to a task
+    PortForward(PortForwardArgs),
     /// Scale one or more services and wait for the replicas to run
     Scale(ScaleArgs),
     /// Update a service and wait for the rollout (other settings: stack file or Docker CLI)

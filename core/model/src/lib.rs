@@ -30,6 +30,7 @@ mod network;
 mod new_name;
 mod nft_rule;
 mod node;
+mod one_off;
 mod options;
 pub mod pasted;
 pub mod pem;
@@ -99,6 +100,7 @@ pub use nft_rule::without_counters;
 pub use node::{
     Availability, ManagerInfo, MemberState, Node, NodeState, NodeStatus, NodeUpdate, Role, UnknownValue,
 };
+pub use one_off::{ONE_OFF_LABEL, OneOff, is_one_off};
 pub use placement::{Comparison, Constraint, ConstraintError, NodeProperty, PlacementRules};
 pub use plain::{Escaped, TextError, check_pairs, check_text, escape_json, is_control_character};
 pub use platform::Platform;

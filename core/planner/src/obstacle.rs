@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, READ_SOCKET_LEVEL,
-    ServiceSpec, SlotId, TaskId, has_read_socket,
+    STREAMS_LEVEL, ServiceSpec, SlotId, TaskId, has_read_socket, is_one_off,
 };
 
 /// How many nodes a sentence names for each reason.
@@ -28,6 +28,7 @@ pub enum Obstacle {
     /// The node would open a port on all addresses instead of one.
     CannotBindPorts,
     NoReadSocket,
+    NoOneOffs,
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
@@ -112,7 +113,9 @@ impl Blocked {
             Prospect::NoMatch if matches!(obstacle, Obstacle::CannotBindPorts) => {
                 "; upgrade swarmd there and deploy again. Until then the old task keeps its ports"
             }
-            Prospect::NoMatch if matches!(obstacle, Obstacle::NoReadSocket) => "; upgrade swarmd there",
+            Prospect::NoMatch if matches!(obstacle, Obstacle::NoReadSocket | Obstacle::NoOneOffs) => {
+                "; upgrade swarmd there"
+            }
             Prospect::NoMatch => {
                 "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
             }
@@ -151,6 +154,7 @@ impl Obstacle {
             Self::HostRights(_)
             | Self::CannotBindPorts
             | Self::NoReadSocket
+            | Self::NoOneOffs
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
         }
@@ -178,6 +182,7 @@ impl Obstacle {
             Self::Port(port) => has(&format!("port {port} in use")),
             Self::CannotBindPorts => has("a swarmd that is too old to bind a port to one address"),
             Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
+            Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -224,6 +229,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     if node.features < READ_SOCKET_LEVEL && has_read_socket(&spec.labels) {
         return Some(Obstacle::NoReadSocket);
+    }
+    if node.features < STREAMS_LEVEL && is_one_off(&spec.labels) {
+        return Some(Obstacle::NoOneOffs);
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {

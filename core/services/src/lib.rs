@@ -18,6 +18,7 @@ mod local_image;
 mod login;
 mod manual_start;
 mod mesh_endpoint;
+mod one_off;
 mod output;
 mod ownership;
 mod placeholders;
@@ -44,6 +45,7 @@ pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledI
 pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};
 pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;
+pub use one_off::{OneOffJob, OneOffOptions, one_off_job};
 pub use output::last_lines;
 pub use ownership::{
     ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,

@@ -3,7 +3,11 @@
 use crate::expand::{Budget, ExpandError, NoValue, expand, string_literal};
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
+use swarm_model::OneOff;
+
+/// A one-off job has the labels of its service under this prefix, where only placeholders find them.
+pub const INHERITED_LABEL_PREFIX: &str = "swarm.one-off.label.";
 
 #[derive(Default)]
 pub struct TaskValues {
@@ -26,7 +30,13 @@ pub struct Placeholders<'l> {
 }
 
 impl<'l> Placeholders<'l> {
-    pub fn of_task(task: TaskValues, service_labels: &'l BTreeMap<String, String>) -> Self {
+    pub fn of_task(mut task: TaskValues, service_labels: &'l BTreeMap<String, String>) -> Self {
+        // A one-off container needs the settings of its service's first task.
+        if let Some(origin) = OneOff::of(service_labels) {
+            task.service_id = origin.service.to_string();
+            task.service_name = origin.service_name.to_string();
+            task.slot = "1".into();
+        }
         let values = [
             (".Service.ID", task.service_id),
             (".Service.Name", task.service_name),
@@ -77,8 +87,9 @@ impl<'l> Placeholders<'l> {
             Some(indexed) => string_literal(indexed.trim().strip_prefix(".Service.Labels")?)?,
             None => expression.strip_prefix(".Service.Labels.")?.into(),
         };
+        let inherited = || self.service_labels.get(&format!("{INHERITED_LABEL_PREFIX}{label}"));
         // As in Go's templates, a missing label is empty.
-        Some(self.service_labels.get(&label).cloned().unwrap_or_default())
+        Some(self.service_labels.get(&label).or_else(inherited).cloned().unwrap_or_default())
     }
 }
 

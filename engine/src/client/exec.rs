@@ -4,8 +4,13 @@ use super::{DockerClient, Version, checked_id};
 use crate::api::CreatedContainer;
 use crate::transport::{DockerError, RawConnection, parse};
 use hyper::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+/// The engine always watches a terminal for keys that detach from it, and holds back the first one. Its default begins with Ctrl-P, which
+/// shells use. Nobody types these.
+pub const NO_DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-@,ctrl-^";
 
 /// The first version that gives a terminal its size before the process starts.
 const HAS_CONSOLE_SIZE: Version = (1, 42);
@@ -75,8 +80,11 @@ impl DockerClient {
 
     /// Like [`Self::start_exec`], for the main process. Attach before the container starts, or output is lost.
     pub async fn attach(&self, container: &str, stdin: bool) -> Result<RawConnection, DockerError> {
-        let path =
-            format!("/containers/{}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}", checked_id(container)?);
+        let keys = utf8_percent_encode(NO_DETACH_KEYS, NON_ALPHANUMERIC);
+        let path = format!(
+            "/containers/{}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}&detachKeys={keys}",
+            checked_id(container)?
+        );
         self.transport.upgrade(&self.path(&path), String::new()).await
     }
 

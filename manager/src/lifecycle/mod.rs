@@ -31,7 +31,7 @@ use crate::rpc::health::watch_cluster;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
-use crate::rpc::streams::{ServeStream, StreamsService};
+use crate::rpc::streams::{ServeStream, StreamsService, remove_abandoned_one_offs};
 use crate::rpc::survey::RecoveryService;
 use figures::figures;
 use std::net::SocketAddr;
@@ -136,6 +136,7 @@ impl Manager {
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));

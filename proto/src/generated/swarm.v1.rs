@@ -215,6 +215,7 @@ pub struct PortForward {
     pub check_only: bool,
 }
 /// Runs a command in a new container that is derived from a service. `opened` names no node, because none is chosen yet.
+/// An empty `data` frame says that the container has started. `stderr` frames before it are notes for the user.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunOneOff {
     #[prost(string, tag = "1")]

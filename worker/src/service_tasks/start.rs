@@ -3,7 +3,7 @@
 use super::containers::create;
 use super::{networks, secrets_and_configs};
 use crate::WorkerError;
-use crate::cluster::task_board::{EngineOffer, ImageRequest, NeededImages};
+use crate::cluster::task_board::{AttachedContainer, EngineOffer, ImageRequest, NeededImages, WaitingClient};
 use crate::concurrency::turns::in_turn;
 use crate::config::READ_SOCKET;
 use crate::context::WorkerContext;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL};
+use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL, is_one_off};
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
 };
@@ -175,9 +175,16 @@ pub(super) async fn start(
     let networks = networks.map_err(StartError::NotYet)?;
     let node = this_host(host, docker);
     let files = secrets_and_configs::provide(host, docker, task, &node).await?;
-    let request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
+    let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_images(host, docker, task).await?;
-    in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request)).await
+    let client = if is_one_off(&task.service_labels) {
+        let client = host.task_board.clients.wait_for(task.id).await;
+        request.expect_client(client.console_size);
+        Some(client)
+    } else {
+        None
+    };
+    in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request, client)).await
 }
 
 async fn start_container(
@@ -185,6 +192,7 @@ async fn start_container(
     docker: &DockerClient,
     task: &AssignedTask,
     request: &ContainerRequest,
+    client: Option<WaitingClient>,
 ) -> Result<String, StartError> {
     // Creating a container already copies files from the image into an empty volume.
     check_volumes(host, docker, task).await?;
@@ -196,7 +204,12 @@ async fn start_container(
             docker.connect_with(network, &container, endpoint).await?;
         }
         let _starting = Starting::new(host, &container, &task.endpoints);
-        docker.start_container(&container).await.map_err(StartError::from)
+        let Some(client) = client else { return docker.start_container(&container).await };
+        let connection = docker.attach(&container, client.stdin).await?;
+        docker.start_container(&container).await?;
+        // If the client has gone, the managers remove the task.
+        let _ = client.started.try_send(AttachedContainer { id: container.clone(), connection });
+        Ok(()).map_err(StartError::from)
     };
     if let Err(e) = starting.await {
         // Otherwise the next attempt would find its name taken.

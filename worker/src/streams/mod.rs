@@ -4,6 +4,7 @@
 mod connections;
 mod engine;
 mod exec;
+mod one_off;
 mod operations;
 mod port_forward;
 mod process_io;

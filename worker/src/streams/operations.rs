@@ -23,7 +23,7 @@ pub(super) fn run<'a>(
         match open.operation.ok_or_else(unsupported)? {
             Operation::Exec(request) => super::exec::serve(host, task, request, stream).await,
             Operation::PortForward(request) => super::port_forward::serve(host, task, request, stream).await,
-            Operation::AttachOneOff(_) => Err(unsupported()),
+            Operation::AttachOneOff(request) => super::one_off::serve(host, task, request, stream).await,
             // Managers serve these.
             Operation::RunOneOff(_) => Err(unsupported()),
         }

@@ -4,6 +4,8 @@ pub mod images;
 pub mod logins;
 mod logs;
 mod ls;
+mod port_forward;
+mod process;
 pub mod ps;
 mod rm;
 mod scale;
@@ -27,6 +29,9 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Ps(args) => ps::run(target, args).await,
         ServiceCommand::Logs(args) => logs::run(target, args).await,
         ServiceCommand::Stats(args) => stats::run(target, args).await,
+        ServiceCommand::Exec(args) => process::exec(target, args).await,
+        ServiceCommand::Run(args) => process::run(target, args).await,
+        ServiceCommand::PortForward(args) => port_forward::run(target, args).await,
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
         ServiceCommand::Update(args) => update::run(target, args).await,
         ServiceCommand::Rollback(args) => scale::rollback(target, args).await,

@@ -7,6 +7,7 @@ use super::order::{FixedPort, fixed_port};
 use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::is_one_off;
 use swarm_spec::ServiceSpec;
 
 /// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.
@@ -17,7 +18,10 @@ pub fn find<'d>(
 ) -> BTreeMap<&'d String, &'d DeployedService> {
     let in_files: BTreeSet<&String> =
         stack.services.iter().map(|service| &service.name).chain(&stack.inactive_services).collect();
-    let own = deployed.services.iter().filter(|(_, service)| service.stack() == Some(name));
+    let own = deployed
+        .services
+        .iter()
+        .filter(|(_, service)| service.stack() == Some(name) && !is_one_off(&service.spec.labels));
     own.filter(|(name, _)| !in_files.contains(name)).collect()
 }
 

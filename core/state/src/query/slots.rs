@@ -34,7 +34,7 @@ impl State {
         ids.filter_map(|id| self.task(id))
     }
 
-    pub(crate) fn slot(&self, service: ServiceId, id: SlotId) -> Option<&Slot> {
+    pub fn slot(&self, service: ServiceId, id: SlotId) -> Option<&Slot> {
         self.tables.slots.get(&(service, id)).map(|slot| &**slot)
     }
 

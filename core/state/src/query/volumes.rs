@@ -6,7 +6,7 @@ use alloc::borrow::Cow;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use swarm_model::{DnsName, NodeId, Service, ServiceMode, Task, Volume};
+use swarm_model::{DnsName, NodeId, Service, ServiceMode, Task, Volume, is_one_off};
 
 impl State {
     /// Sorted by service, slot and name.
@@ -80,6 +80,7 @@ impl State {
 
     /// A task that may still use this volume and is on its way out: it has been told to stop, or will be because its service has
     /// no replicas or no longer mounts the volume. The second case does not apply to `next_user`, the service that wants the volume.
+    /// A one-off job shares no volume, so its task and those of other services wait for each other too.
     pub fn closing_user(&self, next_user: &Service, node: NodeId, volume: &str) -> Option<&Task> {
         let stopping = self.indices.closing_volumes.get(&(node, volume.to_string()));
         if let Some(task) = stopping.and_then(|tasks| self.task(tasks.first()?)) {
@@ -95,6 +96,14 @@ impl State {
                 && !task.is_held
                 && task.volumes.iter().any(|name| name == volume)
         };
+        let is_exclusive = |service: &Service| is_one_off(&service.spec.labels);
+        let conflicts = |task: &&Task| {
+            task.service != next_user.id
+                && (is_exclusive(next_user) || self.service(&task.service).is_some_and(is_exclusive))
+        };
+        if let Some(task) = self.tasks_on(&node).filter(uses).find(conflicts) {
+            return Some(task);
+        }
         for (service_name, slots) in self.indices.volume_slots.get(volume)? {
             let (Some(other), Some(slot)) = (self.service_named(service_name), slots.first()) else {
                 continue;

@@ -9,7 +9,8 @@ use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
-    DnsName, Purpose, READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec, has_read_socket,
+    DnsName, ONE_OFF_LABEL, Purpose, READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec,
+    has_read_socket,
 };
 use swarm_proto::v1;
 use swarm_services::{
@@ -73,6 +74,11 @@ fn read_spec(
             DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
             _ => Status::invalid_argument(e.to_string()),
         })?;
+    if accepted.spec.labels.contains_key(ONE_OFF_LABEL) {
+        return Err(Status::invalid_argument(format!(
+            "the label \"{ONE_OFF_LABEL}\" is reserved for the jobs of `swarmctl service run`, which cannot be changed"
+        )));
+    }
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
     if has_read_socket(&accepted.spec.labels)
         && records.read(|state| state.feature_level()) < READ_SOCKET_LEVEL

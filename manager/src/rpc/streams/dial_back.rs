@@ -1,6 +1,7 @@
 //! Opens a stream to a node: inside the process to this manager's own host, and with a ticket to any other.
 
 use super::limits::KeyedLimit;
+use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
@@ -32,6 +33,7 @@ pub type ServeStream = Arc<dyn Fn(Stream) + Send + Sync>;
 #[derive(Default)]
 pub struct NodeStreams {
     pub(super) tickets: Tickets,
+    pub(super) one_offs: LiveOneOffs,
     /// `None` stands for all callers that are not users.
     pub(super) by_caller: KeyedLimit<Option<UserId>, MAX_PER_CALLER>,
     by_node: KeyedLimit<NodeId, MAX_PER_NODE>,

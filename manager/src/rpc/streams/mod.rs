@@ -7,11 +7,14 @@
 mod admission;
 mod dial_back;
 mod limits;
+mod one_off;
+mod one_off_cleanup;
 mod operations;
 mod relay;
 mod tickets;
 
 pub use dial_back::{NodeStreams, ServeStream, open_to_node};
+pub use one_off_cleanup::remove_abandoned_one_offs;
 
 use crate::access::{ApiListener, Method};
 use crate::rpc::{ManagerContext, calling_node};

@@ -1,15 +1,18 @@
 //! Holds the state of this node's service tasks and of the engine that runs them. `service_tasks` and `docker` write it, and `session`
 //! reports it.
 
+mod clients;
 mod containers;
 mod images;
 mod report;
 
+pub(crate) use clients::{AttachedContainer, WaitingClient};
 pub(crate) use containers::ContainerRecord;
 pub(crate) use images::{ImageRequest, NeededImages};
 pub(crate) use report::Outdated;
 
 use crate::{ServicesMode, WorkerConfig};
+use clients::OneOffClients;
 use images::Images;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -51,6 +54,7 @@ pub(crate) struct TaskBoard {
     pub(crate) turns: Semaphore,
     pub(crate) containers: Arc<ContainerRecord>,
     pub(crate) images: Images,
+    pub(crate) clients: OneOffClients,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
 }
@@ -99,6 +103,7 @@ impl TaskBoard {
             starting: Mutex::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),
+            clients: OneOffClients::default(),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),
         }

@@ -1,0 +1,141 @@
+//! Runs the container of `swarmctl service run` as a temporary job, which gives it a node, addresses, secrets and a registry login.
+//!
+//! The node starts the container only once a stream is attached, so no output is lost, and a rescheduled task cannot run the command twice.
+
+use super::open_to_node;
+use super::relay::relay;
+use crate::clock::now_ms;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::time::Duration;
+use swarm_identity::random;
+use swarm_model::{
+    NodeId, OneOff, Purpose, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
+};
+use swarm_proto::stream::{Frame, Operation, Stream};
+use swarm_proto::v1;
+use swarm_services::{OneOffJob, OneOffOptions, one_off_job};
+use swarm_state::{Command, CreateService, State};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+const SCHEDULING_DEADLINE: Duration = Duration::from_secs(15);
+/// After this time the client gets its exit code, and the job is removed in the background.
+const REMOVAL_WAIT: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+pub async fn run(
+    ctx: &ManagerContext,
+    request: v1::RunOneOff,
+    client: &mut Stream,
+) -> Result<v1::StreamEnd, Status> {
+    let (id, manager): (ServiceId, _) = (random::new_id(), ctx.me().node);
+    let v1::Exec { stdin, tty, size, .. } = request.process.clone().unwrap_or_default();
+    ctx.linearizer.barrier().await?;
+    let OneOffJob { spec, omitted_mounts } =
+        ctx.replica.read(|state| derive_job(state, request, id, manager))?;
+    if !omitted_mounts.is_empty() {
+        let note = format!("note: not mounted without `--volumes`: {}\n", omitted_mounts.join(", "));
+        client.tx.send(Frame::Stderr(note.into())).await?;
+    }
+    let _lease = ctx.streams.one_offs.lease(id);
+    let created = ctx.propose_own(Command::CreateService(Box::new(CreateService { id, spec }))).await?;
+    ctx.linearizer.applied_here(created.index).await?;
+    let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client).await;
+    let _ = timeout(REMOVAL_WAIT, ctx.write_own(Command::RemoveService { service: id })).await;
+    result
+}
+
+fn derive_job(
+    state: &State,
+    request: v1::RunOneOff,
+    id: ServiceId,
+    manager: NodeId,
+) -> Result<OneOffJob, Status> {
+    if state.feature_level() < STREAMS_LEVEL {
+        return Err(Status::failed_precondition(
+            "a manager is too old for one-off containers; upgrade all managers first",
+        ));
+    }
+    let service = state.resolve_service(&request.service, Purpose::Change).map_err(|e| refusal(&e))?;
+    if is_one_off(&service.spec.labels) {
+        return Err(Status::invalid_argument(format!("\"{}\" is itself a one-off job", service.spec.name)));
+    }
+    let v1::RunOneOff { process, entrypoint, volumes, .. } = request;
+    let v1::Exec { command, env, user, workdir, stdin, tty, privileged, detach, .. } =
+        process.unwrap_or_default();
+    if privileged || detach {
+        return Err(Status::invalid_argument("a one-off container cannot be made privileged or detached"));
+    }
+    let options = OneOffOptions { entrypoint, command, env, user, workdir, stdin, tty, volumes };
+    let origin = OneOff { service_name: service.spec.name.clone(), service: service.id, manager };
+    let job = one_off_job(&service.spec, service.stack.as_deref(), &origin, id, options);
+    let job = job.map_err(|e| Status::invalid_argument(e.to_string()))?;
+    for name in job.spec.local_volumes.iter().filter_map(|source| volume_name(source, &job.spec.name, id, 1))
+    {
+        check_volume(state, service, &name)?;
+    }
+    Ok(job)
+}
+
+/// Fails at once where the scheduler would wait, or would create an empty volume on any node.
+fn check_volume(state: &State, service: &Service, name: &str) -> Result<(), Status> {
+    let home = state.volume_for(service, 1, name).ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "no node is recorded for volume \"{name}\"; leave out `--volumes`"
+        ))
+    })?;
+    let mut tasks = state.tasks_on(&home.node);
+    match tasks.find(|task| task.is_live() && task.volumes.iter().any(|used| used == name)) {
+        None => Ok(()),
+        Some(user) => Err(Status::failed_precondition(format!(
+            "volume \"{name}\" is in use by service \"{}\"; scale that to 0 first, or use `swarmctl service exec`",
+            user.service_name
+        ))),
+    }
+}
+
+async fn attach(
+    ctx: &ManagerContext,
+    job: ServiceId,
+    request: v1::AttachOneOff,
+    client: &mut Stream,
+) -> Result<v1::StreamEnd, Status> {
+    let scheduled = timeout(SCHEDULING_DEADLINE, scheduled_task(ctx, job)).await;
+    let (task, node) = scheduled.map_err(|_| ctx.replica.read(|state| not_scheduled(state, job)))?;
+    let operation = Some(Operation::AttachOneOff(request));
+    let open = v1::StreamOpen { task: task.to_string(), node: node.to_string(), operation };
+    let stream = open_to_node(ctx, node, open).await?;
+    let hostname = ctx.replica.read(|state| state.hostname(node));
+    let gone = async {
+        while ctx.replica.read(|state| state.task(&task).is_some()) {
+            sleep(CHECK_EVERY).await;
+        }
+    };
+    tokio::select! { result = relay(client, stream, &hostname) => result, () = gone => Err(removed()) }
+}
+
+async fn scheduled_task(ctx: &ManagerContext, job: ServiceId) -> (TaskId, NodeId) {
+    let mut changes = ctx.replica.service_changes().watch();
+    let find =
+        |state: &State| state.tasks_of(&job).find(|task| !task.is_held).map(|task| (task.id, task.node));
+    loop {
+        if let Some(found) = ctx.replica.read(find) {
+            return found;
+        }
+        // The replica outlives this wait, so it cannot fail.
+        let _ = changes.changed().await;
+    }
+}
+
+fn not_scheduled(state: &State, job: ServiceId) -> Status {
+    let Some(job) = state.service(&job) else { return removed() };
+    let waiting = swarm_planner::waiting(state, job, now_ms());
+    let reason =
+        waiting.first().map_or("the scheduler has not placed it in time", |waiting| waiting.reason.as_str());
+    Status::unavailable(format!("cannot start the container: {reason}"))
+}
+
+fn removed() -> Status {
+    Status::aborted("the container's job was removed")
+}
