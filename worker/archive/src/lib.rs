@@ -1,0 +1,25 @@
+//! Converts between a directory and a tar archive, with owners, modes, modification times, links, special files, extended attributes
+//! and holes. All functions block.
+//!
+//! This runs as root on data from containers and users. So every path is resolved one component at a time from an open directory, and
+//! no symbolic link is followed.
+
+mod checksum;
+mod decode;
+mod encode;
+mod entry;
+mod owners;
+mod pack;
+mod pax;
+#[cfg(test)]
+mod tests;
+mod unpack;
+mod walk;
+mod xattrs;
+
+pub use checksum::Checksum;
+pub use decode::check_format;
+pub use owners::{IdKind, MapId};
+pub use pack::{Changes, checksum, pack};
+pub use unpack::unpack;
+pub use walk::{DiskUsage, disk_usage};

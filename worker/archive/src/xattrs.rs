@@ -1,0 +1,63 @@
+//! Reads and writes extended attributes, which include ACLs and capabilities.
+
+use crate::entry::Xattrs;
+use rustix::fs::{XattrFlags, flistxattr, fremovexattr, lgetxattr, llistxattr, lsetxattr};
+use rustix::io::Errno;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+pub const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
+/// Each host's kernel or engine sets these by its own policy. XFS shows ACLs a second time under the last two names.
+const HOST_SPECIFIC: [&str; 5] =
+    ["security.selinux", "security.ima", "security.evm", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"];
+
+fn is_copied(name: &OsStr) -> bool {
+    !name.is_empty() && !HOST_SPECIFIC.iter().any(|specific| name == *specific)
+}
+
+/// Links and special files cannot be opened, and before Linux 6.13 no call for attributes takes a directory.
+fn path_in(parent: &File, name: &OsStr) -> PathBuf {
+    Path::new(&format!("/proc/self/fd/{}", parent.as_raw_fd())).join(name)
+}
+
+/// `opened`: the file itself, if it is open. Most files have no attributes, and this finds that out faster.
+pub fn read(parent: &File, name: &OsStr, opened: Option<&File>) -> io::Result<Xattrs> {
+    if opened.is_some_and(|file| flistxattr(file, &mut [0_u8; 0]) == Ok(0)) {
+        return Ok(Xattrs::new());
+    }
+    let path = path_in(parent, name);
+    let names = match read_sized(|buffer| llistxattr(&path, buffer)) {
+        Err(Errno::NOTSUP) => Vec::new(),
+        names => names?,
+    };
+    let names = names.split(|byte| *byte == 0).map(OsStr::from_bytes).filter(|name| is_copied(name));
+    names.map(|name| Ok((name.to_owned(), read_sized(|buffer| lgetxattr(&path, name, buffer))?))).collect()
+}
+
+/// `call` returns the size that it needs if its buffer is empty.
+fn read_sized(call: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
+    let mut buffer = vec![0; call(&mut [])?];
+    let length = call(&mut buffer)?;
+    buffer.truncate(length);
+    Ok(buffer)
+}
+
+pub fn write(parent: &File, name: &OsStr, xattrs: &Xattrs) -> io::Result<()> {
+    for (key, value) in xattrs.iter().filter(|(key, _)| is_copied(key)) {
+        lsetxattr(path_in(parent, name), key.as_os_str(), value, XattrFlags::empty()).map_err(|e| {
+            io::Error::new(e.kind(), format!("cannot set the extended attribute {key:?}: {e}"))
+        })?;
+    }
+    Ok(())
+}
+
+pub fn remove_acls(directory: &File) -> io::Result<()> {
+    ACLS.into_iter().try_for_each(|name| match fremovexattr(directory, name) {
+        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        Err(e) => Err(e.into()),
+    })
+}
