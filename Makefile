@@ -6,7 +6,7 @@ export CARGO_TERM_COLOR ?= auto
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils busybox-static iperf3 strace e2fsprogs tcpdump podman crun docker.io ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
-BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace
+BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
 # Debian's newest Docker is unpacked on first use. Delete target/tools/docker-testing to get a newer one.
 WITH_DOCKER := scripts/with-docker.sh newest containerd
 # Four tests per core, because most tests wait for daemons more than they compute, and some for their turn (`Setup::alone`).

@@ -40,6 +40,7 @@ mod services;
 mod stacks;
 mod stats;
 mod stopwatch;
+mod streams;
 mod throughput;
 mod tls;
 mod writes;
@@ -89,6 +90,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         service_moves::rows,
     ),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
+    ("streams", "exec, logs and a volume move against the local engine and `tar | nc`", streams::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
     ("tcp", "TCP and round trips against a manual VXLAN overlay", throughput::rows),
     ("fast-path", "TCP and round trips with the fast path on and off", throughput::fast_path),
@@ -103,7 +105,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
 ];
 /// Programs that the measurements need. They are checked before anything begins.
 const PROGRAMS: &[&str] =
-    &["dockerd", "docker", "etcd", "iperf3", "ethtool", "strace", "ip", "unshare", "nsenter"];
+    &["dockerd", "docker", "etcd", "iperf3", "ethtool", "strace", "nc", "ip", "unshare", "nsenter"];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
