@@ -158,6 +158,7 @@ impl Cluster {
             rollback: UpdateRules::default(),
             local_volumes: Vec::new(),
             leaves_volumes: false,
+            schedule: None,
             has_host_rights: false,
             checked_volumes: Vec::new(),
             document: "{}".into(),

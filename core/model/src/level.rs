@@ -32,6 +32,10 @@ pub const STATS_LEVEL: u32 = 10;
 pub const STREAMS_LEVEL: u32 = 10;
 /// The first level at which the data of volumes can be moved, exported, imported and removed.
 pub const VOLUME_MOVES_LEVEL: u32 = 10;
+/// The first level with runs of jobs. Older managers would run a scheduled job once, at deployment.
+pub const SCHEDULES_LEVEL: u32 = 10;
+/// The first level at which tasks can be moved to even out a service.
+pub const REBALANCE_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

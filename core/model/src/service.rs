@@ -6,8 +6,8 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, HostBinding, NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources, Revision,
-    SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
+    DnsName, HostBinding, JobRuns, JobSchedule, NetworkId, PlacementRules, Protocol, Publication,
+    PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
 };
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -65,6 +65,9 @@ pub struct ServiceSpec {
     /// The `local_volumes` that a deployer has chosen. Nodes mount them only if the stack created them. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_volumes: Vec<String>,
+    /// Set if the job runs at certain times or on request, and not at deployment. Since `SCHEDULES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<JobSchedule>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -285,6 +288,9 @@ pub struct Service {
     /// The stack that owns it. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<Arc<str>>,
+    /// Only for a scheduled job.
+    #[serde(default, skip_serializing_if = "JobRuns::is_unused")]
+    pub runs: JobRuns,
 }
 
 impl Service {

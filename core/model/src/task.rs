@@ -70,6 +70,9 @@ pub struct Task {
     /// The stack that owns it. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<Arc<str>>,
+    /// The node on which a rebalance replaces this task. Since `REBALANCE_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_to: Option<NodeId>,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -24,6 +24,8 @@ pub struct Request<'r, 'a> {
     pub replaces: &'r [&'a Task],
     /// True if they exit first in any case.
     pub stops_first: bool,
+    /// The only node to consider.
+    pub destination: Option<&'a Node>,
 }
 
 pub struct Choice<'a> {
@@ -33,7 +35,7 @@ pub struct Choice<'a> {
 }
 
 /// The nested groups to which a node belongs. If tasks are spread over region and then zone, they are `[[eu], [eu, a]]`.
-type Groups = Vec<Vec<String>>;
+pub type Groups = Vec<Vec<String>>;
 
 /// Nodes of the same groups are compared by these fields, in this order. The lowest one gets the task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,7 +89,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     /// Chooses a node. Call `place` to count the task there.
     pub fn choose(&mut self, request: &Request<'_, 'a>) -> Result<Choice<'a>, Blocked> {
         let view = self.view;
-        if let Some(node) = request.slot.node().and_then(|id| view.state.node(&id)) {
+        if let Some(node) = request.slot.node().and_then(|id| view.state.node(&id)).or(request.destination) {
             return self
                 .try_node(request, node)
                 .map_err(|obstacle| Blocked::by_nodes(&[(&node.hostname, obstacle)]));
@@ -134,6 +136,26 @@ impl<'v, 'a> Candidates<'v, 'a> {
             self.recount(old_node, |candidates| *candidates.leaving.entry(old_node.id).or_default() += 1);
         }
         self.recount(node, |candidates| candidates.loads.place(spec, node.id));
+    }
+
+    /// The service's tasks in each of the node's groups, and then on the node.
+    pub fn crowding(&mut self, node: &Node) -> (Vec<usize>, u32) {
+        let (service, on_node) = (self.view.service, self.rank(node.id).tasks_of_service);
+        let ranking = self.ranking(service.version, &service.spec);
+        (groups(&service.spec, node).iter().map(|group| ranking.tasks_in(group)).collect(), on_node)
+    }
+
+    /// Counts the task on the best node and returns that node, if this spreads the service more evenly.
+    pub fn move_if_better(&mut self, task: &Task) -> Option<NodeId> {
+        let (service, from) = (self.view.service, self.view.state.node(&task.node)?);
+        self.recount(from, |candidates| *candidates.leaving.entry(from.id).or_default() += 1);
+        let best = self.choose_without_failures(service.version, &service.spec);
+        let better = best.filter(|best| self.crowding(best) < self.crowding(from));
+        match better {
+            Some(node) => self.place(&service.spec, node, &[]),
+            None => self.recount(from, |candidates| *candidates.leaving.entry(from.id).or_default() -= 1),
+        }
+        better.map(|node| node.id)
     }
 
     fn try_node(&mut self, request: &Request<'_, 'a>, node: &'a Node) -> Result<Choice<'a>, Obstacle> {
@@ -203,14 +225,18 @@ impl<'v, 'a> Candidates<'v, 'a> {
         rank_without_old_task(old.node) <= rank_without_old_task(best)
     }
 
-    /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
-    fn best(&mut self, version: Revision, spec: &ServiceSpec) -> Option<&'a Node> {
+    fn ranking(&mut self, version: Revision, spec: &ServiceSpec) -> &Ranking {
         if !self.rankings.contains_key(&version) {
             let mut ranking = Ranking::default();
             self.view.state.nodes().for_each(|node| self.add_to_ranking(&mut ranking, spec, node));
             self.rankings.insert(version, ranking);
         }
-        let ranking = self.rankings.get(&version)?;
+        self.rankings.entry(version).or_default()
+    }
+
+    /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
+    fn best(&mut self, version: Revision, spec: &ServiceSpec) -> Option<&'a Node> {
+        let ranking = self.ranking(version, spec);
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
             let tasks_in_groups: Vec<usize> = groups.iter().map(|group| ranking.tasks_in(group)).collect();
@@ -284,7 +310,7 @@ impl Ranking {
     }
 }
 
-fn groups(spec: &ServiceSpec, node: &Node) -> Groups {
+pub fn groups(spec: &ServiceSpec, node: &Node) -> Groups {
     let mut group: Vec<String> = Vec::new();
     let mut groups = Groups::new();
     for property in spec.placement.spread_over.iter() {

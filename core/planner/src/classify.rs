@@ -22,6 +22,8 @@ pub enum Replacement {
     Failing,
     /// Its volumes are moving to another node. The move stops it.
     Moving,
+    /// A rebalance moves it. It stays if its destination cannot run the replacement.
+    Rebalanced,
 }
 
 /// The unfinished tasks of one slot. Each is in exactly one set.
@@ -54,7 +56,7 @@ impl<'a> SlotTasks<'a> {
                 if !task.is_held && !view.is_lost(task) {
                     sets.stopping.push(task);
                 }
-            } else if view.is_lost(task) {
+            } else if view.is_lost(task) && !is_started_run(view, task) {
                 sets.lost.push(task);
             } else if task.is_held && (task_version != version || !can_start(view, task, task_version)) {
                 sets.superseded.push(task);
@@ -64,6 +66,8 @@ impl<'a> SlotTasks<'a> {
                 old.push((task, Replacement::Evicted));
             } else if task_version != version {
                 old.push((task, Replacement::Outdated));
+            } else if task.moves_to.is_some() {
+                old.push((task, Replacement::Rebalanced));
             } else {
                 current.push(task);
             }
@@ -106,6 +110,11 @@ impl<'a> SlotTasks<'a> {
     pub fn is_old_serving(&self) -> bool {
         self.old.is_some_and(|(task, _)| task.is_running())
     }
+}
+
+/// A started task of a scheduled job is not replaced when its node is lost: it may still be running, and runs must not overlap.
+fn is_started_run(view: &ServiceView<'_>, task: &Task) -> bool {
+    view.service.runs.open().is_some() && task.status.has_had_container()
 }
 
 /// True if the task has to leave its node. A run of a job is not interrupted.

@@ -14,10 +14,13 @@ pub fn count_running(state: &State, service: &Service, now_ms: u64) -> usize {
 
 /// How many tasks the service should have.
 pub fn count_wanted(state: &State, service: &Service, now_ms: u64) -> usize {
+    let Some(service) = service.in_effect() else { return 0 };
     match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicas as usize,
         ServiceMode::ReplicatedJob { completions, .. } => completions as usize,
-        ServiceMode::Global | ServiceMode::GlobalJob => ServiceView::new(state, service, now_ms).wanted.len(),
+        ServiceMode::Global | ServiceMode::GlobalJob => {
+            ServiceView::new(state, &service, now_ms).wanted.len()
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::classify::keeps_failing;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting};
 use crate::slots::{ServiceView, SlotView};
-use crate::waiting;
+use crate::waiting::waiting;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -73,7 +73,9 @@ pub fn drain_status(
     let may_be_affected =
         |service: &&Service| known.contains(&service.id) || !service.spec.local_volumes.is_empty();
     for service in state.services().filter(|service| !service.spec.mode.is_global()).filter(may_be_affected) {
-        let drain = ServiceDrain::new(ServiceView::new(state, service, now_ms), node);
+        // A scheduled job needs no node between its runs.
+        let Some(service) = service.in_effect() else { continue };
+        let drain = ServiceDrain::new(ServiceView::new(state, &service, now_ms), node);
         for slot in &drain.view.wanted {
             let key = (service.id, slot.id.number());
             slots.extend(drain.report(slot, followed.contains(&key)).map(|entry| (key, entry)));

@@ -11,6 +11,8 @@
 //!    picks the nodes.
 //! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
+//! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move.
+//!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
 
@@ -27,27 +29,33 @@ mod load;
 mod lost;
 mod obstacle;
 mod pace;
+mod rebalance;
 mod replace;
 mod rollout;
 mod room;
+mod runs;
 mod slots;
 mod status;
 mod surplus;
 mod timers;
 mod volume_move;
 mod volumes;
+mod waiting;
 
 use alloc::vec::Vec;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 pub use lost::is_task_lost;
 pub use obstacle::{Prospect, WaitCause, Waiting};
+pub use rebalance::{TaskMove, Unmovable, rebalance};
 use replace::Pass;
+pub use runs::{job_result, next_run_ms};
 use slots::ServiceView;
 use swarm_model::Service;
 use swarm_state::{Command, State};
 pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
+pub use waiting::waiting;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
@@ -71,6 +79,9 @@ pub fn plan(
         *timers = Timers::default();
         return Plan::default();
     }
+    if service.is_scheduled() {
+        return runs::plan(state, service, now, timers, random);
+    }
     let view = ServiceView::new(state, service, now.wall_ms);
     timers.observe(&view, now);
     let steps = Pass::run(&view, timers, random);
@@ -80,13 +91,6 @@ pub fn plan(
         is_waiting: !steps.waiting.is_empty(),
         commands: commands::from_decisions(&view, steps.changes, judgment.verdict),
     }
-}
-
-/// The tasks that the service should have and that cannot be placed or started now.
-pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
-    let (view, mut timers) = (ServiceView::new(state, service, now_ms), Timers::default());
-    timers.observe(&view, Now { wall_ms: now_ms, steady_ms: 0 });
-    Pass::run(&view, &timers, &mut || [0; 16]).waiting
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Takes the next step in each slot. Every replacement follows the same path, whether for an update, a drain or a failing node:
+//! Takes the next step in each slot. Every replacement follows the same path, whether for an update, a drain, a rebalance or a
+//! failing node:
 //!
 //! - start-first: place the new task → it is healthy → stop the old one.
 //! - stop-first: place the new task, held → its node has the image → stop the old one → it has exited → release the new one.
@@ -13,6 +14,7 @@ use crate::classify::{Replacement, SlotTasks, is_replaced_server, keeps_failing}
 use crate::load::Loads;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
+use crate::rebalance::FailingNodes;
 use crate::room::{ForTask, Room};
 use crate::slots::{ServiceView, SlotView};
 use crate::status::{SlotStatus, has_usable_node};
@@ -62,6 +64,7 @@ pub struct Pass<'v, 'a> {
     adopted: BTreeSet<TaskId>,
     /// Read from the service's document when a drain first needs it.
     asks_for_stop_first: OnceCell<bool>,
+    failing_nodes: OnceCell<FailingNodes>,
     is_any_stopping: bool,
     placed: usize,
     steps: Steps,
@@ -88,13 +91,14 @@ impl<'v, 'a> Pass<'v, 'a> {
             },
             adopted,
             asks_for_stop_first: OnceCell::new(),
+            failing_nodes: OnceCell::new(),
             is_any_stopping: view.is_any_stopping(),
             placed: 0,
         };
         let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
         // Slots that are down come first: they use up the budget before a running task is touched. Drains come before updates.
         targets.sort_by_key(|target| match target.tasks.old {
-            Some((old, Replacement::Outdated)) if old.is_running() => 2,
+            Some((old, Replacement::Outdated | Replacement::Rebalanced)) if old.is_running() => 2,
             Some((old, _)) if old.is_running() => 1,
             _ => 0,
         });
@@ -141,7 +145,12 @@ impl<'v, 'a> Pass<'v, 'a> {
 
     fn advance_slot(&mut self, mut target: Target<'v, 'a>) {
         let (service, slot) = (self.view.service, target.slot);
-        let blocked = self.advance(&mut target).err();
+        let blocked = if let Some((old, Replacement::Rebalanced)) = target.tasks.old {
+            self.advance_move(&mut target, old);
+            None
+        } else {
+            self.advance(&mut target).err()
+        };
         // The status only matters while the current version has to prove that it is stable.
         let is_judged = target.version == service.version && (service.is_in_update() || !service.is_good);
         let status = if is_judged {
@@ -162,6 +171,18 @@ impl<'v, 'a> Pass<'v, 'a> {
             return;
         }
         self.fall_back(target, blocked.prospect);
+    }
+
+    /// A move is optional, so it is canceled if it cannot proceed. The next plan then keeps the better task of the slot.
+    fn advance_move(&mut self, target: &mut Target<'v, 'a>, old: &Task) {
+        let view = self.view;
+        let is_futile = !old.is_running()
+            || target.slot.result(view.service, target.version).is_some()
+            || old.moves_to.and_then(|node| view.state.node(&node)).is_none()
+            || self.failing_nodes.get_or_init(|| FailingNodes::of(view)).has_destination_of(old);
+        if is_futile || self.advance(target).is_err_and(|blocked| blocked.prospect != Prospect::Soon) {
+            self.steps.changes.push(TaskChange::CancelMove(old.id));
+        }
     }
 
     /// Handles a slot whose new task cannot be placed.
@@ -267,11 +288,14 @@ impl<'v, 'a> Pass<'v, 'a> {
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
         let idle_evicted = tasks.old.filter(|(old, why)| *why == Replacement::Evicted && !old.is_running());
         let stops_first = !volumes.is_empty() || idle_evicted.is_some() || self.orders_stop_first(target);
+        let moved = tasks.old.filter(|(_, why)| *why == Replacement::Rebalanced);
+        let state = self.view.state;
         let choice = self.candidates.choose(&Request {
             slot: slot.id,
             version,
             spec,
             replaces: &replaces,
+            destination: moved.and_then(|(old, _)| state.node(&old.moves_to?)),
             stops_first,
         })?;
         self.room.check_tables(slot.record.is_none(), volumes.len())?;
@@ -304,12 +328,13 @@ impl<'v, 'a> Pass<'v, 'a> {
         Ok(())
     }
 
-    /// The order of the update rules applies to new versions. A drain starts the new task first, unless the service says otherwise.
+    /// The order of the update rules applies to new versions. A drain or a rebalance starts the new task first, unless the service
+    /// says otherwise.
     fn orders_stop_first(&self, target: &Target<'v, 'a>) -> bool {
         let spec = &self.view.service.spec;
         match target.tasks.old {
             _ if spec.mode.is_job() => true,
-            Some((old, Replacement::Evicted)) if old.version == target.version => {
+            Some((old, Replacement::Evicted | Replacement::Rebalanced)) if old.version == target.version => {
                 *self.asks_for_stop_first.get_or_init(|| asks_for_stop_first(spec))
             }
             _ => self.pace.rules.order == UpdateOrder::StopFirst,

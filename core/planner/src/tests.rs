@@ -377,6 +377,7 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         rollback: UpdateRules::default(),
         local_volumes: Vec::new(),
         leaves_volumes: false,
+        schedule: None,
         has_host_rights: false,
         checked_volumes: Vec::new(),
         document: r#"{"UpdateConfig":{"Monitor":5000000000}}"#.into(),

@@ -5,7 +5,7 @@
 
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
-use swarm_model::{Revision, Task, TaskId};
+use swarm_model::{JobRun, Revision, Task, TaskId};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
@@ -22,6 +22,7 @@ pub struct Timers {
     tasks: BTreeMap<TaskId, Seen>,
     /// The last progress of the rollout, and when it was first seen.
     progress: Option<(Progress, u64)>,
+    run: Option<SeenRun>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +31,12 @@ struct Seen {
     at_ms: u64,
     /// How long the task had been in that state by then.
     head_start_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct SeenRun {
+    id: Revision,
+    at: Now,
 }
 
 /// A task's timer restarts when one of these changes.
@@ -83,6 +90,13 @@ impl Timers {
         let Some(seen) = self.tasks.get(&task.id) else { return Some(0) };
         let ran_ms = self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
         Some(duration_ms.saturating_sub(ran_ms))
+    }
+
+    pub(crate) fn age_of_run(&mut self, run: &JobRun, now: Now) -> u64 {
+        let seen = self.run.filter(|seen| seen.id == run.id).unwrap_or(SeenRun { id: run.id, at: now });
+        self.run = Some(seen);
+        let head_start_ms = seen.at.wall_ms.saturating_sub(run.started_ms);
+        now.steady_ms.saturating_sub(seen.at.steady_ms).saturating_add(head_start_ms)
     }
 
     /// Call this while there is no rollout, or while it waits for something that will end.

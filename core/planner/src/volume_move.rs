@@ -68,7 +68,7 @@ fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64
         Some(new) if new.status.failures > 0 => return Some(abort(&new.status.describe_failure())),
         Some(_) => {}
         None => {
-            let mut waiting = crate::waiting(state, service, now_ms).into_iter();
+            let mut waiting = crate::waiting::waiting(state, service, now_ms).into_iter();
             if let Some(blocked) = waiting.find(|waiting| waiting.slot == Some(old.slot_id()))
                 && blocked.prospect != Prospect::Soon
             {

@@ -24,6 +24,7 @@ mod ownership;
 mod placeholders;
 mod redact;
 mod restart;
+mod schedule;
 mod secrets_and_configs;
 #[cfg(test)]
 mod testing;
@@ -52,6 +53,7 @@ pub use ownership::{
     free_container_name, previous_container_name, role_by_name,
 };
 pub use redact::SpecView;
+pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};

@@ -37,10 +37,11 @@ pub use apply::apply;
 pub use apply::capacity::check_service_size;
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
+pub use entry::jobs::{ChangeRun, RunChange};
 pub use entry::root::RotateRoot;
 pub use entry::secrets_and_configs::{CreateFile, UpdateFile};
 pub use entry::services::{
-    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
+    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, MoveTasks, NewTask, NoteEngine, ReassignVolumes,
     ReportTasks, ServiceChange, TaskChange, UpdateService, Verdict,
 };
 pub use entry::volumes::{AdvanceMove, BeginMove, MoveStep, NoteImport};
@@ -52,10 +53,10 @@ pub use entry::{
 pub use event::Event;
 pub use limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_FILE_BYTES,
-    MAX_HAND_OVERS_PER_COMMAND, MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES, MAX_READINESS_PER_COMMAND,
-    MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED, MAX_SECRETS_AND_CONFIGS, MAX_SERVICE_BYTES, MAX_SERVICES,
-    MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
-    REMEMBER_MS, REST_MS,
+    MAX_HAND_OVERS_PER_COMMAND, MAX_MOVES_PER_COMMAND, MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES,
+    MAX_READINESS_PER_COMMAND, MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED, MAX_SECRETS_AND_CONFIGS,
+    MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS,
+    MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
 pub use pool::routes_to_avoid;
 pub use query::services::endpoints_of_task;

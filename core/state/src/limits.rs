@@ -35,6 +35,8 @@ pub const MAX_VOLUME_NAME_BYTES: usize = 512;
 pub const MAX_FAILED_ATTEMPTS: usize = 5;
 /// Tasks that one command can place, stop or report.
 pub const MAX_TASKS_PER_COMMAND: usize = 64;
+/// The tasks that one rebalance of a service moves.
+pub const MAX_MOVES_PER_COMMAND: usize = 2048;
 /// Size of the specs of all services, with the earlier ones that tasks and rollbacks need. Each manager has them in memory, and in each
 /// snapshot. A current spec counts three times, so this admits 64 MiB of them.
 pub const MAX_SPEC_BYTES: usize = 192 * 1024 * 1024;

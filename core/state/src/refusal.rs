@@ -349,6 +349,12 @@ pub enum Refusal {
     /// Replaces a rejection that would name objects of other stacks to a deployer.
     #[error("{0} is in use")]
     InUse(String),
+    #[error("job \"{0}\" is already running; `swarmctl job ls` shows when that run has ended")]
+    JobRunning(DnsName),
+    #[error("job \"{0}\" is not running")]
+    JobNotRunning(DnsName),
+    #[error("scheduling is paused; `swarmctl update --scheduling resume` resumes it")]
+    SchedulingPaused,
 }
 
 fn count_nodes(number: u32) -> String {
@@ -457,6 +463,9 @@ impl Refusal {
             | Self::ServiceChanged { .. }
             | Self::FileChanged { .. }
             | Self::TaskOutdated(_)
+            | Self::JobRunning(_)
+            | Self::JobNotRunning(_)
+            | Self::SchedulingPaused
             | Self::NoTasksOnNode(_)
             | Self::VolumeInUse { .. }
             | Self::VolumeNodeIsMember(_)

@@ -56,4 +56,6 @@ pub enum Reply {
     File(SecretOrConfigId),
     /// The names of the volumes whose records were changed, sorted.
     Volumes(Vec<String>),
+    /// The ID of the run that was started.
+    Run(Revision),
 }

@@ -227,7 +227,10 @@ impl State {
     /// Removes the specs and container records of a service's earlier versions that no task or slot uses.
     pub(crate) fn forget_unused_versions(&mut self, id: ServiceId) {
         let Some(service) = self.tables.services.get_mut(&id) else { return };
-        let is_used = |version: &Revision| self.indices.version_uses.contains_key(&(id, *version));
+        let of_open_run = service.runs.open().map(|run| run.version);
+        let is_used = |version: &Revision| {
+            of_open_run == Some(*version) || self.indices.version_uses.contains_key(&(id, *version))
+        };
         let rollback_versions =
             [&service.previous, &service.last_changed].map(|kept| kept.as_ref().map(|kept| kept.version));
         let current = service.version;

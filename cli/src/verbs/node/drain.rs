@@ -51,7 +51,7 @@ impl Drain {
     pub fn print_tasks(&self) -> Result<(), CliError> {
         for slot in self.0.slots.iter().filter(|slot| slot.is_on_node) {
             let is_pinned = slot.slot == 0 || (!slot.volumes.is_empty() && !slot.leaves_volumes);
-            let action = if is_pinned { "would stop" } else { "would move, if another node can run it" };
+            let action = if is_pinned { "would stop" } else { "would leave the node" };
             print(&format!("{}   {action}\n", self.name(slot)))?;
         }
         print(&format!("dry run: {} was not changed\n", self.0.hostname))

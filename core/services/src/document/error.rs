@@ -1,6 +1,7 @@
 //! Why a service is rejected.
 
 use crate::container::FieldError;
+use crate::schedule::ScheduleError;
 use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -51,6 +52,8 @@ pub enum DocumentError {
     Placeholder(DnsName, FieldError),
     #[error("{0}")]
     NotSupported(&'static str),
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
 }
 
 impl DocumentError {

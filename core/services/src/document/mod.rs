@@ -12,10 +12,13 @@ pub use error::DocumentError;
 
 use crate::compare::is_same_container;
 use crate::login::bind_login;
+use crate::schedule::read_schedule;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{Alias, DnsName, NetworkId, RegistryLogin, ServiceNetwork, ServiceSpec as StoredSpec};
+use swarm_model::{
+    Alias, DnsName, JobSchedule, NetworkId, RegistryLogin, ServiceNetwork, ServiceSpec as StoredSpec,
+};
 use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
 
 /// The network that a document names.
@@ -62,6 +65,7 @@ pub fn read_service(
     validate::check(&spec)?;
     let mut stored =
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
+    stored.schedule = accept_schedule(&spec, previous.as_ref(), &mut warnings)?;
     if let Some(login) = login {
         match bind_login(login, &spec.task.container.image) {
             Ok(login) => stored.login = Some(Arc::new(login)),
@@ -79,6 +83,28 @@ pub fn read_service(
         keep_unchanged_text(&mut stored, spec, previous);
     }
     Ok(AcceptedService { spec: stored, warnings })
+}
+
+fn accept_schedule(
+    spec: &ServiceSpec,
+    previous: Option<&PreviousSpec<'_>>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<JobSchedule>, DocumentError> {
+    let schedule = read_schedule(spec);
+    match (&schedule, previous) {
+        // An older release has accepted these labels, and the service must remain updatable.
+        (Err(error), Some(previous)) if read_schedule(&previous.parsed) == schedule => {
+            warnings.push(error.to_string());
+            return Ok(None);
+        }
+        (Ok(None), Some(previous)) if previous.stored.schedule.is_some() => warnings.push(
+            "without its schedule, the job runs now, unless it has already run with this spec; \
+             to suspend a schedule, set swarm.schedule=manual"
+                .into(),
+        ),
+        _ => {}
+    }
+    Ok(schedule?)
 }
 
 /// Restores the `HostIP` values that an older client dropped from its update. `None` if none are missing, or if the update is invalid.

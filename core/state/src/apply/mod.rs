@@ -11,6 +11,7 @@ mod cluster;
 mod endpoint;
 mod eviction;
 mod hand_over;
+mod job;
 mod key_generations;
 mod lock;
 mod names;
@@ -19,6 +20,7 @@ mod node;
 mod ownership;
 mod ports;
 mod readiness;
+mod rebalance;
 mod recovery;
 mod role;
 mod rollout;
@@ -140,6 +142,8 @@ impl Step<'_> {
             Command::FinishHandOvers(tasks) => hand_over::finish(self, tasks),
             Command::ExpireRetiredAddresses => Ok(hand_over::expire_addresses(self)),
             Command::ChangeTasks(change) => task::change(self, change),
+            Command::ChangeRun(change) => job::change_run(self, change),
+            Command::MoveTasks(moves) => rebalance::move_tasks(self, moves),
             Command::ReassignVolumes(reassign) => volume::reassign(self, reassign),
             Command::ForgetVolume { name, node } => volume::forget(self, name, *node),
             Command::BeginMove(begin) => volume_move::begin(self, begin),

@@ -1,6 +1,6 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, capacity, ownership, ports, secrets_and_configs, slot, task};
+use super::{Step, capacity, job, ownership, ports, secrets_and_configs, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
@@ -10,8 +10,8 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Discovery, HostPort, MAX_PORTS, Network, PortRange, Publication, PublishMode, PublishedPort, Service,
-    ServiceId, ServiceMode, ServicePort, ServiceSpec, check_new_name,
+    Discovery, HostPort, JobRuns, MAX_PORTS, Network, PortRange, Publication, PublishMode, PublishedPort,
+    Service, ServiceId, ServiceMode, ServicePort, ServiceSpec, check_new_name,
 };
 
 const CHOSEN_PORTS: core::ops::RangeInclusive<u16> = PortRange::CHOSEN.first..=PortRange::CHOSEN.last;
@@ -32,7 +32,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         ServiceSpec { files: secrets_and_configs::choose_versions(step, &spec.files, &[])?, ..spec.clone() };
     capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
-    let service = Service {
+    let mut service = Service {
         id: *id,
         stack: ownership::first_owner(step.state, &spec.labels),
         ports: choose_ports(step, &spec, None)?,
@@ -47,7 +47,9 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         revision: step.index,
         last_changed: None,
         containers: BTreeMap::new(),
+        runs: JobRuns::default(),
     };
+    job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
     step.state.put_service(service, &mut step.events);
     Ok(Reply::Service { service: *id, revision: step.index })

@@ -1,6 +1,6 @@
 //! Keeps the records of slots in step with their tasks.
 
-use super::{Step, task};
+use super::{Step, job, task};
 use crate::legacy;
 use crate::limits::MAX_SLOTS;
 use alloc::vec::Vec;
@@ -118,6 +118,7 @@ fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
         TaskState::Complete if is_early_termination(task) => Some(SlotResult::GaveUp),
         TaskState::Complete => Some(SlotResult::Completed),
         TaskState::Failed => Some(SlotResult::GaveUp),
+        _ if job::is_out_of_attempts(service, task) => Some(SlotResult::GaveUp),
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
 //! Carries out the leader's decisions about tasks, and rejects those that are outdated or would put a volume at risk.
 
 use super::service::existing;
-use super::{Step, node, slot, task_endpoints, version, volume};
+use super::{Step, job, node, rebalance, slot, task_endpoints, version, volume};
 use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
@@ -35,6 +35,7 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
                 }
             }
             TaskChange::Stop(task) => stop_one(step, *task),
+            TaskChange::CancelMove(task) => rebalance::set_destination(step, *task, None),
             TaskChange::Adopt(task) => adopt(step, &service, *task),
             TaskChange::RemoveSlot(number) => remove_slot(step, &service, *number),
         }
@@ -64,11 +65,11 @@ pub fn check_task_count(tasks: usize) -> Result<(), Refusal> {
     }
 }
 
-/// Rejects a task if its slot has received another task since the leader planned this one.
+/// Rejects a task if its slot has received another task since the leader planned this one, or if its run has ended.
 fn check_slot(step: &Step<'_>, service: &Service, new: &NewTask, after: Revision) -> Result<(), Refusal> {
     let slot = step.state.slot(service.id, SlotId::new(new.slot, new.node));
     let last_placed = slot.map_or(0, |slot| slot.placed);
-    if new.service == service.id && last_placed == after {
+    if new.service == service.id && last_placed == after && job::admits_task(step, service, new.version) {
         Ok(())
     } else {
         Err(Refusal::TaskOutdated(new.id))
@@ -118,6 +119,7 @@ fn place_one(
         volumes: Vec::new(),
         host_ports: Vec::new(),
         failed_attempts: Vec::new(),
+        moves_to: None,
         stack: service.stack.clone(),
     };
     if step.state.has_slots() {

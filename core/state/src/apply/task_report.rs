@@ -1,7 +1,7 @@
 //! Records what nodes report about their tasks, and trims the history of ended tasks.
 
 use super::task::check_task_count;
-use super::{Step, node, secrets_and_configs, slot, task_endpoints, volume};
+use super::{Step, job, node, secrets_and_configs, slot, task_endpoints, volume};
 use crate::limits::{MAX_FAILED_ATTEMPTS, MAX_MESSAGE_BYTES, MAX_SPEC_BYTES, MAX_TASKS};
 use crate::size;
 use crate::{Refusal, Reply, ReportTasks, State};
@@ -60,6 +60,7 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     if step.state.has_slots() {
         slot::note_report(step, &before, &task);
         volume::note_report(step, &before, &task);
+        job::note_report(step, &task);
     }
     if has_ended {
         trim_history(step, task.service, task.slot_id());

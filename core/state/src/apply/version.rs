@@ -1,7 +1,7 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, ownership, secrets_and_configs, slot};
+use super::{Step, capacity, job, ownership, rebalance, secrets_and_configs, slot};
 use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
@@ -69,7 +69,7 @@ fn change_to(
     let mut service = with_spec(step, before, spec, &update.same_container)?;
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
-    if update.is_redeploy && slot::retry_given_up(step, &service) {
+    if update.is_redeploy && !service.is_scheduled() && slot::retry_given_up(step, &service) {
         // The new tasks have to pass `monitor`, as the first ones had to.
         service.is_good = false;
     }
@@ -187,8 +187,12 @@ pub fn roll_back(
 }
 
 /// Stores a changed service.
-pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
+pub fn put(step: &mut Step<'_>, before: &Service, mut service: Service) {
     let id = service.id;
+    job::follow_spec(step, Some(before), &mut service);
+    if service.version != before.version || service.spec.mode != before.spec.mode {
+        rebalance::cancel_all(step, id);
+    }
     // Tasks that stay get the parts of the spec that do not reach their container, such as the restart policy.
     let assigned_parts = |spec: &ServiceSpec| {
         (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone(), spec.checked_volumes.clone())
@@ -201,7 +205,8 @@ pub fn put(step: &mut Step<'_>, before: &Service, service: Service) {
         step.events.extend(tasks.map(|task| Event::TaskChanged { task: task.id, node: task.node }));
     }
     let is_new_rollout = service.is_in_update() && service.update != before.update;
-    if is_new_rollout || service.version != before.version || service.spec.template != before.spec.template {
+    let has_changed = service.version != before.version || service.spec.template != before.spec.template;
+    if is_new_rollout || (has_changed && !service.is_scheduled()) {
         slot::forgive_failures(step, &service, is_new_rollout);
     }
     step.state.put_service(service, &mut step.events);

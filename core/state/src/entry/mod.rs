@@ -8,6 +8,7 @@
 //! managers have reported that they know it.
 
 pub mod access;
+pub mod jobs;
 pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
@@ -24,11 +25,12 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
+use jobs::ChangeRun;
 use root::RotateRoot;
 use secrets_and_configs::{CreateFile, UpdateFile};
 use serde::{Deserialize, Serialize};
 use services::{
-    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, NewTask, NoteEngine, ReassignVolumes,
+    AnnounceStop, ChangeTasks, CreateService, JudgeVersion, MoveTasks, NewTask, NoteEngine, ReassignVolumes,
     ReportTasks, UpdateService,
 };
 use swarm_model::{
@@ -202,6 +204,10 @@ pub enum Command {
     },
     /// From an operator. → `Done`.
     NoteImport(NoteImport),
+    /// → `Reply::Run` for `RunChange::Start`, otherwise `Done`.
+    ChangeRun(ChangeRun),
+    /// From an operator. → `Done`.
+    MoveTasks(MoveTasks),
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they have been released since.

@@ -116,6 +116,8 @@ pub enum TaskChange {
     Adopt(TaskId),
     /// Removes a slot with its history, and stops its tasks.
     RemoveSlot(u32),
+    /// The task stays on its node, although a rebalance was to move it.
+    CancelMove(TaskId),
 }
 
 /// Gives one node the volumes of another, which is gone.
@@ -148,4 +150,14 @@ pub struct NoteEngine {
     pub session: SessionId,
     /// `None` if the node takes no tasks.
     pub engine: Option<Engine>,
+}
+
+/// Starts a rebalance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveTasks {
+    pub service: ServiceId,
+    /// The command is rejected unless the service still has this revision.
+    pub if_revision: Revision,
+    /// Each task with its destination. At most `MAX_MOVES_PER_COMMAND`.
+    pub moves: Vec<(TaskId, NodeId)>,
 }

@@ -5,7 +5,8 @@ use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL,
-    RESTARTS_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -64,6 +65,8 @@ pub enum Verb {
     AdvanceMove,
     AbortMove,
     NoteImport,
+    ChangeRun,
+    MoveTasks,
 }
 
 impl Command {
@@ -114,6 +117,10 @@ impl Command {
             Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.has_bound_ports()) => {
                 BOUND_PORTS_LEVEL
             }
+            Self::CreateService(create) if create.spec.schedule.is_some() => SCHEDULES_LEVEL,
+            Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.schedule.is_some()) => {
+                SCHEDULES_LEVEL
+            }
             Self::UpdateService(update) if update.is_redeploy => SLOTS_LEVEL,
             Self::UpdateFile(update) if !update.deferred.is_empty() => SLOTS_LEVEL,
             Self::UpdateSettings(change) if change.needs_services_level() => SERVICES_LEVEL,
@@ -147,6 +154,8 @@ impl Command {
             | Self::JudgeVersion(_)
             | Self::AnnounceStop(_) => SERVICES_LEVEL,
             Self::FinishHandOvers(_) | Self::ExpireRetiredAddresses => HAND_OVER_LEVEL,
+            Self::ChangeRun(_) => SCHEDULES_LEVEL,
+            Self::MoveTasks(_) => REBALANCE_LEVEL,
             Self::BeginMove(_) | Self::AdvanceMove(_) | Self::AbortMove { .. } | Self::NoteImport(_) => {
                 VOLUME_MOVES_LEVEL
             }
@@ -205,6 +214,8 @@ impl Command {
             Self::ChangeTasks(_) => Verb::ChangeTasks,
             Self::ReassignVolumes(_) => Verb::ReassignVolumes,
             Self::ForgetVolume { .. } => Verb::ForgetVolume,
+            Self::ChangeRun(_) => Verb::ChangeRun,
+            Self::MoveTasks(_) => Verb::MoveTasks,
             Self::BeginMove(_) => Verb::BeginMove,
             Self::AdvanceMove(_) => Verb::AdvanceMove,
             Self::AbortMove { .. } => Verb::AbortMove,

@@ -23,6 +23,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         rollback: UpdateRules::default(),
         local_volumes: Vec::new(),
         leaves_volumes: false,
+        schedule: None,
         has_host_rights: false,
         checked_volumes: Vec::new(),
         document: "{}".into(),
