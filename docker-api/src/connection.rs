@@ -7,6 +7,7 @@ use crate::error::ApiError;
 use crate::handlers::Api;
 use crate::head::{Head, Opening, read};
 use crate::relay::relay;
+use crate::remote::{ExecTable, RemoteRequest};
 use crate::response::raw_error;
 use crate::route::{Route, route};
 use hyper::server::conn::http1;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, join};
 use tokio::net::UnixStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The maximum number of relayed connections. Each foreground container holds one. The rest are reserved for cluster requests.
 const MAX_RELAYED: usize = MAX_CONNECTIONS - 512;
@@ -32,11 +33,19 @@ pub struct Connections {
     engine: Arc<HostEngine>,
     plugin: PathBuf,
     relayed: Semaphore,
+    execs: Arc<ExecTable>,
 }
 
 impl Connections {
     pub fn new(calls: LocalCalls, engine: Arc<HostEngine>, plugin: PathBuf) -> Self {
-        Self { arrivals: Arc::default(), calls, engine, plugin, relayed: Semaphore::new(MAX_RELAYED) }
+        Self {
+            arrivals: Arc::default(),
+            calls,
+            engine,
+            plugin,
+            relayed: Semaphore::new(MAX_RELAYED),
+            execs: Arc::default(),
+        }
     }
 
     pub async fn serve(&self, mut client: UnixStream, arrival: Arrival) {
@@ -56,6 +65,12 @@ impl Connections {
     }
 
     async fn serve_request(&self, client: UnixStream, head: Head, arrival: Arrival) -> io::Result<()> {
+        let api = Arc::new(Api { calls: Calls::of(&self.calls, &client), engine: self.engine.clone() });
+        // Boxed, so that other connections do not pay for the size of these futures.
+        if let Some(request) = Box::pin(RemoteRequest::find(&api, &self.execs, &head)).await {
+            let Some((client, _slot)) = self.reserve_relay(client).await else { return Ok(()) };
+            return Box::pin(request.serve(client, head, &arrival)).await;
+        }
         let route = route(&head.method, &head.target);
         if !matches!(route, Route::Ours(_)) {
             arrival.complete();
@@ -70,7 +85,7 @@ impl Connections {
             Some(upstream) => {
                 self.relay(client, upstream, &head.closing(), self.engine.lowered_version()).await
             }
-            None => self.answer(client, head, arrival).await.map_err(io::Error::other),
+            None => Self::answer(api, client, head, arrival).await.map_err(io::Error::other),
         }
     }
 
@@ -81,18 +96,22 @@ impl Connections {
         already_read: &[u8],
         version: Option<String>,
     ) -> io::Result<()> {
-        let Ok(_slot) = self.relayed.try_acquire() else {
-            let full = format!(
-                "the Docker API socket has reached its limit of {MAX_RELAYED} connections to the engine"
-            );
-            reject(client, &ApiError::unavailable(full)).await;
-            return Ok(());
-        };
+        let Some((client, _slot)) = self.reserve_relay(client).await else { return Ok(()) };
         relay(client, upstream, already_read, version).await
     }
 
-    async fn answer(&self, client: UnixStream, head: Head, arrival: Arrival) -> hyper::Result<()> {
-        let api = Arc::new(Api { calls: Calls::of(&self.calls, &client), engine: self.engine.clone() });
+    /// Rejects the client if too many connections are relayed.
+    async fn reserve_relay(&self, client: UnixStream) -> Option<(UnixStream, SemaphorePermit<'_>)> {
+        if let Ok(slot) = self.relayed.try_acquire() {
+            return Some((client, slot));
+        }
+        let full =
+            format!("the Docker API socket has reached its limit of {MAX_RELAYED} connections to the engine");
+        reject(client, &ApiError::unavailable(full)).await;
+        None
+    }
+
+    async fn answer(api: Arc<Api>, client: UnixStream, head: Head, arrival: Arrival) -> hyper::Result<()> {
         let (reader, writer) = client.into_split();
         let io = TokioIo::new(join(Cursor::new(head.into_bytes()).chain(reader), writer));
         let service = service_fn(|request| {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_engine::api::EngineVersion;
 use swarm_engine::client::parse_version;
-use swarm_engine::transport::{Lines, Pieces, Target, Transport};
+use swarm_engine::transport::{Lines, Target, Transport};
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -96,10 +96,6 @@ impl HostEngine {
 
     pub async fn lines(&self, path: &str) -> Result<Lines, ApiError> {
         Ok(self.transport()?.stream(path).await?)
-    }
-
-    pub async fn pieces(&self, path: &str) -> Result<Pieces, ApiError> {
-        Ok(self.transport()?.pieces(path).await?)
     }
 
     /// The API version to put into relayed responses. `None` unless the engine's version is known to be newer than the one offered to clients.

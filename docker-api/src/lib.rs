@@ -28,6 +28,7 @@ mod node_role;
 mod nodes;
 mod read_only;
 mod relay;
+mod remote;
 mod request;
 mod response;
 mod route;

@@ -77,13 +77,18 @@ async fn copy_until_gone(mut reader: BufReader<OwnedReadHalf>, mut to: OwnedWrit
     // After an error the other direction still works: an engine may reject a request before it has read all of it.
     let _ = copy_buf(&mut reader, &mut to).await;
     let _ = to.shutdown().await;
-    while !has_closed(reader.get_ref().as_ref()) {
+    closed::<UnixStream>(reader.get_ref().as_ref()).await;
+}
+
+/// Returns once the peer has closed both directions.
+pub async fn closed<S: AsFd>(peer: &S) {
+    while !has_closed(peer) {
         tokio::time::sleep(CHECK_PAUSE).await;
     }
 }
 
 /// True if neither direction of the connection is open.
-fn has_closed(peer: &UnixStream) -> bool {
+fn has_closed(peer: &impl AsFd) -> bool {
     let mut descriptors = [PollFd::new(peer.as_fd(), PollFlags::empty())];
     if poll(&mut descriptors, PollTimeout::ZERO).is_err() {
         return true;
@@ -144,11 +149,6 @@ mod tests {
         let (client, mut engine) = connected(None);
         drop(client);
         assert_eq!(rest(&mut engine).await, "head ");
-        let closed = async {
-            while !has_closed(&engine) {
-                tokio::time::sleep(CHECK_PAUSE).await;
-            }
-        };
-        tokio::time::timeout(SOON, closed).await.expect("the engine's connection stays open");
+        tokio::time::timeout(SOON, closed(&engine)).await.expect("the engine's connection stays open");
     }
 }

@@ -76,7 +76,7 @@ fn build(status: StatusCode, body: Body) -> ApiResponse {
 }
 
 /// Adds the headers that clients expect in every response.
-pub fn with_server(mut response: ApiResponse, facts: &EngineFacts) -> ApiResponse {
+pub fn with_server<B>(mut response: Response<B>, facts: &EngineFacts) -> Response<B> {
     let engine = facts.version.as_ref().and_then(|version| at(version, "/Version").as_str());
     let server = match engine {
         Some(version) => format!("Docker/{version} (linux)"),

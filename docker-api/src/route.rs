@@ -63,16 +63,19 @@ pub enum Call {
     RemoveFile(SecretOrConfigKind, String),
 }
 
-/// `target` is a path, with or without a version and a query.
-pub fn route(method: &str, target: &str) -> Route {
+/// The decoded segments of `target`, which is a path with or without a version and a query.
+pub fn path_words(target: &str) -> Vec<String> {
     let path = target.split('?').next().unwrap_or_default();
     let (_, path) = version::split(path);
-    let words: Vec<String> = path
-        .trim_start_matches('/')
+    path.trim_start_matches('/')
         .trim_end_matches('/')
         .split('/')
         .map(|word| percent_decode_str(word).decode_utf8_lossy().into_owned())
-        .collect();
+        .collect()
+}
+
+pub fn route(method: &str, target: &str) -> Route {
+    let words = path_words(target);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let method = Method::from_bytes(method.as_bytes()).unwrap_or_default();
     if matches!(words.as_slice(), [name] if is_plugin_call(name)) && method == Method::POST {

@@ -3,8 +3,6 @@
 use std::time::SystemTime;
 use swarm_model::duration;
 use swarm_model::typed::decimal;
-use time::OffsetDateTime;
-use time::format_description::well_known::{Iso8601, Rfc3339};
 
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -30,15 +28,9 @@ fn seconds(given: &str) -> Option<i64> {
     i64::try_from(decimal(given, 1_000)?).ok()
 }
 
-/// `2026-12-22T04:14:17.044Z`. The seconds or the whole time may be missing, and the offset defaults to UTC. `None` before
-/// 1970, so that Go's zero time counts as unknown.
+/// `None` before 1970, so that Go's zero time counts as unknown.
 pub fn rfc3339(given: &str) -> Option<i64> {
-    let time = OffsetDateTime::parse(given, &Rfc3339)
-        .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Rfc3339))
-        .or_else(|_| OffsetDateTime::parse(given, &Iso8601::PARSING))
-        .or_else(|_| OffsetDateTime::parse(&format!("{given}Z"), &Iso8601::PARSING))
-        .or_else(|_| OffsetDateTime::parse(&format!("{given}T00:00:00Z"), &Rfc3339));
-    i64::try_from(time.ok()?.unix_timestamp_nanos() / 1_000_000).ok().filter(|ms| *ms >= 0)
+    i64::try_from(swarm_logs::timestamp::parse_date(given)? / 1_000_000).ok()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The engine serves most requests from memory, and those have a deadline. Others wait for a volume plugin, a registry or the lock of a
 //! container. Their duration says nothing about the engine, so pings tell a slow request from an engine that hangs.
 
+pub mod container_call;
 pub mod exec;
 pub mod images;
 mod pull;

@@ -4,11 +4,10 @@
 //! terminal there are only lines.
 
 use hyper::body::Bytes;
+use std::fmt;
 use tokio_util::bytes::BytesMut;
 
 const HEADER: usize = 8;
-/// The size limit of a line, in bytes. Engines cut lines at 16 KiB, and may add labels to each.
-const MAX_LINE: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -19,56 +18,85 @@ pub enum Channel {
     Server = 3,
 }
 
-/// Finds the entries in a response that arrives in pieces of any length.
-#[derive(Debug)]
+impl From<u8> for Channel {
+    fn from(byte: u8) -> Self {
+        match byte {
+            2 => Self::Stderr,
+            3 => Self::Server,
+            _ => Self::Stdout,
+        }
+    }
+}
+
+/// The query of a request for a log. Times are in nanoseconds since 1970, and 0 means no limit.
+#[derive(Debug, Clone, Copy)]
+pub struct LogQuery {
+    pub stdout: bool,
+    pub stderr: bool,
+    pub follow: bool,
+    pub details: bool,
+    pub timestamps: bool,
+    pub tail: Option<u32>,
+    pub since_ns: u64,
+    pub until_ns: u64,
+}
+
+impl fmt::Display for LogQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { stdout, stderr, follow, details, timestamps, tail, since_ns, until_ns } = *self;
+        write!(
+            f,
+            "stdout={stdout}&stderr={stderr}&follow={follow}&details={details}&timestamps={timestamps}"
+        )?;
+        if let Some(lines) = tail {
+            write!(f, "&tail={lines}")?;
+        }
+        let mut limits = [("since", since_ns), ("until", until_ns)].into_iter().filter(|(_, ns)| *ns > 0);
+        limits.try_for_each(|(key, ns)| write!(f, "&{key}={}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000))
+    }
+}
+
+/// The channel and the contents of the first frame, and the bytes after it. `None` if the frame is incomplete.
+pub fn split_frame(bytes: &[u8]) -> Option<(Channel, &[u8], &[u8])> {
+    let (&[channel, _, _, _, length @ ..], rest) = bytes.split_first_chunk::<HEADER>()?;
+    let (entry, rest) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
+    Some((channel.into(), entry, rest))
+}
+
+/// Finds the frames in a response that arrives in pieces of any length.
+#[derive(Debug, Default)]
 pub struct Splitter {
-    is_terminal: bool,
     unread: BytesMut,
 }
 
 impl Splitter {
-    pub fn new(is_terminal: bool) -> Self {
-        Self { is_terminal, unread: BytesMut::new() }
-    }
-
     pub fn add(&mut self, piece: &[u8]) {
         self.unread.extend_from_slice(piece);
     }
 
     /// `None` until more has arrived.
     pub fn next_entry(&mut self) -> Option<(Channel, BytesMut)> {
-        if self.is_terminal {
-            let end = match self.unread.iter().position(|byte| *byte == b'\n') {
-                Some(newline) => newline + 1,
-                None if self.unread.len() >= MAX_LINE => MAX_LINE,
-                None => return None,
-            };
-            return Some((Channel::Stdout, self.unread.split_to(end)));
-        }
-        let [channel, _, _, _, length @ ..] = *self.unread.first_chunk::<HEADER>()?;
-        let end = HEADER.saturating_add(u32::from_be_bytes(length) as usize);
-        if self.unread.len() < end {
-            return None;
-        }
-        let mut frame = self.unread.split_to(end);
-        let entry = frame.split_off(HEADER);
-        let known = [Channel::Stderr, Channel::Server].into_iter().find(|known| *known as u8 == channel);
-        Some((known.unwrap_or(Channel::Stdout), entry))
-    }
-
-    /// Returns the remainder after the response has ended: a terminal's last line, if it has no newline.
-    pub fn rest(self) -> Option<(Channel, BytesMut)> {
-        (self.is_terminal && !self.unread.is_empty()).then_some((Channel::Stdout, self.unread))
+        let (channel, entry, _) = split_frame(&self.unread)?;
+        let end = HEADER + entry.len();
+        Some((channel, self.unread.split_to(end).split_off(HEADER)))
     }
 }
 
 /// Writes a text for the client.
 pub fn frame(channel: Channel, text: &[u8], is_terminal: bool) -> Bytes {
-    if is_terminal {
-        return Bytes::copy_from_slice(text);
+    let mut output = Vec::with_capacity(HEADER + text.len());
+    append_frame(&mut output, channel, &[text], is_terminal);
+    output.into()
+}
+
+/// Like [`frame`], for a text in several parts.
+pub fn append_frame(output: &mut Vec<u8>, channel: Channel, parts: &[&[u8]], is_terminal: bool) {
+    if !is_terminal {
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        output.extend_from_slice(&[channel as u8, 0, 0, 0]);
+        output.extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
     }
-    let length = u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes();
-    [&[channel as u8, 0, 0, 0], length.as_slice(), text].concat().into()
+    parts.iter().for_each(|part| output.extend_from_slice(part));
 }
 
 /// The text up to the first space, and the text after it. Entries begin with their time and details if a client asks for them.
@@ -87,7 +115,7 @@ mod tests {
         fn frames_are_found_however_they_are_cut(texts in prop::collection::vec(".{0,20}", 0..8), cut in 1..9_usize) {
             let answer: Vec<u8> =
                 texts.iter().flat_map(|text| frame(Channel::Stderr, text.as_bytes(), false)).collect();
-            let (mut splitter, mut found) = (Splitter::new(false), Vec::new());
+            let (mut splitter, mut found) = (Splitter::default(), Vec::new());
             for piece in answer.chunks(cut) {
                 splitter.add(piece);
                 while let Some((channel, entry)) = splitter.next_entry() {
@@ -102,7 +130,7 @@ mod tests {
     #[test]
     fn entries_keep_their_channel() {
         for channel in [Channel::Stdout, Channel::Stderr, Channel::Server] {
-            let mut splitter = Splitter::new(false);
+            let mut splitter = Splitter::default();
             splitter.add(&frame(channel, b"text", false));
             assert_eq!(splitter.next_entry().unwrap().0, channel);
         }
@@ -110,12 +138,6 @@ mod tests {
 
     #[test]
     fn lines_of_a_terminal_have_no_frames() {
-        let mut splitter = Splitter::new(true);
-        splitter.add(b"one\r\ntw");
-        assert_eq!(splitter.next_entry().unwrap().1, "one\r\n");
-        assert_eq!(splitter.next_entry(), None);
-        splitter.add(b"o");
-        assert_eq!(splitter.rest().unwrap().1, "two");
         assert_eq!(frame(Channel::Stdout, b"one", true), "one");
     }
 }

@@ -1,8 +1,9 @@
 //! HTTP/1 over the engine's Unix socket, with one connection for each request.
 
 use crate::process::EngineProcess;
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body, Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::http::response::Parts;
 use hyper::{Method, Request, Response, StatusCode, header};
@@ -160,6 +161,15 @@ impl Transport {
         Ok(Lines::new(response))
     }
 
+    /// Sends a request and returns its response in pieces, whatever its status.
+    pub(crate) async fn exchange_pieces(
+        &self,
+        request: Request<UnsyncBoxBody<Bytes, io::Error>>,
+    ) -> Result<(Parts, Pieces), DockerError> {
+        let (head, response) = self.begin(request).await?;
+        Ok((head, Pieces(response)))
+    }
+
     /// Posts a request after which the engine stops speaking HTTP. `body` is JSON, or empty.
     pub(crate) async fn upgrade(&self, path: &str, body: String) -> Result<RawConnection, DockerError> {
         let request = Request::post(path)
@@ -200,7 +210,10 @@ impl Transport {
     }
 
     /// Connects, sends the request and waits for the head of the response, whatever its status.
-    async fn begin(&self, request: Request<Full<Bytes>>) -> Result<(Parts, OpenResponse), DockerError> {
+    async fn begin<B>(&self, request: Request<B>) -> Result<(Parts, OpenResponse), DockerError>
+    where
+        B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    {
         let stream = self.target.connect().await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));

@@ -71,6 +71,7 @@ mod runtimes;
 mod secrets;
 mod service_engines;
 mod service_files;
+mod service_logs;
 mod service_updates;
 mod services;
 mod snapshots;

@@ -19,7 +19,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["service"], &["deploy", "up"], DEPLOY),
     (&["stack"], &["create", "update"], DEPLOY),
     (TOP, &["down"], "use `swarmctl stack rm STACK`"),
-    (&["", "stack"], &["logs", "log"], "use `swarmctl service logs SERVICE`"),
+    (TOP, &["logs", "log"], "use `swarmctl service logs SERVICE` or `swarmctl stack logs STACK`"),
     (&["", "stack"], &["scale"], "use `swarmctl service scale SERVICE=NUMBER`"),
     (&["", "stack"], &["rollback"], "use `swarmctl service rollback SERVICE`"),
     (&["", "stack"], &["services"], "use `swarmctl service ls`"),

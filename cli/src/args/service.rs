@@ -2,7 +2,7 @@
 
 use super::output::ListOutput;
 use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs};
-use super::values::{env, label, path, reference, trimmed, whole_number};
+use super::values::{env, label, past_time_ns, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ pub enum ServiceCommand {
     Ps(ServicePsArgs),
     /// Show the CPU and memory usage of tasks, and their limits
     Stats(StatsArgs),
-    /// Fetch the logs of a service from all nodes
+    /// Fetch the logs of a service or task
     Logs(LogsArgs),
     /// Execute a command in a running task, on any node
     Exec(ServiceExecArgs),
@@ -53,20 +53,29 @@ pub struct ServicePsArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct LogsArgs {
+pub struct LogFlags {
     /// Follow log output
     #[arg(short, long)]
     pub follow: bool,
-    /// Number of lines to show from the end of each task's log [default: all]
+    /// Number of lines to show from the end of each container's log [default: all]
     #[arg(short = 'n', long, value_name = "LINES", value_parser = whole_number::<u32>)]
     pub tail: Option<u32>,
+    /// Show lines since a time (2026-01-02T13:23:37Z; UTC unless it has an offset) or for a duration (42m)
+    #[arg(long, value_name = "TIME", value_parser = past_time_ns)]
+    pub since: Option<u64>,
     /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
     /// Do not escape control sequences on a terminal (colors are always kept)
     #[arg(long)]
     pub raw: bool,
-    /// Service name or ID
+}
+
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    #[command(flatten)]
+    pub flags: LogFlags,
+    /// Service name or ID, SERVICE.SLOT, SERVICE.NODE, or a task ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,
 }

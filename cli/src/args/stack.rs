@@ -1,6 +1,7 @@
 //! Arguments of `stack …`.
 
 use super::output::ListOutput;
+use super::service::LogFlags;
 use super::values::{path, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -15,6 +16,8 @@ pub enum StackCommand {
     Ls(StackLsArgs),
     /// List the tasks in a stack
     Ps(StackPsArgs),
+    /// Fetch the logs of all services in a stack
+    Logs(StackLogsArgs),
     /// Remove one or more stacks and wait until they are gone; volumes are kept
     #[command(visible_aliases = ["remove", "down"])]
     Rm(StackRmArgs),
@@ -89,6 +92,15 @@ pub enum ResolveImage {
 pub struct StackLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct StackLogsArgs {
+    #[command(flatten)]
+    pub flags: LogFlags,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
 }
 
 #[derive(Debug, Args)]

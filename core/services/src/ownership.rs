@@ -93,6 +93,11 @@ impl TaskContainers {
         found.map(|(id, _)| id.as_str())
     }
 
+    /// All containers, with their tasks and roles.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, TaskId, ContainerRole)> {
+        self.by_id.iter().map(|(id, (task, role))| (id.as_str(), *task, *role))
+    }
+
     /// How many creations the node has begun.
     pub fn serial(&self) -> u64 {
         self.serial

@@ -4,7 +4,6 @@ mod containers;
 mod events;
 mod logs;
 mod networks;
-mod node_logs;
 mod nodes;
 mod secrets_and_configs;
 mod server;

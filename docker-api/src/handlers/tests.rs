@@ -227,20 +227,17 @@ async fn run_engine(engine: UnixListener, body: &str) {
 }
 
 #[tokio::test]
-#[expect(clippy::string_slice, reason = "the text is ASCII")]
-async fn log_has_the_lines_of_this_host_and_names_the_other_one() {
-    let served = Served::new(&cluster(), |dir| dir.join("engine.sock"));
+async fn container_of_this_host_is_preferred_to_one_of_another_node() {
+    let status = Some(pb::TaskStatus { container: "abcdef01".into(), ..Default::default() });
+    let twins = ["one", "two"].map(|id| pb::Task { status: status.clone(), ..task(id, "h2") });
+    let cluster = MockCluster::manager().with("ListTasks", tasks(twins));
+    let request = "GET /v1.41/containers/abcdef/top";
+    let (status, body) = Served::without_engine(&cluster).call(request, "").await;
+    assert!(status == 400 && body.contains("multiple IDs"), "{body}");
+    let served = Served::new(&cluster, |dir| dir.join("engine.sock"));
     let engine = served.listen("engine.sock");
-    let entry = "2026-12-22T04:14:17.044000000Z hello\n";
-    let frame = format!("\u{1}\0\0\0\0\0\0{}{entry}", char::from(u8::try_from(entry.len()).unwrap()));
-    let asking = async {
-        let answer = served.ask(&crate::mock::get("/v1.41/services/web/logs?stdout=1"), false).await;
-        assert!(answer.contains("content-type: application/vnd.docker.multiplexed-stream"), "{answer}");
-        assert!(answer.contains("\u{1}\0\0\0\0\0\0\u{6}hello\n"), "{answer:?}");
-        let error = answer.find("\u{3}\0\0\0").unwrap();
-        assert!(answer[error..].contains("node host-h2: "), "{answer:?}");
-    };
-    tokio::select! { () = asking => {}, () = run_engine(engine, &frame) => {} }
+    let asking = async { assert_eq!(served.call(request, "").await, (200, "local".to_owned())) };
+    tokio::select! { () = asking => {}, () = run_engine(engine, "local") => {} }
 }
 
 #[tokio::test]

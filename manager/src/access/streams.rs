@@ -1,7 +1,7 @@
 //! Decides which kind of caller may open which stream.
 
 use super::Method;
-use super::authorize::{CallerRole, permits};
+use super::authorize::{CallerRole, permits, permits_details};
 use swarm_model::UserRole;
 use swarm_proto::stream::Operation;
 
@@ -12,6 +12,8 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
         Operation::Exec(_) | Operation::PortForward(_) | Operation::RunOneOff(_) => {
             permits(Method::CreateService, caller_role)
         }
+        Operation::ServiceLogs(_) => permits_details(caller_role),
+        Operation::ContainerCall(_) => permits_host_access(caller_role),
         Operation::AttachOneOff(_) => false,
     }
 }

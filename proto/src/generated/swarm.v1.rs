@@ -66,14 +66,212 @@ pub struct MeasuredUsage {
         ::prost::alloc::string::String,
     >,
 }
+/// Reads the logs of one service on one node. The node sends `LogMessage`s.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceLogs {
+    /// the ID
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// 0: all
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    /// the ID; empty: all
+    #[prost(string, tag = "3")]
+    pub task: ::prost::alloc::string::String,
+    /// is read even if it is not of `task`, which may be the ID of a failed attempt
+    #[prost(string, tag = "4")]
+    pub container: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub options: ::core::option::Option<LogOptions>,
+    /// by container ID: what an earlier stream has delivered
+    #[prost(btree_map = "string, message", tag = "6")]
+    pub resume: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        LogPosition,
+    >,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogOptions {
+    #[prost(bool, tag = "1")]
+    pub stdout: bool,
+    #[prost(bool, tag = "2")]
+    pub stderr: bool,
+    #[prost(bool, tag = "3")]
+    pub follow: bool,
+    #[prost(bool, tag = "4")]
+    pub details: bool,
+    /// lines of each container that exists already; absent: all
+    #[prost(uint32, optional, tag = "5")]
+    pub tail: ::core::option::Option<u32>,
+    /// since 1970
+    #[prost(uint64, tag = "6")]
+    pub since_ns: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogPosition {
+    #[prost(message, optional, tag = "1")]
+    pub stdout: ::core::option::Option<LogMark>,
+    #[prost(message, optional, tag = "2")]
+    pub stderr: ::core::option::Option<LogMark>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogMark {
+    /// of the last line
+    #[prost(uint64, tag = "1")]
+    pub time_ns: u64,
+    /// with that time
+    #[prost(uint32, tag = "2")]
+    pub lines: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogMessage {
+    #[prost(oneof = "log_message::Kind", tags = "1, 2")]
+    pub kind: ::core::option::Option<log_message::Kind>,
+}
+/// Nested message and enum types in `LogMessage`.
+pub mod log_message {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Batch(super::LogBatch),
+        /// first, and whenever they change
+        #[prost(message, tag = "2")]
+        Containers(super::LoggedContainers),
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoggedContainers {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// when the stream began, by the node's clock
+    #[prost(uint64, tag = "2")]
+    pub opened_ns: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogBatch {
+    #[prost(message, repeated, tag = "1")]
+    pub sources: ::prost::alloc::vec::Vec<LogSource>,
+    /// For each line: the index of its source and the length of its text (4 bytes each, big-endian), its channel (1 byte, as in the engine's
+    /// API), its time (30 bytes, RFC 3339 in UTC with nine decimals), and its text.
+    #[prost(bytes = "vec", tag = "2")]
+    pub lines: ::prost::alloc::vec::Vec<u8>,
+    /// the existing log ends here, and later lines are sent as they are written
+    #[prost(bool, tag = "3")]
+    pub is_live: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogSource {
+    #[prost(string, tag = "1")]
+    pub task: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    #[prost(string, tag = "3")]
+    pub container: ::prost::alloc::string::String,
+    /// the container was replaced or shut down
+    #[prost(bool, tag = "4")]
+    pub is_earlier: bool,
+    /// of the log driver, as the engine encodes them
+    #[prost(string, tag = "5")]
+    pub details: ::prost::alloc::string::String,
+    /// The client sets the rest, so that a node cannot speak for another.
+    #[prost(string, tag = "6")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub hostname: ::prost::alloc::string::String,
+}
+/// A request of the engine's API. The node sends a `ContainerResponse`, and then the body as `data`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ContainerCall {
+    /// ID or name of one of the task's containers
+    #[prost(string, tag = "1")]
+    pub container: ::prost::alloc::string::String,
+    /// the client speaks version 1.N
+    #[prost(uint32, tag = "2")]
+    pub api_minor: u32,
+    #[prost(oneof = "container_call::Kind", tags = "10, 11, 12, 13, 14, 15, 16")]
+    pub kind: ::core::option::Option<container_call::Kind>,
+}
+/// Nested message and enum types in `ContainerCall`.
+pub mod container_call {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "10")]
+        Inspect(super::InspectContainer),
+        #[prost(message, tag = "11")]
+        Top(super::ListProcesses),
+        #[prost(message, tag = "12")]
+        Stats(super::ReadContainerStats),
+        #[prost(message, tag = "13")]
+        Logs(super::ReadContainerLog),
+        #[prost(string, tag = "14")]
+        StatPath(::prost::alloc::string::String),
+        /// a path
+        #[prost(string, tag = "15")]
+        ReadArchive(::prost::alloc::string::String),
+        /// the client sends a tar archive as `data`, and then `eof`
+        #[prost(message, tag = "16")]
+        WriteArchive(super::WriteArchive),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectContainer {
+    #[prost(bool, tag = "1")]
+    pub size: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListProcesses {
+    #[prost(string, tag = "1")]
+    pub ps_args: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadContainerStats {
+    #[prost(bool, tag = "1")]
+    pub stream: bool,
+    #[prost(bool, tag = "2")]
+    pub one_shot: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadContainerLog {
+    #[prost(message, optional, tag = "1")]
+    pub options: ::core::option::Option<LogOptions>,
+    #[prost(bool, tag = "2")]
+    pub timestamps: bool,
+    /// 0: no limit
+    #[prost(uint64, tag = "3")]
+    pub until_ns: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteArchive {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub no_overwrite_dir_non_dir: bool,
+    #[prost(bool, tag = "3")]
+    pub copy_uid_gid: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ContainerResponse {
+    /// HTTP
+    #[prost(uint32, tag = "1")]
+    pub status: u32,
+    #[prost(string, tag = "2")]
+    pub content_type: ::prost::alloc::string::String,
+    /// the header X-Docker-Container-Path-Stat
+    #[prost(string, tag = "3")]
+    pub path_stat: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamFrame {
     #[prost(oneof = "stream_frame::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<stream_frame::Kind>,
 }
 /// Nested message and enum types in `StreamFrame`.
 pub mod stream_frame {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         #[prost(message, tag = "1")]
         Open(super::StreamOpen),
@@ -95,7 +293,7 @@ pub mod stream_frame {
         End(super::StreamEnd),
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamOpen {
     /// For an operation on a task: its ID, or SERVICE, SERVICE.SLOT or SERVICE.NODE for a running one. The node gets the ID.
     #[prost(string, tag = "1")]
@@ -103,12 +301,12 @@ pub struct StreamOpen {
     /// for an operation on a node; as in GetNodeRequest
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
-    #[prost(oneof = "stream_open::Operation", tags = "10, 11, 12, 13")]
+    #[prost(oneof = "stream_open::Operation", tags = "10, 11, 12, 13, 20, 21")]
     pub operation: ::core::option::Option<stream_open::Operation>,
 }
 /// Nested message and enum types in `StreamOpen`.
 pub mod stream_open {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Operation {
         #[prost(message, tag = "10")]
         Exec(super::Exec),
@@ -118,6 +316,10 @@ pub mod stream_open {
         RunOneOff(super::RunOneOff),
         #[prost(message, tag = "13")]
         AttachOneOff(super::AttachOneOff),
+        #[prost(message, tag = "20")]
+        ServiceLogs(super::ServiceLogs),
+        #[prost(message, tag = "21")]
+        ContainerCall(super::ContainerCall),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,4 +1,4 @@
-//! Reads the output of tasks for clients of other nodes.
+//! Reads the output of tasks for managers whose release has no streams.
 
 use crate::context::WorkerContext;
 use std::time::Duration;

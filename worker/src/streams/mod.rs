@@ -2,12 +2,15 @@
 //! its own to the engine.
 
 mod connections;
+mod container_call;
+mod container_log;
 mod engine;
 mod exec;
 mod one_off;
 mod operations;
 mod port_forward;
 mod process_io;
+mod service_logs;
 
 use crate::context::WorkerContext;
 use connections::StreamConnections;

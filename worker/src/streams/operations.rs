@@ -24,6 +24,10 @@ pub(super) fn run<'a>(
             Operation::Exec(request) => super::exec::serve(host, task, request, stream).await,
             Operation::PortForward(request) => super::port_forward::serve(host, task, request, stream).await,
             Operation::AttachOneOff(request) => super::one_off::serve(host, task, request, stream).await,
+            Operation::ServiceLogs(request) => super::service_logs::serve(host, request, stream).await,
+            Operation::ContainerCall(request) => {
+                super::container_call::serve(host, task, request, stream).await
+            }
             // Managers serve these.
             Operation::RunOneOff(_) => Err(unsupported()),
         }

@@ -52,7 +52,7 @@ impl ProcessIo<'_> {
     }
 
     async fn send_output(&self, mut output: impl AsyncRead + Unpin, tx: &StreamSender) -> Result<(), Status> {
-        let (mut buffer, mut splitter) = (Vec::with_capacity(CHUNK_BYTES), Splitter::new(false));
+        let (mut buffer, mut splitter) = (Vec::with_capacity(CHUNK_BYTES), Splitter::default());
         loop {
             buffer.clear();
             match output.read_buf(&mut buffer).await {

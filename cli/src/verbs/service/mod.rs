@@ -2,7 +2,7 @@
 
 pub mod images;
 pub mod logins;
-mod logs;
+pub mod logs;
 mod ls;
 mod port_forward;
 mod process;

@@ -3,6 +3,7 @@
 mod cluster;
 mod deploy;
 mod export;
+mod logs;
 mod ls;
 mod ps;
 mod read;
@@ -23,6 +24,7 @@ pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliE
         StackCommand::Deploy(args) => deploy::run(target, args).await,
         StackCommand::Ls(args) => ls::run(target, args).await,
         StackCommand::Ps(args) => ps::run(target, args).await,
+        StackCommand::Logs(args) => logs::run(target, args).await,
         StackCommand::Rm(args) => rm::run(target, args).await,
         StackCommand::Export(args) => export::run(&args).await,
         StackCommand::Config(args) => read::print_config(&args),

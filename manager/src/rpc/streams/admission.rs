@@ -93,6 +93,12 @@ fn check(
     if !permits_stream(operation, caller_role) {
         return Err(Denied::QuestionNotPermitted { caller_role }.into());
     }
+    // Not a denial, because a deployer's own service also leaves its scope when it is removed.
+    if let Operation::ServiceLogs(logs) = operation
+        && !logs.service.parse().is_ok_and(|id| permit.scope().includes_service(state, &id))
+    {
+        return Err(Status::not_found(format!("service {} not found", logs.service)));
+    }
     Ok(())
 }
 

@@ -20,6 +20,8 @@ pub enum Scope {
 pub fn scope(operation: &Operation) -> Scope {
     match operation {
         Operation::Exec(_) | Operation::PortForward(_) | Operation::AttachOneOff(_) => Scope::Task,
+        Operation::ContainerCall(_) => Scope::Task,
+        Operation::ServiceLogs(_) => Scope::Node,
         Operation::RunOneOff(_) => Scope::Manager,
     }
 }
@@ -35,6 +37,8 @@ pub fn audit_text(operation: &Operation) -> Option<String> {
             Some(format!("run {} from service {}", describe_process(&process), run.service))
         }
         Operation::AttachOneOff(_) => Some("attach".to_owned()),
+        Operation::ServiceLogs(logs) => Some(format!("read the logs of service {}", logs.service)),
+        Operation::ContainerCall(call) => call.kind.as_ref().and_then(describe_call),
     }
 }
 
@@ -47,6 +51,18 @@ pub async fn serve_here(
     match operation {
         Operation::RunOneOff(request) => super::one_off::run(ctx, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
+    }
+}
+
+fn describe_call(kind: &v1::container_call::Kind) -> Option<String> {
+    use v1::container_call::Kind;
+    match kind {
+        Kind::Logs(_) => Some("read the log".to_owned()),
+        Kind::Top(_) => Some("list processes".to_owned()),
+        Kind::ReadArchive(path) => Some(format!("copy from {path:?}")),
+        Kind::WriteArchive(write) => Some(format!("copy to {:?}", write.path)),
+        // Monitors repeat these, and Docker's client sends them before the others.
+        Kind::Inspect(_) | Kind::Stats(_) | Kind::StatPath(_) => None,
     }
 }
 

@@ -54,6 +54,15 @@ impl ContainerRecord {
         self.containers.lock().current(task).map(str::to_owned)
     }
 
+    pub(crate) fn of_tasks(
+        &self,
+        is_wanted: impl Fn(TaskId) -> bool,
+    ) -> Vec<(String, TaskId, ContainerRole)> {
+        let containers = self.containers.lock();
+        let wanted = containers.iter().filter(|(_, task, _)| is_wanted(*task));
+        wanted.map(|(id, task, role)| (id.to_owned(), task, role)).collect()
+    }
+
     pub(crate) fn serial(&self) -> u64 {
         self.containers.lock().serial()
     }
