@@ -35,6 +35,7 @@ pub struct EngineVolume {
     pub options: HashMap<String, String>,
     #[serde(deserialize_with = "null_as_default")]
     pub labels: HashMap<String, String>,
+    pub mountpoint: PathBuf,
 }
 
 /// A container in a list.

@@ -8,6 +8,7 @@ pub mod exec;
 pub mod images;
 mod pull;
 pub mod stats;
+mod volumes;
 
 use crate::DRIVER;
 use crate::api::{

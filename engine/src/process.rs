@@ -28,6 +28,11 @@ impl EngineProcess {
     pub fn listens(&self) -> bool {
         fs::read_link(&self.descriptor).is_ok_and(|target| target == self.listener)
     }
+
+    /// `/proc/PID/root`. `None` once the engine stops, because another process may get its PID.
+    pub(crate) fn root(&self) -> Option<PathBuf> {
+        Some(self.descriptor.parent()?.with_file_name("root")).filter(|_| self.listens())
+    }
 }
 
 /// Searches for the engine. It remembers processes that need not be checked again.

@@ -31,11 +31,16 @@ pub fn state_file(bytes: &[u8]) {
     assignment_file(bytes);
 }
 
+/// Reads the bytes as a tar archive for `volume import`.
+pub fn volume_archive(bytes: &[u8]) {
+    let _ = swarm_archive::check_format(bytes);
+}
+
 /// A target with its name.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 13] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -48,4 +53,5 @@ pub const TARGETS: [Target; 12] = [
     ("machine_frame", machine_frame),
     ("path_frame", path_frame),
     ("stack_file", stack_file),
+    ("volume_archive", volume_archive),
 ];

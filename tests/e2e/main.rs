@@ -86,6 +86,7 @@ mod trace;
 mod ui;
 mod unit;
 mod volume_commands;
+mod volume_data;
 mod zones;
 
 /// The documented exit codes of `swarmctl`.

@@ -135,6 +135,11 @@ impl WorkerConfig {
         self.state_dir.join("worker/pulled-images")
     }
 
+    /// Has an empty file for each temporary volume that this node has created.
+    pub(crate) fn staged_volumes_dir(&self) -> PathBuf {
+        self.state_dir.join("worker/staged-volumes")
+    }
+
     /// The containers that this node has created for tasks.
     pub(crate) fn task_containers_file(&self) -> PathBuf {
         self.state_dir.join("worker/task-containers")

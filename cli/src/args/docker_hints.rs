@@ -33,7 +33,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["secret"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock secret inspect`"),
     (&["config"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock config inspect`"),
     (&["secret", "config"], &["update"], "to change the content, edit the stack's file and deploy again, or create one with a new name"),
-    (&["volume"], &["create", "inspect", "rm", "prune"], "run `docker volume` on the node that holds the volume; see `swarmctl volume ls`"),
+    (&["volume"], &["create", "inspect", "prune"], "run `docker volume` on the node that holds the volume; see `swarmctl volume ls`"),
     // Nodes and networks
     (TOP, &["promote"], "use `swarmctl node promote NODE`"),
     (TOP, &["demote"], "use `swarmctl node demote NODE`"),

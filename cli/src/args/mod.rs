@@ -115,7 +115,7 @@ pub enum Command {
         mut_subcommand("rm", |rm| rm.about("Remove one or more configs that no service uses"))
     )]
     Config(service::SecretOrConfigCommand),
-    /// Manage the placement of local volumes
+    /// Manage local volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     /// Manage networks

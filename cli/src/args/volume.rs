@@ -3,12 +3,27 @@
 use super::output::ListOutput;
 use super::values::reference;
 use clap::{Args, Subcommand};
+use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
-    /// List the local volumes of services and the nodes that hold them
+    /// List the local volumes of services, with their nodes and sizes
     #[command(visible_alias = "list")]
     Ls(VolumeLsArgs),
+    /// Move a volume and its tasks to another node
+    ///
+    /// The tasks are stopped while the data is copied. Other volumes that they mount move too. The old copy is kept and marked as
+    /// outdated. If the move fails, the tasks start again on the old node.
+    Move(VolumeMoveArgs),
+    /// Write the files of a volume to a tar archive
+    Export(VolumeExportArgs),
+    /// Fill a volume from an uncompressed tar archive
+    ///
+    /// The volume changes only after the whole archive has been unpacked. No container may be using it.
+    Import(VolumeImportArgs),
+    /// Delete volumes with their data
+    #[command(visible_alias = "remove")]
+    Rm(VolumeRmArgs),
     /// Reassign the volumes of a node that left or was removed to another node
     ///
     /// Use this after a host has rejoined with a new node ID. No data is copied: the node's Docker engine must already have the volumes.
@@ -24,6 +39,82 @@ pub enum VolumeCommand {
 pub struct VolumeLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeMoveArgs {
+    /// Source node, if several have a volume of this name
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub from: Option<String>,
+    /// Check the move and show what it would stop and copy
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Exit once the move has begun
+    #[arg(short, long, conflicts_with = "dry_run")]
+    pub detach: bool,
+    /// Abort the move in progress
+    #[arg(long, conflicts_with_all = ["node", "dry_run", "detach"])]
+    pub cancel: bool,
+    /// Volume name, as shown by `volume ls`
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+    /// Target node
+    #[arg(value_name = "NODE", value_parser = reference, required_unless_present = "cancel")]
+    pub node: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeExportArgs {
+    /// Node to read from [default: the node with the current copy]
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub node: Option<String>,
+    /// Export a volume that is in use; the archive may be inconsistent
+    #[arg(long)]
+    pub live: bool,
+    /// Replace FILE if it exists
+    #[arg(short, long)]
+    pub force: bool,
+    /// Volume name, as shown by `volume ls`
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+    /// Archive to write, or `-` for standard output
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeImportArgs {
+    /// Node to write to; required for a new volume [default: the node with the current copy]
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub node: Option<String>,
+    /// Delete the files that the volume already has
+    #[arg(long)]
+    pub replace: bool,
+    /// Stack that owns a new volume, so that its deployers may mount it
+    #[arg(long, value_name = "STACK", value_parser = reference)]
+    pub stack: Option<String>,
+    /// Volume name, as shown by `volume ls`
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+    /// Archive to read, or `-` for standard input
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeRmArgs {
+    /// Delete the copy on this node; required if there are several
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub node: Option<String>,
+    /// Delete only the copies that moves have left behind
+    #[arg(long)]
+    pub outdated: bool,
+    /// Delete the data of a service that is scaled down
+    #[arg(short, long)]
+    pub force: bool,
+    /// Volume names, as shown by `volume ls`
+    #[arg(value_name = "NAME", value_parser = reference, required = true)]
+    pub names: Vec<String>,
 }
 
 #[derive(Debug, Args)]

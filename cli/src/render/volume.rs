@@ -1,9 +1,9 @@
-//! The printed form of volume records, for `volume ls`.
+//! The printed form of volume records and moves.
 
-use super::words::capital;
+use super::words::{binary_size, capital};
 use super::{Row, View};
 use serde::Serialize;
-use swarm_proto::v1::{self, VolumeStatus};
+use swarm_proto::v1::{self, MoveStage, VolumeStatus};
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -16,6 +16,10 @@ pub struct VolumeRow {
     service: String,
     slot: u32,
     status: &'static str,
+    moving_to: String,
+    size: String,
+    /// `None` unless all files were counted.
+    size_bytes: Option<u64>,
 }
 
 impl VolumeRow {
@@ -26,10 +30,14 @@ impl VolumeRow {
             VolumeStatus::Reserved => "reserved",
             VolumeStatus::NodeDown => "node down",
             VolumeStatus::NodeGone => "node gone",
+            VolumeStatus::Moving => "moving",
+            VolumeStatus::Outdated => "outdated",
             VolumeStatus::Unspecified => "unknown",
         };
-        let v1::Volume { name, service, slot, node, hostname, .. } = volume;
-        Self { name, node_id: node, node: hostname, service, slot, status }
+        let v1::Volume { name, service, slot, node, hostname, size, moving_to, .. } = volume;
+        let size_bytes = size.filter(|size| !size.is_partial).map(|size| size.bytes);
+        let size = size.map_or("-".into(), size_text);
+        Self { name, node_id: node, node: hostname, service, slot, status, moving_to, size, size_bytes }
     }
 }
 
@@ -40,14 +48,50 @@ impl View for VolumeRow {
 }
 
 impl Row for VolumeRow {
-    const HEADERS: &'static [&'static str] = &["NAME", "NODE", "SERVICE", "SLOT", "STATUS"];
+    const HEADERS: &'static [&'static str] = &["NAME", "NODE", "SIZE", "SERVICE", "SLOT", "STATUS"];
 
     fn cells(&self, _: bool) -> Vec<String> {
-        let (name, node, service) = (self.name.clone(), self.node.clone(), self.service.clone());
-        vec![name, node, service, self.slot.to_string(), capital(self.status)]
+        let (service, slot) = match self.service.as_str() {
+            "" => ("-".to_owned(), "-".to_owned()),
+            service => (service.to_owned(), self.slot.to_string()),
+        };
+        let status = match self.moving_to.as_str() {
+            "" => capital(self.status),
+            target => format!("Moving to {target}"),
+        };
+        vec![self.name.clone(), self.node.clone(), self.size.clone(), service, slot, status]
     }
 
     fn id(&self, _: bool) -> &str {
         &self.name
+    }
+}
+
+fn size_text(size: v1::VolumeSize) -> String {
+    format!("{}{}", if size.is_partial { ">" } else { "" }, binary_size(size.bytes))
+}
+
+/// Follows "Moving" or "Would move".
+pub fn move_plan(v1::MoveProgress { volumes, services, from, to, size, .. }: &v1::MoveProgress) -> String {
+    let size = size.map(|size| format!(" ({})", size_text(size))).unwrap_or_default();
+    let stops = if services.is_empty() {
+        String::new()
+    } else {
+        format!(", which stops {} during the copy", services.join(", "))
+    };
+    format!("{}{size} from {from} to {to}{stops}.", volumes.join(", "))
+}
+
+pub fn move_stage(progress: &v1::MoveProgress) -> String {
+    let v1::MoveProgress { from, to, attempt, copied_bytes, .. } = progress;
+    match progress.stage() {
+        MoveStage::Preparing => format!("preparing {to}"),
+        MoveStage::Stopping => format!("stopping tasks on {from}"),
+        MoveStage::Copying if *copied_bytes > 0 => format!("copied {}", binary_size(*copied_bytes)),
+        MoveStage::Copying if *attempt > 1 => {
+            format!("copying again after an interruption (attempt {attempt})")
+        }
+        MoveStage::Copying => "copying".into(),
+        MoveStage::Starting => format!("verified; starting tasks on {to}"),
     }
 }

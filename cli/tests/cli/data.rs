@@ -465,10 +465,14 @@ pub fn volumes() -> Vec<v1::Volume> {
         node: format!("{hostname:0>25}"),
         hostname: hostname.into(),
         status: status.into(),
+        size: (hostname == "n1")
+            .then_some(v1::VolumeSize { bytes: 3 << 29, is_partial: name == "shop_dumps" }),
+        moving_to: String::new(),
     };
     vec![
         volume("shop_data", 1, "n1", v1::VolumeStatus::InUse),
         volume("shop_data", 2, "n2", v1::VolumeStatus::NodeGone),
         volume("shop_dumps", 1, "n1", v1::VolumeStatus::Unused),
+        v1::Volume { service: String::new(), ..volume("shop_dumps", 0, "n2", v1::VolumeStatus::Outdated) },
     ]
 }

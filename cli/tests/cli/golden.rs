@@ -215,7 +215,10 @@ async fn volume() {
         "volume forget shop_data --node ''",
         "volume forget nope",
         "volume forget busy",
-        "volume rm shop_data",
+        "volume prune",
+        "volume move shop_data",
+        "volume move --cancel shop_data n2",
+        "volume import shop_data /no/such.tar",
     ];
     compare("volume", &transcript(&Daemon::manager(), &lines).await);
 }

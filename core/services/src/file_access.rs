@@ -10,8 +10,8 @@ use swarm_model::{SecretOrConfigKind, SecretOrConfigRef};
 /// What an engine requires of the files that it mounts into containers.
 #[derive(Debug)]
 pub struct FileAccess {
-    uids: IdMap,
-    gids: IdMap,
+    pub uids: IdMap,
+    pub gids: IdMap,
     /// True if SELinux confines the engine's containers.
     pub needs_label: bool,
 }
@@ -67,15 +67,16 @@ fn remapped_root(data_root: &str) -> Option<(u32, u32)> {
     Some((uid.parse().ok()?, gid.parse().ok()?))
 }
 
+/// Relates the user or group IDs in containers to those of the host.
 #[derive(Debug)]
-enum IdMap {
+pub enum IdMap {
     Identity,
     /// The host's IDs for the container's IDs from 0 upward.
     Ranges(Vec<IdRange>),
 }
 
 #[derive(Debug, Clone, Copy)]
-struct IdRange {
+pub struct IdRange {
     first: u32,
     count: u32,
 }
@@ -94,7 +95,19 @@ impl IdMap {
         Self::Ranges(found.unwrap_or_else(|| [IdRange { first: root, count: 1 }].into()))
     }
 
-    fn on_host(&self, id: u32) -> Option<u32> {
+    pub fn in_container(&self, id: u32) -> Option<u32> {
+        let Self::Ranges(ranges) = self else { return Some(id) };
+        let mut first: u32 = 0;
+        for range in ranges {
+            if let Some(offset) = id.checked_sub(range.first).filter(|offset| *offset < range.count) {
+                return first.checked_add(offset);
+            }
+            first = first.checked_add(range.count)?;
+        }
+        None
+    }
+
+    pub fn on_host(&self, id: u32) -> Option<u32> {
         let Self::Ranges(ranges) = self else { return Some(id) };
         let mut offset = id;
         for range in ranges {
@@ -176,5 +189,14 @@ mod tests {
         assert_eq!(access.owner(&secret(0, 0)), Ok((500_000, 500_000)));
         assert!(access.owner(&secret(1, 0)).is_err());
         assert!(matches!(engine("name=userns", "/var/lib/docker"), Err(FileOwnerError::UnknownRoot(_))));
+    }
+
+    #[test]
+    fn host_ids_map_back_across_ranges() {
+        let map = IdMap::starting_at(500, "u:500:10\nu:100:10", "");
+        assert_eq!(
+            [500, 509, 100, 110, 0].map(|id| map.in_container(id)),
+            [Some(0), Some(9), Some(10), None, None]
+        );
     }
 }

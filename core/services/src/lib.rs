@@ -40,7 +40,7 @@ pub use document::{AcceptedService, DocumentError, FoundNetwork, parse_stored, r
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
-pub use file_access::{FileAccess, FileOwnerError};
+pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
 pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages};
 pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};

@@ -14,7 +14,8 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
         }
         Operation::ServiceLogs(_) => permits_details(caller_role),
         Operation::ContainerCall(_) => permits_host_access(caller_role),
-        Operation::AttachOneOff(_) => false,
+        Operation::Volume(_) => permits(Method::ForgetVolume, caller_role),
+        Operation::NodeVolume(_) | Operation::AttachOneOff(_) => false,
     }
 }
 

@@ -13,6 +13,7 @@ mod root_rotation;
 mod secret_rotation;
 mod services;
 mod stale_sessions;
+mod volume_moves;
 mod wrong_address;
 
 use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
@@ -34,6 +35,7 @@ use swarm_model::{Node, NodeId, NodeState};
 use swarm_raft::{Member, Status};
 use swarm_state::{Command, State};
 use tokio_util::sync::CancellationToken;
+pub use volume_moves::run_volume_moves;
 
 /// Rounds in one heartbeat interval. Grace periods are exact to one round.
 const ROUNDS_PER_HEARTBEAT: u32 = 4;

@@ -14,7 +14,9 @@ pub use other_manager::as_local_operator;
 use crate::access::ApiListener;
 use crate::audit::Audit;
 use crate::config::{ManagerConfig, NewCluster};
-use crate::leader::{end_stale_sessions, log_leader_changes, plan_services, run_hand_overs, run_rounds};
+use crate::leader::{
+    end_stale_sessions, log_leader_changes, plan_services, run_hand_overs, run_rounds, run_volume_moves,
+};
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
     self, LastAnswers, Links, OtherEpochs, Peers, Quorum, addresses, check_files, collect_findings, epochs,
@@ -137,6 +139,7 @@ impl Manager {
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));

@@ -66,6 +66,227 @@ pub struct MeasuredUsage {
         ::prost::alloc::string::String,
     >,
 }
+/// From a client to a manager.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// as in GetNodeRequest; empty: the only node that holds the volume
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(oneof = "volume_request::Action", tags = "3, 4, 5, 6, 7")]
+    pub action: ::core::option::Option<volume_request::Action>,
+}
+/// Nested message and enum types in `VolumeRequest`.
+pub mod volume_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "3")]
+        MoveTo(super::MoveVolume),
+        #[prost(message, tag = "4")]
+        CancelMove(super::CancelMove),
+        #[prost(message, tag = "5")]
+        Export(super::ExportVolume),
+        #[prost(message, tag = "6")]
+        Import(super::ImportVolume),
+        #[prost(message, tag = "7")]
+        Remove(super::RemoveVolume),
+    }
+}
+/// Begins a move, or finds the same one in progress. The manager sends MoveProgress, and fails if the move is aborted. The move does not
+/// depend on the stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveVolume {
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
+    /// or MoveProgress.id, to follow that move
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveProgress {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those whose tasks stop
+    #[prost(string, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// hostname
+    #[prost(string, tag = "4")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(enumeration = "MoveStage", tag = "6")]
+    pub stage: i32,
+    #[prost(uint32, tag = "7")]
+    pub attempt: u32,
+    #[prost(uint64, tag = "8")]
+    pub copied_bytes: u64,
+    /// only for the request that begins the move
+    #[prost(message, optional, tag = "9")]
+    pub size: ::core::option::Option<VolumeSize>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMove {}
+/// The manager sends a tar archive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportVolume {
+    #[prost(bool, tag = "1")]
+    pub live: bool,
+}
+/// The client sends a tar archive and `eof`. The manager sends ChangedVolume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportVolume {
+    /// also if the volume has files
+    #[prost(bool, tag = "1")]
+    pub replace: bool,
+    /// the owner of a new volume
+    #[prost(string, tag = "2")]
+    pub stack: ::prost::alloc::string::String,
+}
+/// The manager sends ChangedVolume for each copy that is removed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveVolume {
+    /// only outdated copies, and all of them unless a node is named
+    #[prost(bool, tag = "1")]
+    pub outdated: bool,
+    /// also if a service's next task would mount it
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangedVolume {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeSize {
+    /// allocated on disk
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// there was no time to count all files
+    #[prost(bool, tag = "2")]
+    pub is_partial: bool,
+}
+/// From a manager to a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(oneof = "node_volume_request::Action", tags = "2, 3, 4, 5, 6, 7")]
+    pub action: ::core::option::Option<node_volume_request::Action>,
+}
+/// Nested message and enum types in `NodeVolumeRequest`.
+pub mod node_volume_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "2")]
+        Measure(super::MeasureVolumes),
+        #[prost(message, tag = "3")]
+        CheckSource(super::CheckSource),
+        #[prost(message, tag = "4")]
+        CheckTarget(super::CheckTarget),
+        /// the node sends VolumeLabels, an archive, `eof` and VolumeChecksum
+        #[prost(message, tag = "5")]
+        Pack(super::ExportVolume),
+        #[prost(message, tag = "6")]
+        Unpack(super::UnpackVolume),
+        #[prost(message, tag = "7")]
+        Delete(super::DeleteVolume),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeSizes {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub sizes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        VolumeSize,
+    >,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckSource {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckTarget {
+    #[prost(bool, tag = "1")]
+    pub replace: bool,
+    #[prost(uint64, tag = "2")]
+    pub needed_bytes: u64,
+}
+/// The manager sends an archive and `eof`. The node sends VolumeChecksum once the files are on disk, and replaces the volume's contents
+/// after Proceed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnpackVolume {
+    #[prost(bool, tag = "1")]
+    pub replace: bool,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// The node sends Proceed once it has locked the volume, and deletes it after the manager's Proceed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteVolume {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Proceed {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeLabels {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeChecksum {
+    #[prost(uint64, tag = "1")]
+    pub entries: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(uint32, tag = "3")]
+    pub crc: u32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MoveStage {
+    Preparing = 0,
+    Stopping = 1,
+    Copying = 2,
+    /// the target has the current copy
+    Starting = 3,
+}
+impl MoveStage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Preparing => "MOVE_STAGE_PREPARING",
+            Self::Stopping => "MOVE_STAGE_STOPPING",
+            Self::Copying => "MOVE_STAGE_COPYING",
+            Self::Starting => "MOVE_STAGE_STARTING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MOVE_STAGE_PREPARING" => Some(Self::Preparing),
+            "MOVE_STAGE_STOPPING" => Some(Self::Stopping),
+            "MOVE_STAGE_COPYING" => Some(Self::Copying),
+            "MOVE_STAGE_STARTING" => Some(Self::Starting),
+            _ => None,
+        }
+    }
+}
 /// Reads the logs of one service on one node. The node sends `LogMessage`s.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceLogs {
@@ -301,7 +522,7 @@ pub struct StreamOpen {
     /// for an operation on a node; as in GetNodeRequest
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
-    #[prost(oneof = "stream_open::Operation", tags = "10, 11, 12, 13, 20, 21")]
+    #[prost(oneof = "stream_open::Operation", tags = "10, 11, 12, 13, 20, 21, 40, 41")]
     pub operation: ::core::option::Option<stream_open::Operation>,
 }
 /// Nested message and enum types in `StreamOpen`.
@@ -320,6 +541,10 @@ pub mod stream_open {
         ServiceLogs(super::ServiceLogs),
         #[prost(message, tag = "21")]
         ContainerCall(super::ContainerCall),
+        #[prost(message, tag = "40")]
+        Volume(super::VolumeRequest),
+        #[prost(message, tag = "41")]
+        NodeVolume(super::NodeVolumeRequest),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4113,7 +4338,10 @@ pub struct ServiceFile {
     pub updated_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListVolumesRequest {}
+pub struct ListVolumesRequest {
+    #[prost(bool, tag = "1")]
+    pub with_sizes: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListVolumesResponse {
     #[prost(message, repeated, tag = "1")]
@@ -4124,7 +4352,7 @@ pub struct ListVolumesResponse {
 pub struct Volume {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// its name; the service may have been removed
+    /// its name; the service may have been removed. Empty for an outdated copy and a new import
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
@@ -4136,6 +4364,12 @@ pub struct Volume {
     pub hostname: ::prost::alloc::string::String,
     #[prost(enumeration = "VolumeStatus", tag = "6")]
     pub status: i32,
+    /// unset if not requested, or if the node has not measured it
+    #[prost(message, optional, tag = "7")]
+    pub size: ::core::option::Option<VolumeSize>,
+    /// hostname
+    #[prost(string, tag = "8")]
+    pub moving_to: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptVolumesRequest {
@@ -4318,6 +4552,9 @@ pub enum VolumeStatus {
     NodeDown = 4,
     /// the node has left or was removed
     NodeGone = 5,
+    Moving = 6,
+    /// left behind by a move
+    Outdated = 7,
 }
 impl VolumeStatus {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4332,6 +4569,8 @@ impl VolumeStatus {
             Self::Reserved => "VOLUME_STATUS_RESERVED",
             Self::NodeDown => "VOLUME_STATUS_NODE_DOWN",
             Self::NodeGone => "VOLUME_STATUS_NODE_GONE",
+            Self::Moving => "VOLUME_STATUS_MOVING",
+            Self::Outdated => "VOLUME_STATUS_OUTDATED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4343,6 +4582,8 @@ impl VolumeStatus {
             "VOLUME_STATUS_RESERVED" => Some(Self::Reserved),
             "VOLUME_STATUS_NODE_DOWN" => Some(Self::NodeDown),
             "VOLUME_STATUS_NODE_GONE" => Some(Self::NodeGone),
+            "VOLUME_STATUS_MOVING" => Some(Self::Moving),
+            "VOLUME_STATUS_OUTDATED" => Some(Self::Outdated),
             _ => None,
         }
     }

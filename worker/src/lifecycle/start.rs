@@ -22,7 +22,7 @@ use crate::host::{loops, other_firewalls, path_mtu};
 use crate::live::LiveSandboxes;
 use crate::mesh::{Balancer, Ipv6Relay};
 use crate::store::{Store, held_endpoints};
-use crate::{WorkerConfig, WorkerError, docker, mesh, sandbox, service_tasks};
+use crate::{WorkerConfig, WorkerError, docker, mesh, sandbox, service_tasks, streams};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::os::unix::fs::DirBuilderExt;
@@ -158,6 +158,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
     tasks.spawn(sandbox::renew_dns_rules(host.clone()));
     tasks.spawn(service_tasks::keep_removing_files(host.clone()));
+    tasks.spawn(streams::keep_removing_staged(host.clone()));
     tasks.spawn(docker::run(host.clone()));
     tasks.spawn(membership::watch(host.clone()));
     tasks.spawn(health::check_host(host.clone()));

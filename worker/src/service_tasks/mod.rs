@@ -24,7 +24,7 @@ pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;
 pub(crate) use networks::task_networks;
 pub(crate) use registry::resolve_image;
-pub(crate) use secrets_and_configs::keep_removing_files;
+pub(crate) use secrets_and_configs::{file_access, keep_removing_files};
 pub(crate) use teardown::{remove_all, run_while_member};
 pub use usage::TaskFigures;
 pub(crate) use usage::{measure_usage, task_figures};

@@ -53,7 +53,7 @@ pub(super) async fn provide(
     Ok(files.iter().map(in_container).collect())
 }
 
-async fn file_access(docker: &DockerClient) -> Result<FileAccess, WorkerError> {
+pub(crate) async fn file_access(docker: &DockerClient) -> Result<FileAccess, WorkerError> {
     let unavailable = |e| WorkerError::Unavailable(format!("cannot read the Docker engine's settings: {e}"));
     let info = docker.info().await.map_err(unavailable)?;
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();

@@ -13,7 +13,9 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL, is_one_off};
+use swarm_model::{
+    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL, is_one_off, volume_name,
+};
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
 };
@@ -196,6 +198,7 @@ async fn start_container(
 ) -> Result<String, StartError> {
     // Creating a container already copies files from the image into an empty volume.
     check_volumes(host, docker, task).await?;
+    check_volumes_unlocked(host, task)?;
     let container = create(host, docker, task.id, request).await?;
     let starting = async {
         // Somebody may have created the volume in between. Now the container keeps it from being replaced.
@@ -217,6 +220,15 @@ async fn start_container(
         return Err(e);
     }
     Ok(container)
+}
+
+fn check_volumes_unlocked(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
+    let sources = TaskTemplate::parse(&task.template).map_err(StartError::refused)?.local_volumes();
+    let mut names =
+        sources.iter().filter_map(|source| volume_name(source, &task.service_name, task.service, task.slot));
+    let locked = names.find(|name| host.task_board.volume_locks.is_locked(name));
+    locked
+        .map_or(Ok(()), |name| Err(StartError::NotYet(format!("volume {name} is being imported or removed"))))
 }
 
 fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {

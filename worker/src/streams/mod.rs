@@ -11,6 +11,9 @@ mod operations;
 mod port_forward;
 mod process_io;
 mod service_logs;
+mod volumes;
+
+pub(crate) use volumes::keep_removing_staged;
 
 use crate::context::WorkerContext;
 use connections::StreamConnections;

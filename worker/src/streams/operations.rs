@@ -28,8 +28,9 @@ pub(super) fn run<'a>(
             Operation::ContainerCall(request) => {
                 super::container_call::serve(host, task, request, stream).await
             }
+            Operation::NodeVolume(request) => super::volumes::serve(host, request, stream).await,
             // Managers serve these.
-            Operation::RunOneOff(_) => Err(unsupported()),
+            Operation::RunOneOff(_) | Operation::Volume(_) => Err(unsupported()),
         }
     })
 }

@@ -10,7 +10,7 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: VolumeLsArgs) -> Result<(), CliError> {
     let printer = Printer::<VolumeRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
-    let request = allowing_stale(v1::ListVolumesRequest {});
+    let request = allowing_stale(v1::ListVolumesRequest { with_sizes: !args.output.quiet });
     let mut volumes = call_allowing_stale(client.control().list_volumes(request)).await?.volumes;
     // A volume has one record for each node that holds a copy. `-q` prints its name once.
     if args.output.quiet {

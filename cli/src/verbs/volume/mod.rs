@@ -1,17 +1,39 @@
 //! Commands about the local volumes of services.
 
 mod adopt;
+mod export;
 mod forget;
+mod import;
 mod ls;
+mod move_to;
+mod rm;
 
 use crate::args::volume::VolumeCommand;
-use crate::client::Target;
-use crate::error::CliError;
+use crate::client::{Client, Target};
+use crate::error::{CliError, list_help};
+use swarm_proto::stream::{Operation, Stream};
+use swarm_proto::v1::{self, volume_request::Action};
+use tonic::Status;
 
 pub async fn dispatch(target: &Target, command: VolumeCommand) -> Result<(), CliError> {
     match command {
         VolumeCommand::Ls(args) => ls::run(target, args).await,
+        VolumeCommand::Move(args) => move_to::run(target, args).await,
+        VolumeCommand::Export(args) => export::run(target, args).await,
+        VolumeCommand::Import(args) => import::run(target, args).await,
+        VolumeCommand::Rm(args) => rm::run(target, args).await,
         VolumeCommand::Adopt(args) => adopt::run(target, args).await,
         VolumeCommand::Forget(args) => forget::run(target, args).await,
     }
+}
+
+async fn open(target: &Target, name: &str, node: Option<&str>, action: Action) -> Result<Stream, CliError> {
+    let request =
+        v1::VolumeRequest { name: name.into(), node: node.unwrap_or_default().into(), action: Some(action) };
+    let open = v1::StreamOpen { operation: Some(Operation::Volume(request)), ..v1::StreamOpen::default() };
+    Ok(Client::connect(target).await?.open_stream(open).await?.1)
+}
+
+fn failure(status: Status) -> CliError {
+    CliError::from(status).with_help_if_not_found(list_help::VOLUMES)
 }

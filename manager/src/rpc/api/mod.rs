@@ -416,8 +416,12 @@ impl Control for ControlService {
     }
 
     async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {
-        let (_, freshness) = self.admit_read(Method::ListVolumes, request).await?;
-        Ok(freshness.mark(self.ctx.replica.read(volume::list)))
+        let (permit, freshness) = self.admit_read(Method::ListVolumes, request).await?;
+        let mut response = self.ctx.replica.read(volume::list);
+        if permit.request().with_sizes {
+            super::streams::add_sizes(&self.ctx, &mut response.volumes).await;
+        }
+        Ok(freshness.mark(response))
     }
 
     async fn adopt_volumes(&self, request: Request<AdoptVolumesRequest>) -> Answer<AdoptVolumesResponse> {

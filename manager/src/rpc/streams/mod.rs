@@ -12,9 +12,11 @@ mod one_off_cleanup;
 mod operations;
 mod relay;
 mod tickets;
+mod volumes;
 
 pub use dial_back::{NodeStreams, ServeStream, open_to_node};
 pub use one_off_cleanup::remove_abandoned_one_offs;
+pub use volumes::{NodeVolume, add_sizes};
 
 use crate::access::{ApiListener, Method};
 use crate::rpc::{ManagerContext, calling_node};

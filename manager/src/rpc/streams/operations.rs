@@ -22,7 +22,8 @@ pub fn scope(operation: &Operation) -> Scope {
         Operation::Exec(_) | Operation::PortForward(_) | Operation::AttachOneOff(_) => Scope::Task,
         Operation::ContainerCall(_) => Scope::Task,
         Operation::ServiceLogs(_) => Scope::Node,
-        Operation::RunOneOff(_) => Scope::Manager,
+        Operation::RunOneOff(_) | Operation::Volume(_) => Scope::Manager,
+        Operation::NodeVolume(_) => Scope::Node,
     }
 }
 
@@ -37,6 +38,8 @@ pub fn audit_text(operation: &Operation) -> Option<String> {
             Some(format!("run {} from service {}", describe_process(&process), run.service))
         }
         Operation::AttachOneOff(_) => Some("attach".to_owned()),
+        Operation::Volume(request) => Some(super::volumes::audit_text(request)),
+        Operation::NodeVolume(request) => Some(format!("access volume {}", request.name)),
         Operation::ServiceLogs(logs) => Some(format!("read the logs of service {}", logs.service)),
         Operation::ContainerCall(call) => call.kind.as_ref().and_then(describe_call),
     }
@@ -50,6 +53,7 @@ pub async fn serve_here(
 ) -> Result<v1::StreamEnd, Status> {
     match operation {
         Operation::RunOneOff(request) => super::one_off::run(ctx, request, client).await,
+        Operation::Volume(request) => super::volumes::serve(ctx, permit, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
     }
 }

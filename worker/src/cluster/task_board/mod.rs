@@ -5,11 +5,13 @@ mod clients;
 mod containers;
 mod images;
 mod report;
+mod volume_locks;
 
 pub(crate) use clients::{AttachedContainer, WaitingClient};
 pub(crate) use containers::ContainerRecord;
 pub(crate) use images::{ImageRequest, NeededImages};
 pub(crate) use report::Outdated;
+pub(crate) use volume_locks::VolumeLock;
 
 use crate::{ServicesMode, WorkerConfig};
 use clients::OneOffClients;
@@ -28,6 +30,7 @@ use swarm_health::PausedTask;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskState, TaskStatus};
 use swarm_services::{EngineRun, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
+use volume_locks::VolumeLocks;
 
 const STARTS_PER_CPU: usize = 2;
 /// After the engine has been absent for this time, the node reports that it has none.
@@ -54,6 +57,7 @@ pub(crate) struct TaskBoard {
     pub(crate) turns: Semaphore,
     pub(crate) containers: Arc<ContainerRecord>,
     pub(crate) images: Images,
+    pub(crate) volume_locks: VolumeLocks,
     pub(crate) clients: OneOffClients,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
@@ -101,6 +105,7 @@ impl TaskBoard {
             changes: watch::Sender::default(),
             outdated: watch::Sender::default(),
             starting: Mutex::default(),
+            volume_locks: VolumeLocks::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),
             clients: OneOffClients::default(),

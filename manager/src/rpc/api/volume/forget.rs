@@ -7,7 +7,7 @@ use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_model::NodeId;
 use swarm_proto::v1;
-use swarm_state::{Command, Refusal, Reply, Verb};
+use swarm_state::{Command, Refusal, Reply, State, Verb};
 use tonic::Status;
 
 /// The caller must have waited for current records.
@@ -22,7 +22,7 @@ pub async fn forget(
     let command = permit.try_map(|v1::ForgetVolumeRequest { name, node, .. }| {
         let node = match node.as_str() {
             "" => None,
-            reference => Some(find_holder(ctx.replica.read(holders), &name, reference)?),
+            reference => Some(ctx.replica.read(|state| find_holder(state, &name, reference))?),
         };
         Ok::<_, Status>(Command::ForgetVolume { name, node })
     })?;
@@ -38,8 +38,19 @@ pub async fn forget(
     }
 }
 
-fn find_holder(mut holders: Vec<Holder>, name: &str, reference: &str) -> Result<NodeId, Status> {
+fn find_holder(state: &State, name: &str, reference: &str) -> Result<NodeId, Status> {
+    let mut holders = holders(state);
     holders.retain(|holder| holder.holds(name));
+    for copy in state.outdated_copies().filter(|copy| copy.name == name) {
+        if holders.iter().all(|holder| holder.id != copy.node) {
+            holders.push(Holder {
+                id: copy.node,
+                hostname: copy.hostname.clone(),
+                state: None,
+                volumes: Vec::new(),
+            });
+        }
+    }
     match matching(holders, reference)?.as_slice() {
         [] => Err(Status::not_found(format!("volume {name:?} not found on node {reference:?}"))),
         [holder] => Ok(holder.id),

@@ -10,26 +10,40 @@ pub fn list(state: &State) -> v1::ListVolumesResponse {
     let mut volumes: Vec<v1::Volume> =
         holders(state).into_iter().flat_map(|holder| to_messages(state, holder)).collect();
     volumes.sort_by(|a, b| (&a.name, &a.service, a.slot).cmp(&(&b.name, &b.service, b.slot)));
+    volumes.extend(state.outdated_copies().map(|copy| v1::Volume {
+        name: copy.name.clone(),
+        node: copy.node.to_string(),
+        hostname: state.node(&copy.node).map_or(&copy.hostname, |node| &node.hostname).clone(),
+        status: VolumeStatus::Outdated.into(),
+        ..v1::Volume::default()
+    }));
+    // The sort is stable, so each outdated copy follows the current ones.
+    volumes.sort_by(|a, b| a.name.cmp(&b.name));
     v1::ListVolumesResponse { volumes }
 }
 
 fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume> {
     let used = used_volumes(state, holder.id);
     holder.volumes.into_iter().map(move |volume| {
+        let target = state.move_target(holder.id, &volume.name);
+        let service = if volume.is_unclaimed() { String::new() } else { volume.service.to_string() };
         let status = match holder.state {
             None => VolumeStatus::NodeGone,
             Some(NodeState::Down) => VolumeStatus::NodeDown,
+            Some(_) if target.is_some() => VolumeStatus::Moving,
             Some(_) if !volume.has_data => VolumeStatus::Reserved,
             Some(_) if used.contains(&volume.name) => VolumeStatus::InUse,
             Some(_) => VolumeStatus::Unused,
         };
         v1::Volume {
             name: volume.name,
-            service: volume.service.to_string(),
+            service,
             slot: volume.slot,
             node: holder.id.to_string(),
             hostname: holder.hostname.clone(),
             status: status.into(),
+            size: None,
+            moving_to: target.map(|node| state.hostname(node)).unwrap_or_default(),
         }
     })
 }

@@ -1,0 +1,37 @@
+//! `volume export`: writes a volume's files to a tar archive.
+
+use super::{failure, open};
+use crate::args::volume::VolumeExportArgs;
+use crate::client::Target;
+use crate::error::{CliError, exit};
+use crate::signals::Signals;
+use crate::stdio::print;
+use crate::verbs::output::Output;
+use swarm_proto::v1::{self, volume_request::Action};
+
+pub async fn run(target: &Target, args: VolumeExportArgs) -> Result<(), CliError> {
+    let output = Output::open(&args.file, args.force)?;
+    if matches!(output, Output::Stdout) {
+        return export(target, &args, output).await;
+    }
+    // Dropping the output removes the partial file.
+    let mut signals = Signals::catch()?;
+    tokio::select! {
+        result = export(target, &args, output) => result,
+        _ = signals.next() => Err(CliError::Reported(exit::INTERRUPTED)),
+    }
+}
+
+async fn export(target: &Target, args: &VolumeExportArgs, mut output: Output) -> Result<(), CliError> {
+    let action = Action::Export(v1::ExportVolume { live: args.live });
+    let mut stream = open(target, &args.name, args.node.as_deref(), action).await?;
+    while let Some(chunk) = stream.rx.data().await.map_err(failure)? {
+        // The connection must keep responding to pings while a pipe is full.
+        let written = tokio::task::spawn_blocking(move || output.write(&chunk).map(|()| output)).await;
+        output = written.map_err(|e| CliError::Failed(e.to_string()))??;
+    }
+    match output.finish()? {
+        Some(path) => print(&format!("Exported volume {} to {}.\n", args.name, path.display())),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,98 @@
+//! Exports and imports a volume as a tar archive.
+
+use super::node::{receive, unless_idle};
+use super::{VolumeCall, with_help};
+use crate::rpc::failure::refusal;
+use std::sync::Arc;
+use swarm_model::{DnsName, Labels, STACK_LABEL};
+use swarm_proto::stream::{Stream, StreamSender};
+use swarm_proto::v1::{self, node_volume_request::Action};
+use swarm_state::{Command, NoteImport, State};
+use tonic::{Code, Status};
+
+/// The longest name of a directory.
+const MAX_NAME_BYTES: usize = 255;
+
+pub(super) async fn export(
+    call: VolumeCall<'_>,
+    request: v1::ExportVolume,
+    client: &StreamSender,
+) -> Result<(), Status> {
+    let node = call.ctx.replica.read(|state| call.holder(state, "--node"))?;
+    if !request.live {
+        let help = "scale the service to 0 first, or pass `--live` to accept a copy that may be inconsistent";
+        call.ctx
+            .replica
+            .read(|state| state.check_volume_unused(node, call.name))
+            .map_err(|e| with_help(&refusal(&e), help))?;
+    }
+    let mut source = call.on(node).open(Action::Pack(request)).await?;
+    receive::<v1::VolumeLabels>(&mut source).await?;
+    while let Some(chunk) = unless_idle(source.rx.data()).await? {
+        unless_idle(client.data(chunk)).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn import(
+    call: VolumeCall<'_>,
+    request: v1::ImportVolume,
+    client: &mut Stream,
+) -> Result<(), Status> {
+    let import = call.ctx.replica.read(|state| plan_import(state, call, &request.stack))?;
+    let hostname = call.ctx.replica.read(|state| state.hostname(import.node));
+    let labels: Labels =
+        import.stack.iter().map(|stack| (STACK_LABEL.to_owned(), stack.to_string())).collect();
+    let unpack = v1::UnpackVolume { replace: request.replace, labels };
+    let staged = call.on(import.node).stage(unpack, &mut client.rx, |_| {}).await.map_err(|status| {
+        match status.code() {
+            Code::AlreadyExists => with_help(&status, "pass `--replace` to delete them"),
+            _ => with_help(&status, "nothing was changed"),
+        }
+    })?;
+    call.write(Command::NoteImport(import)).await?;
+    staged.install().await?;
+    client.tx.message(&v1::ChangedVolume { hostname }).await
+}
+
+fn plan_import(state: &State, call: VolumeCall<'_>, stack: &str) -> Result<NoteImport, Status> {
+    let name = call.name;
+    check_name(name)?;
+    if call.node.is_empty() && state.volumes_named(name).next().is_none() {
+        return Err(Status::not_found(format!(
+            "volume {name:?} not found; to create it, choose a node with `--node`"
+        )));
+    }
+    let node = call.holder(state, "--node")?;
+    state.check_import(node, name).map_err(|e| refusal(&e))?;
+    state
+        .check_volume_unused(node, name)
+        .map_err(|e| with_help(&refusal(&e), "scale the service to 0 first"))?;
+    let given: Option<Arc<str>> = (!stack.is_empty()).then(|| stack.into());
+    if given.is_some() {
+        stack.parse::<DnsName>().map_err(|e| Status::invalid_argument(e.to_string()))?;
+    }
+    let stack = match state.volumes_named(name).find(|volume| volume.node == node) {
+        None => given,
+        Some(volume) if given.is_none() || given == volume.stack => volume.stack.clone(),
+        Some(_) => {
+            return Err(Status::failed_precondition(format!(
+                "volume {name:?} does not belong to stack {stack:?}"
+            )));
+        }
+    };
+    Ok(NoteImport { name: name.to_owned(), node, stack })
+}
+
+/// The engine would reject the name only after the whole archive has arrived.
+fn check_name(name: &str) -> Result<(), Status> {
+    let is_valid = (2..=MAX_NAME_BYTES).contains(&name.len())
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    if is_valid {
+        return Ok(());
+    }
+    Err(Status::invalid_argument(format!(
+        "{name:?} is not a valid volume name; use 2 to {MAX_NAME_BYTES} letters, digits, '_', '.' or '-', beginning with a letter or digit"
+    )))
+}

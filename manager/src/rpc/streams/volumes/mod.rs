@@ -1,0 +1,132 @@
+//! Serves the clients' requests about the data of local volumes.
+
+mod archives;
+mod moves;
+mod node;
+mod remove;
+mod sizes;
+
+pub use node::NodeVolume;
+pub use sizes::add_sizes;
+
+use crate::access::Authorized;
+use crate::rpc::ManagerContext;
+use crate::rpc::failure::refusal;
+use std::collections::BTreeMap;
+use swarm_identity::random;
+use swarm_model::{NodeId, NodeState, Purpose, VOLUME_MOVES_LEVEL};
+use swarm_proto::stream::Stream;
+use swarm_proto::v1::{self, volume_request::Action};
+use swarm_state::{Command, Refusal, State};
+use tonic::Status;
+
+/// What all actions of a `VolumeRequest` have in common.
+#[derive(Clone, Copy)]
+struct VolumeCall<'a> {
+    ctx: &'a ManagerContext,
+    permit: &'a Authorized<()>,
+    name: &'a str,
+    /// As the client has typed it; may be empty.
+    node: &'a str,
+}
+
+pub(super) async fn serve(
+    ctx: &ManagerContext,
+    permit: &Authorized<()>,
+    request: v1::VolumeRequest,
+    client: &mut Stream,
+) -> Result<v1::StreamEnd, Status> {
+    ctx.linearizer.barrier().await?;
+    if ctx.replica.read(|state| state.feature_level()) < VOLUME_MOVES_LEVEL {
+        return Err(Status::failed_precondition(format!(
+            "this needs feature level {VOLUME_MOVES_LEVEL}; upgrade all managers"
+        )));
+    }
+    let call = VolumeCall { ctx, permit, name: &request.name, node: &request.node };
+    match request.action {
+        Some(Action::MoveTo(request)) => moves::begin_and_follow(call, request, &client.tx).await,
+        Some(Action::CancelMove(_)) => moves::cancel(call).await,
+        Some(Action::Export(request)) => archives::export(call, request, &client.tx).await,
+        Some(Action::Import(request)) => archives::import(call, request, client).await,
+        Some(Action::Remove(request)) => remove::remove(call, request, &client.tx).await,
+        None => Err(Status::unimplemented("this manager does not support the request; upgrade it")),
+    }?;
+    Ok(v1::StreamEnd::default())
+}
+
+pub(super) fn audit_text(v1::VolumeRequest { name, node, action }: &v1::VolumeRequest) -> String {
+    let volume = if node.is_empty() { format!("volume {name}") } else { format!("volume {name} on {node}") };
+    match action {
+        Some(Action::MoveTo(request)) if request.dry_run => {
+            format!("check a move of {volume} to {}", request.target)
+        }
+        Some(Action::MoveTo(request)) => format!("move {volume} to {}", request.target),
+        Some(Action::CancelMove(_)) => format!("cancel the move of {volume}"),
+        Some(Action::Export(_)) => format!("export {volume}"),
+        Some(Action::Import(_)) => format!("import {volume}"),
+        Some(Action::Remove(request)) if request.outdated => format!("remove outdated copies of {volume}"),
+        Some(Action::Remove(_)) => format!("remove {volume}"),
+        None => volume,
+    }
+}
+
+impl<'a> VolumeCall<'a> {
+    /// The node that the client has named, if any.
+    fn named_node(self, state: &State) -> Result<Option<NodeId>, Status> {
+        (!self.node.is_empty()).then(|| find_node(state, self.node)).transpose()
+    }
+
+    /// The named node, or else the only one with a current copy. `flag`: how a client names a node.
+    fn holder(self, state: &State, flag: &str) -> Result<NodeId, Status> {
+        if let Some(node) = self.named_node(state)? {
+            return Ok(node);
+        }
+        let name = self.name;
+        let holders: BTreeMap<NodeId, &str> =
+            state.volumes_named(name).map(|volume| (volume.node, volume.hostname.as_str())).collect();
+        match holders.first_key_value() {
+            None => Err(refusal(&Refusal::VolumeNotFound(name.into()))),
+            Some(_) if holders.len() > 1 => {
+                let hosts = holders.values().copied().collect::<Vec<_>>().join(", ");
+                Err(Status::not_found(format!(
+                    "several nodes have a volume {name:?} ({hosts}); choose one with `{flag}`"
+                )))
+            }
+            Some((node, _)) if is_member(state, *node) => Ok(*node),
+            Some((_, host)) => Err(Status::failed_precondition(format!(
+                "volume {name:?} is on {host}, which is no longer a member; use `swarmctl volume adopt` or `swarmctl volume forget`"
+            ))),
+        }
+    }
+
+    fn on(self, node: NodeId) -> NodeVolume<'a> {
+        NodeVolume { ctx: self.ctx, node, name: self.name }
+    }
+
+    /// Returns once this manager has applied the command.
+    async fn write(self, command: Command) -> Result<(), Status> {
+        let permit = self.permit.clone().map(|()| command);
+        let done = self.ctx.proposer.propose(permit, random::new_id()).await?;
+        self.ctx.linearizer.applied_here(done.index).await.map_err(|e| Status::unavailable(e.to_string()))?;
+        Ok(())
+    }
+}
+
+fn is_member(state: &State, node: NodeId) -> bool {
+    state.node(&node).is_some_and(|node| node.status.state != NodeState::Disconnected)
+}
+
+/// A host that has rejoined shares its hostname with its old record, so a hostname means the member.
+fn find_node(state: &State, reference: &str) -> Result<NodeId, Status> {
+    let named = state
+        .nodes()
+        .filter(|node| node.hostname.eq_ignore_ascii_case(reference) && is_member(state, node.id));
+    match named.collect::<Vec<_>>().as_slice() {
+        [node] => Ok(node.id),
+        _ => state.resolve_node(reference, Purpose::Change).map(|node| node.id).map_err(|e| refusal(&e)),
+    }
+}
+
+fn with_help(status: &Status, help: &str) -> Status {
+    Status::new(status.code(), format!("{}; {help}", status.message()))
+}

@@ -1,0 +1,101 @@
+//! Tests moving, exporting, importing and removing the data of volumes.
+
+use crate::services::{all_run, form, swarm};
+use anyhow::{Result, ensure};
+use std::time::Duration;
+use swarm_tests::docker::{Engine, IMAGE};
+use swarm_tests::{Host, Setup, eventually, scenario, within};
+
+const FILL: &str = "mkdir d; head -c 30000000 /dev/urandom >d/big; ln d/big hard; ln -s /etc link; mkfifo fifo; \
+    dd if=/dev/null of=sparse bs=1M seek=9; chown -h 70:71 . link hard; chmod 2750 d";
+const LIST: &str = "find . | sort | xargs stat -c '%N %A %u %g %h %Y'; md5sum hard sparse; du sparse";
+/// An election, several attempts, and the start of a task.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
+
+/// Runs a script in a container, in the volume `data`.
+fn in_volume(engine: &Engine<'_>, script: &str) -> Result<String> {
+    let script = format!("cd /data; {script}");
+    engine
+        .docker_args(&["run", "--rm", "--network=none", "-v", "data:/data", IMAGE, "sh", "-ec", &script])?
+        .ok()
+}
+
+fn create_database(manager: &Host) -> Result<()> {
+    let flags = "-d --no-resolve-image --stop-grace-period 1s --mount src=data,dst=/data";
+    swarm(manager, &format!("docker service create {flags} --name db {IMAGE} sleep 1000"))?.ok().map(drop)
+}
+
+fn copies(manager: &Host) -> Result<String> {
+    Ok(manager.ctl("volume ls --format {{.Node}}:{{.Status}}")?.ok()?.trim().replace('\n', ", "))
+}
+
+#[test]
+fn volume_is_exported_imported_moved_and_removed() {
+    scenario(Setup::hosts(2), |w| {
+        let engines = form(w, 2)?;
+        let h1 = w.host(1);
+        in_volume(&engines[0], FILL)?;
+        let files = in_volume(&engines[0], LIST)?;
+        let archive = w.dir().join("data.tar").display().to_string();
+        h1.ctl(&format!("volume export --node h1 data {archive}"))?.ok()?;
+        h1.ctl(&format!("volume import --node h2 data {archive}"))?.ok()?;
+        h1.ctl(&format!("volume import data {archive}"))?.refused_naming(&[1], &["--replace"])?;
+        h1.sh(&format!("truncate -s 1M {archive}"))?.ok()?;
+        h1.ctl(&format!("volume import --replace data {archive}"))?.refused_naming(&[1], &["truncated"])?;
+        create_database(h1)?;
+        ensure!(all_run(h1, "db", 1)?[0].starts_with("db.1 h2 "));
+        h1.ctl("volume export data -")?.refused_naming(&[1], &["in use", "--live"])?;
+        h1.ctl("volume rm --force data")?.refused_naming(&[1], &["in use"])?;
+
+        h1.ctl("volume move data h1")?.refused_naming(&[1], &["already has files"])?;
+        engines[0].docker("volume rm data")?.ok()?;
+        engines[1].run("mine", "-v data:/data")?;
+        h1.ctl("volume move data h1")?.refused_naming(&[1], &["mine"])?;
+        engines[1].docker("rm -f mine")?.ok()?;
+        h1.ctl("volume move data h1")?.ok()?;
+        ensure!(copies(h1)? == "h1:in use, h2:outdated");
+        ensure!(in_volume(&engines[0], LIST)? == files);
+
+        h1.ctl("volume rm data")?.refused_naming(&[1], &["--outdated"])?;
+        h1.ctl("volume rm --outdated data")?.ok()?;
+        eventually("only the current copy is left", || {
+            let left = [engines[0].docker("volume ls -q")?.ok()?, engines[1].docker("volume ls -q")?.ok()?];
+            ensure!(left[0].trim() == "data" && left[1].trim().is_empty(), "{left:?}");
+            let size: u64 = h1.ctl("volume ls --format {{.SizeBytes}}")?.ok()?.trim().parse()?;
+            ensure!((30_000_000..31_000_000).contains(&size), "{size}");
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn move_survives_the_death_of_the_leader_and_of_either_node() {
+    scenario(Setup::hosts(2), |w| {
+        let engines = form(w, 2)?;
+        let h1 = w.host(1);
+        create_database(h1)?;
+        let mut home = if all_run(h1, "db", 1)?[0].starts_with("db.1 h1 ") { 1 } else { 2 };
+        in_volume(&engines[home - 1], FILL)?;
+        let attempts = || h1.log().matches("copying volumes to another node").count();
+        for (round, victim) in [2, 2, 1].into_iter().enumerate() {
+            let (files, before) =
+                (in_volume(&engines[home - 1], &format!("touch round{round}; {LIST}"))?, attempts());
+            home = 3 - home;
+            eventually("the move begins", || h1.ctl(&format!("volume move --detach data h{home}"))?.ok())?;
+            within(RECOVERY_LIMIT, "the copy begins", || {
+                ensure!(attempts() > before);
+                Ok(())
+            })?;
+            w.host(victim).kill()?;
+            w.host(victim).start()?;
+            within(RECOVERY_LIMIT, "the move completes", || {
+                let copies = copies(h1)?;
+                ensure!(copies == format!("h{home}:in use, h{}:outdated", 3 - home), "{copies}");
+                Ok(())
+            })?;
+            ensure!(all_run(h1, "db", 1)?[0].starts_with(&format!("db.1 h{home} ")));
+            ensure!(in_volume(&engines[home - 1], LIST)? == files);
+        }
+        Ok(())
+    });
+}

@@ -1,0 +1,45 @@
+//! Measures the disk space of volumes within a deadline.
+
+use super::local::{LocalVolume, is_active};
+use crate::context::WorkerContext;
+use std::time::{Duration, Instant};
+use swarm_archive::{DiskUsage, disk_usage};
+use swarm_engine::client::DockerClient;
+use swarm_proto::v1;
+use tonic::Status;
+
+const LIST_DEADLINE: Duration = Duration::from_secs(2);
+const MOVE_DEADLINE: Duration = Duration::from_secs(10);
+
+pub(super) async fn sizes(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    names: Vec<String>,
+) -> v1::VolumeSizes {
+    let (end, mut measured) = (Instant::now() + LIST_DEADLINE, v1::VolumeSizes::default());
+    for name in names {
+        let Some(left) = end.checked_duration_since(Instant::now()) else { break };
+        // A volume with many files leaves time for the others.
+        let size = size(LocalVolume { host, docker, name: &name }, left / 2).await;
+        measured.sizes.extend(size.ok().map(|size| (name, size)));
+    }
+    measured
+}
+
+/// Fails if stopping the tasks would not be enough to copy the volume.
+pub(super) async fn check_source(volume: LocalVolume<'_>) -> Result<v1::VolumeSize, Status> {
+    let containers = volume.containers().await?;
+    if let Some(user) =
+        containers.iter().find(|container| is_active(container) && !volume.is_of_task(container))
+    {
+        return Err(volume.in_use(user));
+    }
+    size(volume, MOVE_DEADLINE).await
+}
+
+async fn size(volume: LocalVolume<'_>, within: Duration) -> Result<v1::VolumeSize, Status> {
+    let directory = volume.open(&volume.existing().await?).await?;
+    let DiskUsage { bytes, is_partial } =
+        volume.blocking("measure", move || disk_usage(&directory.data, Instant::now() + within)).await?;
+    Ok(v1::VolumeSize { bytes, is_partial })
+}
