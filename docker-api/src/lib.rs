@@ -4,6 +4,7 @@
 //! `route` decides which of the two handles a request. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
 //! The modules in `handlers` call the cluster and the engine.
 
+mod accept;
 mod arrivals;
 mod attachments;
 mod authority;
@@ -32,6 +33,7 @@ mod remote;
 mod request;
 mod response;
 mod route;
+mod scheduled_jobs;
 mod secrets_and_configs;
 mod service_networks;
 mod services;
@@ -45,20 +47,17 @@ pub use catalog::Catalog;
 pub use engine::is_same_file;
 pub use read_only::serve_read_only;
 
+use accept::accept;
 use arrivals::MAX_CONNECTIONS;
 use connection::{Connections, reject};
 use engine::HostEngine;
 use error::ApiError;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// The pause after a connection could not be accepted.
-const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone)]
 pub struct DockerApiConfig {
@@ -97,14 +96,4 @@ pub async fn serve(
     }
     tasks.close();
     tasks.wait().await;
-}
-
-async fn accept(listener: &UnixListener) -> UnixStream {
-    loop {
-        match listener.accept().await {
-            Ok((client, _)) => return client,
-            Err(error) => tracing::warn!(%error, "failed to accept a Docker client connection"),
-        }
-        tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Its handlers get neither the engine nor the daemon's API, only the catalog. So a mistake in routing cannot grant more.
 
-use crate::accept;
+use crate::accept::accept;
 use crate::arrivals::{Arrival, Arrivals};
 use crate::calls::Calls;
 use crate::catalog::Catalog;

@@ -3,6 +3,7 @@
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
+use crate::scheduled_jobs::iteration;
 use crate::timestamp;
 use serde_json::{Value, json};
 use swarm_model::{ServiceMode, UpdateOrder};
@@ -30,8 +31,9 @@ pub fn service(service: &pb::Service, spec: &ServiceSpec) -> Value {
         "Endpoint": endpoint(service, spec),
     });
     if spec.mode.is_job() {
+        let started_ms = service.runs().last().map_or(service.updated_ms, |run| run.started_ms);
         let job = json!({
-            "JobIteration": { "Index": service.version }, "LastExecution": timestamp::show(service.updated_ms)
+            "JobIteration": { "Index": iteration(service) }, "LastExecution": timestamp::show(started_ms)
         });
         set(&mut shown, "JobStatus", job);
     }

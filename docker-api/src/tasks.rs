@@ -4,6 +4,7 @@ use crate::attachments::{NetworkObjects, attachments};
 use crate::body::set;
 use crate::error::ApiError;
 use crate::filter::Filters;
+use crate::scheduled_jobs::Placeholders;
 use crate::services::{document, published, spec_of};
 use crate::timestamp;
 use serde_json::{Value, json};
@@ -27,6 +28,7 @@ pub struct ServiceSummary {
     pub id: String,
     pub name: String,
     pub is_rolling_out: bool,
+    pub placeholders: Option<Placeholders>,
     version: u64,
     is_job: bool,
     /// The task filter `label` applies to the service's labels, because clients use it to find the tasks of a stack.
@@ -40,6 +42,7 @@ impl ServiceSummary {
             id: service.id.clone(),
             name: service.name.clone(),
             is_rolling_out: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::RollingBack)),
+            placeholders: Placeholders::of(service, &spec),
             version: service.version,
             is_job: spec.mode.is_job(),
             passes_label_filter: filters.allows_labels("label", &json!(spec.labels)),

@@ -10,6 +10,7 @@ mod endpoint;
 mod enums;
 mod error_reason;
 mod health;
+mod job;
 mod methods;
 mod network;
 mod node;

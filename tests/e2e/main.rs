@@ -43,6 +43,7 @@ mod host_health;
 mod hostile;
 mod init;
 mod interrupted_commands;
+mod jobs;
 mod join;
 mod leftovers;
 mod limits;

@@ -24,7 +24,8 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["", "stack"], &["rollback"], "use `swarmctl service rollback SERVICE`"),
     (&["", "stack"], &["services"], "use `swarmctl service ls`"),
     (&["", "service"], &["task", "tasks"], "use `swarmctl service ps SERVICE`"),
-    (TOP_OR_SERVICE, &["restart"], "to restart a service's tasks, use `swarmctl service update --force SERVICE`"),
+    (&["", "stack"], &["restart"], "use `swarmctl service restart SERVICE`"),
+    (&["job"], &["logs", "ps", "rm"], "a job is a service: use `swarmctl service logs`, `service ps` or `service rm`"),
     (TOP_OR_SERVICE, &["start"], "to start a stopped service, use `swarmctl service scale SERVICE=NUMBER`"),
     (TOP_OR_SERVICE, &["stop", "kill"], "to stop a service, use `swarmctl service scale SERVICE=0`"),
     (&["service", "stack"], &["exec", "attach"], "use `swarmctl service exec SERVICE -- CMD`"),
@@ -55,7 +56,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
     (TOP, &["context"], "use `swarmctl -H tcp://HOST:PORT --identity FILE`, or set SWARM_HOST and SWARM_IDENTITY"),
     (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
-    (&["", "stack", "service", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
+    (&["", "stack", "service", "job", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];
 const DEPLOY: &str = "use `swarmctl stack deploy -c FILE STACK`";
 
@@ -179,7 +180,7 @@ mod tests {
         for (line, hint) in [
             ("ps web", "service ps"),
             ("logs web", "service logs"),
-            ("-H unix:///x.sock service restart web", "service update --force"),
+            ("-H unix:///x.sock stack restart web", "service restart"),
             ("stack exec web sh", "service exec"),
             ("service update --mount a web", "docker.sock service"),
             ("service update --publish-add 80:80 web", "docker.sock service update"),

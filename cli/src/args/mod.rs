@@ -5,6 +5,7 @@ pub mod corrections;
 pub mod docker_hints;
 pub mod doctor;
 pub mod events;
+pub mod job;
 pub mod network;
 pub mod node;
 pub mod output;
@@ -99,6 +100,9 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::ServiceCommand),
+    /// List, run and stop jobs
+    #[command(subcommand)]
+    Job(job::JobCommand),
     /// Manage secrets
     #[command(
         subcommand,

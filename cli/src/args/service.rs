@@ -29,6 +29,10 @@ pub enum ServiceCommand {
     Update(UpdateArgs),
     /// Roll a service back to its last stable version and wait for the rollout
     Rollback(ServiceArgs),
+    /// Restart the tasks of one or more services in a rolling update
+    Restart(RestartArgs),
+    /// Spread replicas evenly over the nodes, for example after a node has returned
+    Rebalance(RebalanceArgs),
     /// Remove one or more services
     #[command(visible_alias = "remove")]
     Rm(ServicesArgs),
@@ -146,6 +150,29 @@ pub struct ServiceArgs {
 pub struct ServicesArgs {
     /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RestartArgs {
+    /// Exit immediately instead of waiting for the service to converge
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Service names or IDs
+    #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RebalanceArgs {
+    /// Show the moves without making them
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Exit immediately instead of waiting for the tasks to move
+    #[arg(short, long, conflicts_with = "dry_run")]
+    pub detach: bool,
+    /// Service names or IDs [default: all replicated services]
+    #[arg(value_name = "SERVICE", value_parser = reference)]
     pub services: Vec<String>,
 }
 

@@ -4,6 +4,7 @@ pub mod access;
 pub mod event;
 pub mod finding;
 pub mod info;
+pub mod job;
 pub mod manual;
 pub mod network;
 pub mod node;

@@ -32,11 +32,15 @@ pub struct ServiceRow {
     update: String,
     ports: Vec<String>,
     labels: BTreeMap<String, String>,
+    #[serde(skip)]
+    is_between_runs: bool,
 }
 
 impl ServiceRow {
     pub fn new(service: v1::Service) -> Self {
         let spec = ServiceSpec::parse(&service.document).unwrap_or_default();
+        let is_between_runs =
+            service.schedule().is_some() && service.runs().iter().all(|run| run.ended_ms > 0);
         let on_every_node = service.ports.into_iter().map(super::words::publication);
         let ports = on_every_node.chain(spec.endpoint.ports.iter().filter_map(host_port)).collect();
         Self {
@@ -46,6 +50,7 @@ impl ServiceRow {
             running: service.running,
             wanted: service.wanted,
             completed: service.completed,
+            is_between_runs,
             update: service.update.map(|update| update.phase).unwrap_or_default(),
             ports,
             id: service.id,
@@ -60,6 +65,7 @@ impl ServiceRow {
     /// As in `2/3`, or `1/1 completed` for a job.
     pub fn containers(&self) -> String {
         match self.is_job() {
+            true if self.is_between_runs => "scheduled".to_owned(),
             true => format!("{}/{} completed", self.completed, self.wanted),
             false => format!("{}/{}", self.running, self.wanted),
         }

@@ -3,6 +3,7 @@
 mod doctor;
 mod filter;
 mod input;
+mod job;
 mod network;
 mod new_file;
 mod node;
@@ -77,6 +78,7 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Info(args) => swarm::info::run(target, args).await,
         Command::Node(command) => node::dispatch(target, command).await,
         Command::Network(command) => network::dispatch(target, command).await,
+        Command::Job(command) => job::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,
         Command::Secret(command) => {

@@ -510,6 +510,12 @@ answers! {
         |daemon, _| control_answer(daemon, v1::CreateServiceResponse::default());
     update_service(UpdateServiceRequest) -> UpdateServiceResponse =
         |daemon, _| control_answer(daemon, v1::UpdateServiceResponse::default());
+    run_job(JobRequest) -> RunJobResponse =
+        |daemon, _| control_answer(daemon, v1::RunJobResponse::default());
+    stop_job(JobRequest) -> StopJobResponse =
+        |daemon, _| control_answer(daemon, v1::StopJobResponse::default());
+    rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse =
+        |daemon, _| control_answer(daemon, v1::RebalanceServiceResponse::default());
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse = |daemon, request| {
         let v1::Service { id, name, .. } = daemon.services(&request.reference)?.remove(0);
         control_answer(daemon, v1::RemoveServiceResponse { id, name })

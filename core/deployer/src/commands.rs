@@ -22,6 +22,8 @@ impl CommandCheck<'_> {
             Command::CreateService(create) => self.create_service(create),
             Command::UpdateService(update) => self.update_service(update),
             Command::RemoveService { service } => self.controlled_service(service).map(drop),
+            Command::ChangeRun(run) => self.controlled_service(&run.service).map(drop),
+            Command::MoveTasks(moves) => self.controlled_service(&moves.service).map(drop),
             Command::CreateNetwork(create) => self.create_network(create),
             Command::RemoveNetwork { network } => match self.state.network(network) {
                 Some(found) if self.grants.owns(&found.stack) && !found.predefined => Ok(()),

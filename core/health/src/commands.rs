@@ -311,6 +311,14 @@ pub fn show_service_logs(service: &str) -> String {
     format!("swarmctl service logs --tail 20 {service}")
 }
 
+pub fn run_job(service: &str) -> String {
+    format!("swarmctl job run {service}")
+}
+
+pub fn stop_job(service: &str) -> String {
+    format!("swarmctl job stop {service}")
+}
+
 pub fn roll_service_back(service: &str) -> String {
     format!("swarmctl service rollback {service}")
 }

@@ -3,7 +3,9 @@
 //! Details are a container's output, and the error of a container that could not start: an engine quotes the command or the options of a
 //! mount in it, and older releases quoted secrets.
 
-use crate::{AttemptEnd, FailureReason, RolloutCause, ServiceUpdate, Task, TaskState, TaskStatus};
+use crate::{
+    AttemptEnd, FailureReason, RolloutCause, RunFailure, ServiceUpdate, Task, TaskState, TaskStatus,
+};
 use alloc::format;
 use alloc::string::String;
 
@@ -27,6 +29,16 @@ impl TaskStatus {
         self.last_attempt.as_ref().map_or(&self.message, |attempt| &attempt.message)
     }
 
+    /// The texts that [`Self::without_details`] removes. May be empty.
+    pub fn details(&self) -> String {
+        let message = self.failure_message();
+        match self.output.as_str() {
+            output if message == self.without_details().failure_message() => output.into(),
+            "" => message.into(),
+            output => format!("{message}: {output}"),
+        }
+    }
+
     pub fn without_details(&self) -> Self {
         let mut status = Self { output: String::new(), ..self.clone() };
         let has_failed = self.failures > 0 || self.state == TaskState::Failed;
@@ -48,6 +60,13 @@ impl Task {
         let mut task = Self { status: self.status.without_details(), ..self.clone() };
         task.failed_attempts.iter_mut().for_each(|attempt| attempt.end.remove_details());
         task
+    }
+}
+
+impl RunFailure {
+    pub fn new(hostname: String, status: &TaskStatus) -> Self {
+        let message = status.without_details().describe_failure().trim_start_matches("task: ").into();
+        Self { hostname, message, details: status.details() }
     }
 }
 

@@ -3,10 +3,8 @@
 //! Each run is a new version of the service with the same spec, so its slots start without results. An update gives the service another
 //! version, while the open run keeps its own.
 
-use crate::{Revision, Service, TaskStatus};
-use alloc::borrow::Cow;
+use crate::Revision;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +51,7 @@ pub struct RunFailure {
     pub hostname: String,
     /// Safe for viewers.
     pub message: String,
-    /// The whole error and the last log lines, for callers that may read logs.
+    /// See [`crate::TaskStatus::details`].
     pub details: String,
 }
 
@@ -75,13 +73,6 @@ pub enum RunResult {
     Stopped,
 }
 
-impl RunFailure {
-    pub fn new(hostname: String, status: &TaskStatus) -> Self {
-        let describe = |status: &TaskStatus| status.describe_failure().trim_start_matches("task: ").into();
-        Self { hostname, message: describe(&status.without_details()), details: describe(status) }
-    }
-}
-
 impl JobRuns {
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
@@ -93,10 +84,6 @@ impl JobRuns {
 
     pub fn open_mut(&mut self) -> Option<&mut JobRun> {
         self.recent.last_mut().filter(|run| run.end.is_none())
-    }
-
-    pub fn last_ended(&self) -> Option<&JobRun> {
-        self.recent.iter().rfind(|run| run.end.is_some())
     }
 }
 
@@ -113,21 +100,5 @@ impl JobRun {
             (RunResult::NodeLost, _) => "the node of a task was lost".into(),
             (RunResult::AttachmentRemoved, _) => "one of its networks, secrets or configs was removed".into(),
         })
-    }
-}
-
-impl Service {
-    pub fn is_scheduled(&self) -> bool {
-        self.spec.schedule.is_some()
-    }
-
-    /// The service whose tasks should exist now. A scheduled job has the version of its open run, and is `None` between runs.
-    pub fn in_effect(&self) -> Option<Cow<'_, Self>> {
-        if !self.is_scheduled() {
-            return Some(Cow::Borrowed(self));
-        }
-        let version = self.runs.open()?.version;
-        let spec = Arc::clone(self.spec_of(version)?);
-        Some(Cow::Owned(Self { version, spec, is_good: false, ..self.clone() }))
     }
 }

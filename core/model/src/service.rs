@@ -9,6 +9,7 @@ use crate::{
     DnsName, HostBinding, JobRuns, JobSchedule, NetworkId, PlacementRules, Protocol, Publication,
     PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
 };
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -360,6 +361,20 @@ impl Service {
             true => &self.spec.rollback,
             false => &self.spec.update,
         }
+    }
+
+    pub fn is_scheduled(&self) -> bool {
+        self.spec.schedule.is_some()
+    }
+
+    /// The service whose tasks should exist now. A scheduled job has the version of its open run, and is `None` between runs.
+    pub fn in_effect(&self) -> Option<Cow<'_, Self>> {
+        if !self.is_scheduled() {
+            return Some(Cow::Borrowed(self));
+        }
+        let version = self.runs.open()?.version;
+        let spec = Arc::clone(self.spec_of(version)?);
+        Some(Cow::Owned(Self { version, spec, is_good: false, ..self.clone() }))
     }
 }
 

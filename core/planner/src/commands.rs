@@ -5,6 +5,16 @@ use alloc::vec::Vec;
 use swarm_model::{RolloutCause, SlotId};
 use swarm_state::{ChangeTasks, Command, JudgeVersion, MAX_TASKS_PER_COMMAND, TaskChange, Verdict};
 
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// To be proposed in this order.
+    pub commands: Vec<Command>,
+    /// Plan again after this time, even if nothing changes.
+    pub due_in_ms: Option<u64>,
+    /// True if a task waits for something that another service may free.
+    pub is_waiting: bool,
+}
+
 pub fn from_decisions(
     view: &ServiceView<'_>,
     changes: Vec<TaskChange>,

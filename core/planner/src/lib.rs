@@ -42,7 +42,7 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
-use alloc::vec::Vec;
+pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 pub use lost::is_task_lost;
@@ -52,20 +52,10 @@ use replace::Pass;
 pub use runs::{job_result, next_run_ms};
 use slots::ServiceView;
 use swarm_model::Service;
-use swarm_state::{Command, State};
+use swarm_state::State;
 pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
 pub use waiting::waiting;
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Plan {
-    /// To be proposed in this order.
-    pub commands: Vec<Command>,
-    /// Plan again after this time, even if nothing changes.
-    pub due_in_ms: Option<u64>,
-    /// True if a task waits for something that another service may free.
-    pub is_waiting: bool,
-}
 
 /// Returns the next step. `timers` belongs to this service and lives as long as the leadership. `random` returns the bytes for an id.
 pub fn plan(

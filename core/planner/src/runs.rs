@@ -1,10 +1,10 @@
 //! Starts and ends the runs of a scheduled job. In between, a run is planned like any other job.
 
+use crate::commands::{self, Plan};
 use crate::counts::finished_slots;
 use crate::replace::Pass;
 use crate::slots::{ServiceView, SlotView};
 use crate::timers::{Now, Timers};
-use crate::{Plan, commands};
 use alloc::vec;
 use alloc::vec::Vec;
 use swarm_model::{RunResult, Service, SlotResult, Task};

@@ -3,6 +3,8 @@
 
 mod drains;
 mod lost;
+mod rebalancing;
+mod schedules;
 mod short_programs;
 mod slots;
 mod updates;

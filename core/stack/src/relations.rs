@@ -7,7 +7,7 @@ use crate::stack::{Condition, Dependency, StackService};
 use crate::yaml::{Entry, Node, Value};
 use crate::{At, keys};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{Alias, ServiceMode};
+use swarm_model::{Alias, SCHEDULE_LABEL, ServiceMode};
 use swarm_spec::{RestartCondition, RestartPolicy, UpdateConfig};
 
 const COMPLETED: &str = "service_completed_successfully";
@@ -101,6 +101,15 @@ pub fn resolve(
     let has_restart_policy: Vec<bool> =
         relations.iter().map(|relation| relation.has_restart_policy).collect();
     for (index, Relations { depends_on, links, .. }) in relations.into_iter().enumerate() {
+        for (at, Dependency { service: key, .. }) in &depends_on {
+            let other = indices.get(key).and_then(|position| services.get(*position));
+            if other.is_some_and(|other| other.spec.labels.contains_key(SCHEDULE_LABEL)) {
+                findings.error(
+                    *at,
+                    format!("cannot wait for \"{key}\": a scheduled job does not run at deployment"),
+                );
+            }
+        }
         let mut dependencies = existing(depends_on, &indices, findings);
         let mut dependency_keys: BTreeSet<String> =
             dependencies.iter().map(|dependency| dependency.service.clone()).collect();

@@ -78,6 +78,9 @@ pass_on! {
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse;
     create_service(CreateServiceRequest) -> CreateServiceResponse;
     update_service(UpdateServiceRequest) -> UpdateServiceResponse;
+    run_job(JobRequest) -> RunJobResponse;
+    stop_job(JobRequest) -> StopJobResponse;
+    rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse;
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse;
     list_services(ListServicesRequest) -> ListServicesResponse;
     list_tasks(ListTasksRequest) -> ListTasksResponse;

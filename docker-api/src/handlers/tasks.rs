@@ -39,6 +39,15 @@ struct Listing {
 
 impl Listing {
     async fn write(self, mut array: ArrayWriter) -> Result<ArrayWriter, ApiError> {
+        if let ([wanted], [service]) = (self.filters.values("_up-to-date"), self.services.as_slice())
+            && wanted == "true"
+            && let Some(placeholders) = &service.placeholders
+        {
+            for task in placeholders.tasks(&service.id) {
+                array.push(&task).await?;
+            }
+            return Ok(array);
+        }
         let (page, networks) = tokio::join!(self.page(String::new()), self.calls.networks());
         let mut page = page?;
         let networks = networks?.networks;

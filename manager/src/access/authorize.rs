@@ -204,8 +204,8 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
         },
         // A caller that can start any container is root on the nodes that take tasks.
         // `CheckChanges` confirms a guess of a secret's data, and `ResolveImage` uses the registry logins of services.
-        CreateService | UpdateService | RemoveService | CreateFile | UpdateFile | RemoveFile
-        | CheckChanges | ResolveImage => match caller_role {
+        CreateService | UpdateService | RemoveService | RunJob | StopJob | RebalanceService | CreateFile
+        | UpdateFile | RemoveFile | CheckChanges | ResolveImage => match caller_role {
             LocalOperator | Manager | User(Admin) => true,
             Worker | Anonymous | User(_) => false,
         },
@@ -242,6 +242,9 @@ fn permits_deployer(method: Method) -> bool {
             | CreateService
             | UpdateService
             | RemoveService
+            | RunJob
+            | StopJob
+            | RebalanceService
             | ListFiles
             | CreateFile
             | UpdateFile
@@ -292,15 +295,14 @@ fn needs_certificate_only(method: Method) -> bool {
         GetRootCa | Issue | Renew | RenewExpired | UpdateCluster | RotateRoot | GetCluster | GetJoinToken
         | RotateJoinToken | ListNodes | GetNode | UpdateNode | RemoveNode | CreateNetwork | ListNetworks
         | GetNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | CreateService | UpdateService
-        | RemoveService | ListServices | ListTasks | ResolveImage | CheckChanges | CreateFile
-        | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
-        | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
-        | ListUsers | RemoveUser | ReadStats | GetDrain | Examine | AskNode | WatchEvents | Session
-        | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks | FollowPackets
-        | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose
-        | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream | AttachStream | AwaitStreamEnd => {
-            false
-        }
+        | RemoveService | RunJob | StopJob | RebalanceService | ListServices | ListTasks | ResolveImage
+        | CheckChanges | CreateFile | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes
+        | ForgetVolume | Backup | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens
+        | RevokeJoinToken | CreateUser | ListUsers | RemoveUser | ReadStats | GetDrain | Examine
+        | AskNode | WatchEvents | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint
+        | OfferNetworks | FollowPackets | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex
+        | Heard | Weigh | Propose | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream
+        | AttachStream | AwaitStreamEnd => false,
     }
 }
 

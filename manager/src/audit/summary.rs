@@ -269,6 +269,18 @@ impl AuditSummary for v1::RemoveServiceRequest {
     }
 }
 
+impl AuditSummary for v1::JobRequest {
+    fn audit_summary(&self) -> String {
+        format!("job {}", self.reference)
+    }
+}
+
+impl AuditSummary for v1::RebalanceServiceRequest {
+    fn audit_summary(&self) -> String {
+        format!("service {}{}", self.reference, if self.dry_run { " (dry run)" } else { "" })
+    }
+}
+
 fn file_kind(number: i32) -> &'static str {
     match v1::SecretOrConfigKind::try_from(number) {
         Ok(v1::SecretOrConfigKind::Secret) => "secret",

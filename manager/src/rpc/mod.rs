@@ -16,6 +16,7 @@ pub mod node_requests;
 pub mod raft_access;
 pub mod streams;
 pub mod survey;
+mod unhealthy_jobs;
 mod unhealthy_services;
 
 pub use access_control::{AccessControl, Admitted, calling_node};

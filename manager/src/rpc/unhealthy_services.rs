@@ -1,5 +1,6 @@
 //! Finds unhealthy services.
 
+use super::unhealthy_jobs::{job_problems, last_result};
 use std::time::Duration;
 use swarm_health::{ServiceFacts, ServiceTrouble};
 use swarm_model::{
@@ -25,6 +26,7 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         if problems.is_empty() {
             problems.extend(paused(service));
         }
+        problems.extend(job_problems(service, now_ms).into_iter().map(ServiceTrouble::Job));
         facts.extend(problems.into_iter().map(|problem| ServiceFacts {
             name: service.spec.name.to_string(),
             wanted: count_wanted(state, service, now_ms),
@@ -51,23 +53,23 @@ fn paused(service: &Service) -> Option<ServiceTrouble> {
 /// The details of the finding about a service; may be empty. Findings themselves never contain them, because they reach viewers, events and
 /// bug reports.
 pub fn details_of_failure(state: &State, service: &Service, now_ms: u64) -> String {
+    if let Some(failure) = last_result(service).and_then(|run| run.failure.as_ref()) {
+        return failure.details.clone();
+    }
     let Some(Task { status, .. }) = failing_task(state, service, now_ms) else {
         let Some(rollout) = paused_rollout(service) else { return String::new() };
         let (_summary, details) = rollout.split_details();
         return details.to_owned();
     };
-    // The finding has the failure message without details. The full message is added only if it differs.
-    let mut details: Vec<&str> = Vec::new();
-    if status.failure_message() != status.without_details().failure_message() {
-        details.push(status.failure_message());
-    }
-    details.push(status.output.as_str());
-    details.retain(|text| !text.is_empty());
-    details.join(": ")
+    status.details()
 }
 
 /// The task that has failed most often.
 fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<&'s Task> {
+    // A scheduled job is judged by the results of its runs.
+    if service.is_scheduled() {
+        return None;
+    }
     let given_up = finished_slots(state, service, SlotResult::GaveUp);
     let is_unhealthy = |task: &&Task| {
         let status = &task.status;

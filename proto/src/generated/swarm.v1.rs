@@ -4142,6 +4142,95 @@ pub struct Service {
     pub outdated_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "19")]
     pub has_registry_login: bool,
+    /// absent: it is not a job, or the manager has an older release
+    #[prost(message, optional, tag = "25")]
+    pub job: ::core::option::Option<Job>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Job {
+    /// absent: it runs at deployment
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<JobSchedule>,
+    /// the last few, oldest first
+    #[prost(message, repeated, tag = "2")]
+    pub runs: ::prost::alloc::vec::Vec<JobRun>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobSchedule {
+    /// empty: it runs only on request
+    #[prost(string, tag = "1")]
+    pub cron: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub timezone: ::prost::alloc::string::String,
+    /// in the past while that run is delayed; 0: none
+    #[prost(uint64, tag = "3")]
+    pub next_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobRun {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// of its tasks
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(enumeration = "RunState", tag = "3")]
+    pub state: i32,
+    /// 0: the schedule did not start it
+    #[prost(uint64, tag = "4")]
+    pub due_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub started_ms: u64,
+    /// 0: not yet
+    #[prost(uint64, tag = "6")]
+    pub ended_ms: u64,
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+    /// such as the last log lines; empty for viewers
+    #[prost(string, tag = "8")]
+    pub details: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunJobResponse {
+    #[prost(uint64, tag = "1")]
+    pub run: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StopJobResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebalanceServiceRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebalanceServiceResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<TaskMove>,
+    #[prost(enumeration = "RebalanceObstacle", tag = "2")]
+    pub obstacle: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskMove {
+    #[prost(string, tag = "1")]
+    pub task: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    #[prost(string, tag = "3")]
+    pub from_hostname: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub to_hostname: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub to_node: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {
@@ -4235,6 +4324,9 @@ pub struct Task {
     /// only with `without_templates`; empty once the service has been removed
     #[prost(string, tag = "20")]
     pub image: ::prost::alloc::string::String,
+    /// the node on which a rebalance replaces it; empty: none
+    #[prost(string, tag = "25")]
+    pub moves_to: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskTemplate {
@@ -4461,6 +4553,75 @@ pub struct BackupSummary {
     pub endpoints: u32,
     #[prost(uint64, tag = "7")]
     pub file_bytes: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RunState {
+    Unspecified = 0,
+    Running = 1,
+    Succeeded = 2,
+    Failed = 3,
+    Stopped = 4,
+}
+impl RunState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RUN_STATE_UNSPECIFIED",
+            Self::Running => "RUN_STATE_RUNNING",
+            Self::Succeeded => "RUN_STATE_SUCCEEDED",
+            Self::Failed => "RUN_STATE_FAILED",
+            Self::Stopped => "RUN_STATE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RUN_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RUN_STATE_RUNNING" => Some(Self::Running),
+            "RUN_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "RUN_STATE_FAILED" => Some(Self::Failed),
+            "RUN_STATE_STOPPED" => Some(Self::Stopped),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RebalanceObstacle {
+    /// none
+    Unspecified = 0,
+    NotReplicated = 1,
+    LocalVolume = 2,
+    /// a rollout is open or paused, or tasks are being replaced
+    Unsettled = 3,
+}
+impl RebalanceObstacle {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REBALANCE_OBSTACLE_UNSPECIFIED",
+            Self::NotReplicated => "REBALANCE_OBSTACLE_NOT_REPLICATED",
+            Self::LocalVolume => "REBALANCE_OBSTACLE_LOCAL_VOLUME",
+            Self::Unsettled => "REBALANCE_OBSTACLE_UNSETTLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REBALANCE_OBSTACLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "REBALANCE_OBSTACLE_NOT_REPLICATED" => Some(Self::NotReplicated),
+            "REBALANCE_OBSTACLE_LOCAL_VOLUME" => Some(Self::LocalVolume),
+            "REBALANCE_OBSTACLE_UNSETTLED" => Some(Self::Unsettled),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5164,6 +5325,72 @@ pub mod control_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.Control", "RemoveService"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts a run of a job. Rejected while the job is running.
+        pub async fn run_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JobRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunJobResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/RunJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "RunJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the open run of a scheduled job.
+        pub async fn stop_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StopJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/StopJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "StopJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts to even out a service's replicas. While that is in progress, returns the remaining moves.
+        pub async fn rebalance_service(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RebalanceServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceServiceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RebalanceService",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RebalanceService"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_services(
@@ -5895,6 +6122,24 @@ pub mod control_server {
             request: tonic::Request<super::RemoveServiceRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RemoveServiceResponse>,
+            tonic::Status,
+        >;
+        /// Starts a run of a job. Rejected while the job is running.
+        async fn run_job(
+            &self,
+            request: tonic::Request<super::JobRequest>,
+        ) -> std::result::Result<tonic::Response<super::RunJobResponse>, tonic::Status>;
+        /// Ends the open run of a scheduled job.
+        async fn stop_job(
+            &self,
+            request: tonic::Request<super::JobRequest>,
+        ) -> std::result::Result<tonic::Response<super::StopJobResponse>, tonic::Status>;
+        /// Starts to even out a service's replicas. While that is in progress, returns the remaining moves.
+        async fn rebalance_service(
+            &self,
+            request: tonic::Request<super::RebalanceServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceServiceResponse>,
             tonic::Status,
         >;
         async fn list_services(
@@ -6992,6 +7237,137 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveServiceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RunJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunJobSvc<T: Control>(pub Arc<T>);
+                    impl<T: Control> tonic::server::UnaryService<super::JobRequest>
+                    for RunJobSvc<T> {
+                        type Response = super::RunJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::run_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/StopJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct StopJobSvc<T: Control>(pub Arc<T>);
+                    impl<T: Control> tonic::server::UnaryService<super::JobRequest>
+                    for StopJobSvc<T> {
+                        type Response = super::StopJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::stop_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StopJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RebalanceService" => {
+                    #[allow(non_camel_case_types)]
+                    struct RebalanceServiceSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RebalanceServiceRequest>
+                    for RebalanceServiceSvc<T> {
+                        type Response = super::RebalanceServiceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RebalanceServiceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::rebalance_service(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RebalanceServiceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

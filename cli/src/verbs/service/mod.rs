@@ -4,11 +4,14 @@ pub mod images;
 pub mod logins;
 pub mod logs;
 mod ls;
+pub mod poll;
 mod port_forward;
 mod process;
 pub mod ps;
+mod rebalance;
+mod restart;
 mod rm;
-mod scale;
+pub mod scale;
 pub mod secrets_and_configs;
 mod stats;
 pub mod stopping;
@@ -35,6 +38,8 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
         ServiceCommand::Update(args) => update::run(target, args).await,
         ServiceCommand::Rollback(args) => scale::rollback(target, args).await,
+        ServiceCommand::Restart(args) => restart::run(target, args).await,
+        ServiceCommand::Rebalance(args) => rebalance::run(target, args).await,
         ServiceCommand::Rm(args) => rm::run(target, args).await,
     }
 }

@@ -83,6 +83,18 @@ pub async fn find(client: &Client, reference: &str) -> Result<v1::Service, CliEr
     })
 }
 
+/// Returns each service once, even if several references name it.
+pub async fn find_each(client: &Client, references: &[String]) -> Result<Vec<v1::Service>, CliError> {
+    let mut services: Vec<v1::Service> = Vec::new();
+    for reference in references {
+        let service = find(client, reference).await?;
+        if services.iter().all(|other| other.id != service.id) {
+            services.push(service);
+        }
+    }
+    Ok(services)
+}
+
 /// Waits until the services have converged, unless `detach` is set.
 pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) -> Result<(), CliError> {
     if detach {

@@ -5,6 +5,7 @@
 //! problems.
 
 mod findings;
+mod jobs;
 mod services;
 
 use crate::{Finding, NodeRef};
@@ -12,6 +13,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{full_network, legacy_finding, no_leader, shared_name, without_session};
+pub use jobs::{JOB_FAILED, JobProblem};
 pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
 use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};

@@ -1,5 +1,6 @@
 //! The findings about services, with their texts.
 
+use super::jobs::{JobProblem, unhealthy_job};
 use crate::commands::{activate_node, list_volumes, resume_scheduling, roll_service_back, show_service_logs};
 use crate::{Finding, Severity};
 use alloc::format;
@@ -21,6 +22,8 @@ pub struct ServiceFacts {
 
 #[derive(Debug, Clone)]
 pub enum ServiceTrouble {
+    /// It is a job, and its runs need attention.
+    Job(JobProblem),
     /// A node that could run its tasks is down, paused or drained.
     NodeUnavailable(String),
     /// The matching nodes lack CPU, memory or a host port, or are at a limit.
@@ -61,6 +64,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         )
     };
     let (code, what, fix) = match trouble {
+ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         ServiceTrouble::NodeUnavailable(reason) => unplaced(
             reason,
             &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),

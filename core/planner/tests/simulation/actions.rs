@@ -21,6 +21,9 @@ impl World {
         if self.percent(15) {
             self.random_action()?;
         }
+        if self.state.has_slots() && self.percent(5) {
+            self.rebalance_all()?;
+        }
         let is_new_leader = self.percent(2);
         if is_new_leader {
             self.note("new leader".into());

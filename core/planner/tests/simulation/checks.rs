@@ -121,6 +121,13 @@ impl World {
                 .entry(((service.id, task.slot_id()), task.version))
                 .and_modify(|attempts| *attempts = attempts.saturating_sub(1));
         }
+        if before.moves_to.is_some() && task.moves_to.is_none() {
+            self.seen.insert("task stayed in a rebalance".into());
+        }
+        let has_taken_over = |new: &Task| Some(new.node) == task.moves_to && new.is_running();
+        if !task.wanted && state.tasks_in(&task.service, task.slot_id()).any(has_taken_over) {
+            self.seen.insert("task rebalanced".into());
+        }
         if before.version != task.version {
             self.seen.insert("task adopted".into());
         }

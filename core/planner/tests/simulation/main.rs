@@ -10,6 +10,7 @@ mod actions;
 mod app;
 mod checks;
 mod host;
+mod rebalance;
 mod world;
 
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ use world::World;
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 10] = [
+const EXPECTED: [&str; 12] = [
     "job completed",
     "level raised",
     "restart limit reached",
@@ -29,6 +30,8 @@ const EXPECTED: [&str; 10] = [
     "rollout RolledBack",
     "slot taken down",
     "task adopted",
+    "task rebalanced",
+    "task stayed in a rebalance",
     "volume adopted",
     "volume reused",
 ];

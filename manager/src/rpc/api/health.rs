@@ -10,8 +10,8 @@ use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{
-    ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, NodeRef, NotExamined, PRESENCE_MS,
-    SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
+    ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
+    PRESENCE_MS, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_proto::required;
@@ -110,7 +110,7 @@ async fn examine_nodes(
 }
 
 fn add_details(state: &State, finding: &mut v1::Finding) {
-    if [SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
+    if [JOB_FAILED, SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
         && let Ok(service) = state.resolve_service(&finding.object, Purpose::Show)
     {
         finding.details = details_of_failure(state, service, now_ms());

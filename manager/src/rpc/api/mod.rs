@@ -10,11 +10,13 @@ mod endpoint;
 mod events;
 mod health;
 mod image;
+mod job;
 mod liveness;
 mod lock;
 mod network;
 mod node;
 mod page;
+mod rebalance;
 mod records;
 mod root;
 mod secrets_and_configs;
@@ -344,6 +346,39 @@ impl Control for ControlService {
         let call = async {
             let permit = self.admit_fresh(Method::RemoveService, request).await?;
             service::remove(&self.ctx, permit, &object).await.map(Response::new)
+        };
+        audit_record.close(call).await
+    }
+
+    async fn run_job(&self, request: Request<JobRequest>) -> Answer<RunJobResponse> {
+        let audit_record = self.begin_audit(Method::RunJob, &request);
+        let object = audit_record.object();
+        let call = async {
+            let permit = self.admit_fresh(Method::RunJob, request).await?;
+            job::run(&self.ctx, permit, &object).await.map(Response::new)
+        };
+        audit_record.close(call).await
+    }
+
+    async fn stop_job(&self, request: Request<JobRequest>) -> Answer<StopJobResponse> {
+        let audit_record = self.begin_audit(Method::StopJob, &request);
+        let object = audit_record.object();
+        let call = async {
+            let permit = self.admit_fresh(Method::StopJob, request).await?;
+            job::stop(&self.ctx, permit, &object).await.map(Response::new)
+        };
+        audit_record.close(call).await
+    }
+
+    async fn rebalance_service(
+        &self,
+        request: Request<RebalanceServiceRequest>,
+    ) -> Answer<RebalanceServiceResponse> {
+        let audit_record = self.begin_audit(Method::RebalanceService, &request);
+        let object = audit_record.object();
+        let call = async {
+            let permit = self.admit_fresh(Method::RebalanceService, request).await?;
+            rebalance::start(&self.ctx, permit, &object).await.map(Response::new)
         };
         audit_record.close(call).await
     }

@@ -1,5 +1,6 @@
 //! Lists services.
 
+use super::job;
 use super::page::{PageBudget, invalid_page};
 use crate::access::Authorized;
 use crate::clock::now_ms;
@@ -123,6 +124,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
             cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
         }),
         is_good: service.is_good,
+        job: job::to_message(state, service, has_details),
         is_scheduling_paused: state.is_scheduling_paused(),
         has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),
         outdated_files: state.outdated_files(service).map(|file| file.to_string()).collect(),

@@ -39,6 +39,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         created_ms: task.created_ms,
         revision: task.revision,
         is_held: task.is_held,
+        moves_to: task.moves_to.map(|node| node.to_string()).unwrap_or_default(),
         image: String::new(),
     }
 }

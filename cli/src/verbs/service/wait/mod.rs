@@ -10,15 +10,16 @@ use crate::error::CliError;
 use crate::stdio::{print, print_error, print_warnings};
 use baseline::Baseline;
 use help::next_step;
+pub use status::MAX_FAILURES;
 use status::{Status, has_started, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
 use tokio::time::{Instant, sleep};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(400);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
-const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The state that a wait requires of a service.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use super::baseline::Baseline;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
 use std::collections::BTreeSet;
+use swarm_model::rfc3339;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
 
 /// A service that is not stable yet counts as failed once one of its tasks has failed this many times.
@@ -20,6 +21,12 @@ pub enum Status {
 }
 
 pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: &Baseline) -> Status {
+    if let Some(schedule) = service.schedule() {
+        return Status::Converged(match schedule.next_ms {
+            0 => format!("runs on request: `swarmctl job run {}`", service.name),
+            next_ms => format!("scheduled, next run at {}", rfc3339(next_ms)),
+        });
+    }
     let status = match current_status(service, tasks, nodes) {
         Status::Converged(text) => after_stopping(text, service, tasks, before, nodes),
         Status::Failed(reason) if before.had_failed(service, tasks) => {

@@ -96,7 +96,8 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             is_backing_off: false,
-            has_given_up: service.given_up.is_some_and(|slots| slots > 0),
+            // A deployment does not retry the failed run of a scheduled job.
+            has_given_up: service.schedule().is_none() && service.given_up.is_some_and(|slots| slots > 0),
         };
         Ok((name.clone(), deployed))
     };

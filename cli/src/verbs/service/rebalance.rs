@@ -1,0 +1,108 @@
+//! `service rebalance`: evens out replicas. Services take turns, so that each sees where the previous ones have moved.
+
+use super::poll::{Progress, poll};
+use super::scale::find_each;
+use super::spec_of;
+use super::stopping::is_active;
+use crate::args::service::RebalanceArgs;
+use crate::client::{Client, Target, call, request_id};
+use crate::error::{CliError, exit};
+use crate::render::sort::natural;
+use crate::render::words::some_of;
+use crate::stdio::{print, print_error};
+use swarm_model::ServiceMode;
+use swarm_proto::v1::{self, RebalanceObstacle, TaskState};
+
+pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
+    let client = Client::connect(target).await?;
+    let mut services = find_each(&client, &args.services).await?;
+    if services.is_empty() {
+        services = client.services("").await?;
+        services.retain(|service| {
+            spec_of(service)
+                .is_ok_and(|spec| matches!(spec.mode.resolve(), Some(ServiceMode::Replicated { .. })))
+        });
+        services.sort_by(|a, b| natural(&a.name, &b.name));
+    }
+    let mut result = Ok(());
+    for service in &services {
+        match rebalance(&client, service, &args).await {
+            Err(error) if error.exit_code() == exit::FAILED => {
+                print_error(&error);
+                result = Err(CliError::Reported(exit::FAILED));
+            }
+            other => other?,
+        }
+    }
+    result
+}
+
+async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs) -> Result<(), CliError> {
+    let name = &service.name;
+    let request = v1::RebalanceServiceRequest {
+        reference: service.id.clone(),
+        dry_run: args.dry_run,
+        request_id: request_id()?,
+    };
+    let response = call(client.control().rebalance_service(request)).await?;
+    let obstacle = match response.obstacle() {
+        RebalanceObstacle::Unspecified => None,
+        RebalanceObstacle::NotReplicated => Some("it is not in replicated mode"),
+        RebalanceObstacle::LocalVolume => Some("its tasks have local volumes"),
+        RebalanceObstacle::Unsettled => Some("its tasks are being replaced, or its update is paused"),
+    };
+    match obstacle {
+        Some(reason) if args.services.is_empty() => return print(&format!("{name}   skipped: {reason}\n")),
+        Some(reason) => {
+            return Err(CliError::Failed(format!("cannot rebalance service \"{name}\": {reason}")));
+        }
+        None if response.moves.is_empty() => return print(&format!("{name}   nothing to move\n")),
+        None => {}
+    }
+    let verb = if args.dry_run { "would move" } else { "moving" };
+    for v1::TaskMove { slot, from_hostname, to_hostname, .. } in &response.moves {
+        print(&format!("{name}   {verb} {name}.{slot} from {from_hostname} to {to_hostname}\n"))?;
+    }
+    if args.dry_run || args.detach {
+        return Ok(());
+    }
+    poll(client, service, |_, tasks| progress(name, &response.moves, tasks)).await
+}
+
+fn progress(name: &str, moves: &[v1::TaskMove], tasks: &[v1::Task]) -> Result<Progress, CliError> {
+    let (mut moved, mut failed) = (0, Vec::new());
+    for planned in moves {
+        match has_arrived(planned, tasks) {
+            Some(true) => moved += 1,
+            Some(false) => failed.push(format!("{name}.{} to {}", planned.slot, planned.to_hostname)),
+            None => {}
+        }
+    }
+    let text = format!("{moved} of {} moved", moves.len());
+    if moved + failed.len() < moves.len() {
+        Ok(Progress::Waiting(text))
+    } else if failed.is_empty() {
+        Ok(Progress::Done(text))
+    } else {
+        Err(CliError::Failed(format!(
+            "could not move {}: a new task failed, or the service or a node changed",
+            some_of(&failed)
+        ))
+        .with_help(format!("see `swarmctl service ps --all {name}`")))
+    }
+}
+
+/// `None` while the move is in progress.
+fn has_arrived(planned: &v1::TaskMove, tasks: &[v1::Task]) -> Option<bool> {
+    let active = || tasks.iter().filter(|task| task.slot == planned.slot && is_active(task));
+    if let Some(old) = active().find(|task| task.id == planned.task) {
+        let is_canceled = old.wanted && old.moves_to.is_empty();
+        return is_canceled.then_some(false);
+    }
+    let new = active().find(|task| task.wanted && task.node == planned.to_node);
+    match new.and_then(|task| task.status.as_ref()) {
+        Some(status) if status.state() == TaskState::Running => Some(true),
+        Some(status) if status.failures == 0 => None,
+        Some(_) | None => Some(false),
+    }
+}
