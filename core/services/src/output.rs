@@ -7,6 +7,7 @@ use swarm_model::is_control_character;
 
 const MAX_LINES: usize = 3;
 const MAX_BYTES: usize = 400;
+const CUT_MARK: &str = "...";
 /// The bytes at the beginning of each frame of output: four for the stream, then four for the length.
 const HEADER: usize = 8;
 
@@ -18,9 +19,12 @@ pub fn last_lines(log: &[u8], is_tty: bool) -> String {
     let mut last: Vec<String> = lines.take(MAX_LINES).collect();
     last.reverse();
     let plain = last.join(" / ");
-    let begin = plain.len().saturating_sub(MAX_BYTES);
+    if plain.len() <= MAX_BYTES {
+        return plain;
+    }
+    let begin = plain.len().saturating_sub(MAX_BYTES - CUT_MARK.len());
     let begin = (begin..plain.len()).find(|at| plain.is_char_boundary(*at)).unwrap_or_default();
-    plain.get(begin..).unwrap_or_default().to_string()
+    [CUT_MARK, plain.get(begin..).unwrap_or_default()].concat()
 }
 
 /// Collects the characters that a terminal would show.
@@ -75,7 +79,7 @@ mod tests {
         assert_eq!(last_lines(&frame("cut off")[..10], false), "cu");
         assert_eq!(last_lines(&[1, 2, 3], false), "");
         let long = last_lines("\u{e4}".repeat(1_000).as_bytes(), true);
-        assert!(long.len() <= MAX_BYTES && long.ends_with('\u{e4}'));
+        assert!(long.len() <= MAX_BYTES && long.starts_with("...") && long.ends_with('\u{e4}'));
     }
 
     #[test]
