@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
-use swarm_model::ServiceId;
+use swarm_model::{AssignedTask, ServiceId};
 use swarm_spec::image;
 
 /// Forgetting a forced update costs only a longer wait for a registry that is down.
@@ -34,6 +34,17 @@ impl LocalImage {
         let digests = self.digests.iter().filter(|known| image::digest(known) != Some(self.id.as_str()));
         digests.chain(&self.sources).any(|known| image::repository(known) == image::repository(name))
     }
+}
+
+/// True if the task has ended and no longer needs its image. A task that ends by itself, such as the run of a job, stays wanted. It keeps
+/// its image for the next run, until the node has a later task in its slot.
+pub fn is_replaced<'a>(task: &AssignedTask, on_node: impl IntoIterator<Item = &'a AssignedTask>) -> bool {
+    let is_successor = |other: &AssignedTask| {
+        other.wanted
+            && (other.service, other.slot) == (task.service, task.slot)
+            && other.status.since_ms > task.status.since_ms
+    };
+    task.status.state.is_final() && (!task.wanted || on_node.into_iter().any(is_successor))
 }
 
 /// Why a task needs an image.

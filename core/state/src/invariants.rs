@@ -100,7 +100,7 @@ impl State {
             }
         }
         let subnets: Vec<_> = self.indices.subnets.values().collect();
-        if subnets.len() != self.networks().map(|network| network.subnets.len()).sum() {
+        if subnets.len() != self.networks().map(|network| network.subnets.len()).sum::<usize>() {
             problems.push("two subnets begin with the same address".into());
         }
         for ((lower, _), (upper, _)) in subnets.iter().zip(subnets.iter().skip(1)) {

@@ -18,6 +18,7 @@ use swarm_model::{
 };
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
+    is_replaced,
 };
 
 /// After this time a starting container returns its permit, so that the next one can start.
@@ -139,7 +140,7 @@ impl NeededImages for WorkerContext {
         }
         self.cluster.assignments.read(|assigned| {
             let mut needed = BTreeSet::new();
-            for task in assigned.tasks.values().filter(|task| !is_replaced(task)) {
+            for task in assigned.tasks.values().filter(|task| !is_replaced(task, assigned.tasks.values())) {
                 match TaskTemplate::parse(&task.template) {
                     Ok(template) => needed.extend(template.images().map(str::to_owned)),
                     // A locked manager lacks the specs of its tasks.
@@ -153,12 +154,10 @@ impl NeededImages for WorkerContext {
 
     fn is_history(&self, container: &str) -> bool {
         let Some(task) = self.task_board.containers.task_of(container) else { return false };
-        self.cluster.assignments.read(|assigned| assigned.tasks.get(&task).is_some_and(is_replaced))
+        self.cluster.assignments.read(|assigned| {
+            assigned.tasks.get(&task).is_some_and(|task| is_replaced(task, assigned.tasks.values()))
+        })
     }
-}
-
-fn is_replaced(task: &AssignedTask) -> bool {
-    !task.wanted && task.status.state.is_final()
 }
 
 /// Makes a new container, starts it and returns its id. The one before it is kept for its output.
@@ -207,12 +206,14 @@ async fn start_container(
             docker.connect_with(network, &container, endpoint).await?;
         }
         let _starting = Starting::new(host, &container, &task.endpoints);
-        let Some(client) = client else { return docker.start_container(&container).await };
+        let Some(client) = client else {
+            return docker.start_container(&container).await.map_err(StartError::from);
+        };
         let connection = docker.attach(&container, client.stdin).await?;
         docker.start_container(&container).await?;
         // If the client has gone, the managers remove the task.
         let _ = client.started.try_send(AttachedContainer { id: container.clone(), connection });
-        Ok(()).map_err(StartError::from)
+        Ok(())
     };
     if let Err(e) = starting.await {
         // Otherwise the next attempt would find its name taken.

@@ -1,5 +1,6 @@
 use super::*;
 use alloc::string::ToString;
+use swarm_model::{TaskState, TaskStatus};
 
 const APP: &str = "docker.io/library/app:1";
 const PINNED: &str = "app:1@sha256:d";
@@ -154,4 +155,20 @@ fn each_forced_update_waits_for_the_registry_once_also_across_restarts() {
             "{service} {counter}"
         );
     }
+}
+
+#[test]
+fn only_the_last_run_of_a_job_needs_its_image() {
+    let run = |state, since_ms| AssignedTask {
+        status: TaskStatus { state, since_ms, ..TaskStatus::default() },
+        ..crate::testing::task("{}")
+    };
+    let runs = [run(TaskState::Complete, 1), run(TaskState::Failed, 2), run(TaskState::Complete, 3)];
+    assert_eq!(runs.each_ref().map(|task| is_replaced(task, &runs)), [true, true, false]);
+    assert!(!is_replaced(&run(TaskState::Running, 1), &runs));
+
+    let stopped = AssignedTask { wanted: false, ..run(TaskState::Shutdown, 4) };
+    let other_slot = AssignedTask { slot: 9, ..run(TaskState::Complete, 4) };
+    assert!(is_replaced(&stopped, &runs));
+    assert!(!is_replaced(&run(TaskState::Complete, 3), [&stopped, &other_slot]));
 }
