@@ -15,6 +15,7 @@ mod copies;
 mod daemon_crashes;
 mod data_path;
 mod data_plane;
+mod deployers;
 mod disks;
 mod docker;
 mod docker_api;

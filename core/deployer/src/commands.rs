@@ -7,6 +7,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
     DEPLOYER_LEVEL, FailureAction, Grants, SecretOrConfig, SecretOrConfigId, Service, ServiceId, ServiceSpec,
+    is_one_off,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -21,6 +22,11 @@ impl CommandCheck<'_> {
         match command {
             Command::CreateService(create) => self.create_service(create),
             Command::UpdateService(update) => self.update_service(update),
+            Command::RemoveService { service }
+                if self.state.service(service).is_some_and(|job| self.is_plain_one_off(job)) =>
+            {
+                Ok(())
+            }
             Command::RemoveService { service } => self.controlled_service(service).map(drop),
             Command::ChangeRun(run) => self.controlled_service(&run.service).map(drop),
             Command::MoveTasks(moves) => self.controlled_service(&moves.service).map(drop),
@@ -120,7 +126,9 @@ impl CommandCheck<'_> {
                 .iter()
                 .any(|used| used.file == file.id && (is_new || used.version != file.version))
         };
-        for service in self.state.services().filter(gets_data) {
+        for service in
+            self.state.services().filter(gets_data).filter(|service| !self.is_plain_one_off(service))
+        {
             if !self.grants.owns(&service.stack) {
                 return Err(Violation::SharedFile(file.name.clone()));
             }
@@ -145,6 +153,11 @@ impl CommandCheck<'_> {
         let service = self.state.service(id).ok_or_else(|| Violation::outside("service", id))?;
         allow_list::check_deployed(self.state, self.grants, service, &service.spec)?;
         Ok(service)
+    }
+
+    /// The job of `service run` has reserved labels, but must not hold up a deploy. It never gets a second container.
+    fn is_plain_one_off(&self, job: &Service) -> bool {
+        self.grants.owns(&job.stack) && is_one_off(&job.spec.labels) && !job.spec.has_host_rights
     }
 
     fn own_file(&self, id: &SecretOrConfigId) -> Result<&SecretOrConfig, Violation> {

@@ -158,11 +158,13 @@ impl StackScope {
         (self.grants().is_none() || found.as_ref().is_ok_and(|object| is_included(object))).then_some(found)
     }
 
-    /// The error depends only on the reference: a name that could be the stack's own is not found, and any other is not permitted.
+    /// The error depends only on the reference: a name or ID that could be the stack's own is not found, and any other is not permitted.
     fn missing(&self, kind: &'static str, reference: &str, not_found: Refusal) -> Refusal {
-        match self.grants().and_then(|grants| short_name(&grants.stack, reference)) {
-            Some(_) => not_found,
-            None => Violation::outside(kind, reference).into(),
+        let has_prefix = self.grants().is_some_and(|grants| short_name(&grants.stack, reference).is_some());
+        if has_prefix || reference.parse::<ServiceId>().is_ok() {
+            not_found
+        } else {
+            Violation::outside(kind, reference).into()
         }
     }
 }

@@ -251,6 +251,9 @@ fn permits_deployer(method: Method) -> bool {
             | RemoveFile
             | CheckChanges
             | ResolveImage
+            | ListVolumes
+            | ReadStats
+            | OpenStream
     )
 }
 

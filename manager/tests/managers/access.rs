@@ -42,6 +42,32 @@ const VIEWER_METHODS: [&str; 17] = [
     "Control/Examine",
     "Control/AskNode",
 ];
+const DEPLOYER_METHODS: [&str; 24] = [
+    "Ca/GetRootCa",
+    "Streams/OpenStream",
+    "Control/GetCluster",
+    "Control/ListNodes",
+    "Control/ListNetworks",
+    "Control/GetNetwork",
+    "Control/CreateNetwork",
+    "Control/RemoveNetwork",
+    "Control/ListServices",
+    "Control/ListTasks",
+    "Control/CreateService",
+    "Control/UpdateService",
+    "Control/RemoveService",
+    "Control/ListFiles",
+    "Control/CreateFile",
+    "Control/UpdateFile",
+    "Control/RemoveFile",
+    "Control/CheckChanges",
+    "Control/ResolveImage",
+    "Control/ListVolumes",
+    "Control/ReadStats",
+    "Control/RunJob",
+    "Control/StopJob",
+    "Control/RebalanceService",
+];
 const OPERATOR_METHODS: [&str; 5] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
@@ -57,6 +83,7 @@ enum CallerKind {
     Removed,
     Viewer,
     Operator,
+    Deployer,
     Admin,
     RemovedUser,
     Manager,
@@ -82,6 +109,7 @@ fn may(who: CallerKind, method: &str) -> bool {
         CallerKind::Viewer => is_for_all_users,
         CallerKind::Operator => is_for_all_users || OPERATOR_METHODS.contains(&method),
         CallerKind::Admin => is_for_all_users || starts_with_any(&["Control/"]),
+        CallerKind::Deployer => DEPLOYER_METHODS.contains(&method),
         CallerKind::RemovedUser => false,
         CallerKind::Manager => true,
     }
@@ -104,15 +132,18 @@ async fn check_all_methods(channel: &Channel, who: CallerKind) {
         let said = answer.err().map(|status| status.message().to_owned()).unwrap_or_default();
         // An invalid token or certificate is rejected with these codes too.
         let is_about_request = ["token", "presented certificate"].iter().any(|what| said.contains(what));
-        let denied = denied && !(method.starts_with("Ca/") && is_about_request);
+        let denied =
+            denied && !(method.starts_with("Ca/") && is_about_request) && !said.contains("not in your stack");
         assert_eq!(denied, !may, "{who:?} calls {method}: {code:?} {said}");
     }
 }
 
 async fn user(control: &mut ControlClient<Channel>, name: &str, role: v1::UserRole) -> UserIdentity {
     let (key, csr_der) = new_key_and_csr().unwrap();
+    let grants =
+        (role == v1::UserRole::Deployer).then(|| v1::Grants { stack: "shop".into(), ..Default::default() });
     let (name, role) = (name.to_owned(), role.into());
-    let request = v1::CreateUserRequest { name, role, csr_der, ..Default::default() };
+    let request = v1::CreateUserRequest { name, role, csr_der, grants, ..Default::default() };
     let made = control.create_user(request).await.unwrap().into_inner();
     UserIdentity::new(key, &made.certificate_chain).unwrap()
 }
@@ -141,6 +172,7 @@ async fn each_kind_of_caller_reaches_exactly_its_methods() {
     for (who, name, role) in [
         (CallerKind::Viewer, "vera", v1::UserRole::Viewer),
         (CallerKind::Operator, "otto", v1::UserRole::Operator),
+        (CallerKind::Deployer, "ci", v1::UserRole::Deployer),
         (CallerKind::RemovedUser, "greta", v1::UserRole::Admin),
         (CallerKind::Admin, "anna", v1::UserRole::Admin),
     ] {

@@ -452,7 +452,7 @@ impl Control for ControlService {
 
     async fn list_volumes(&self, request: Request<ListVolumesRequest>) -> Answer<ListVolumesResponse> {
         let (permit, freshness) = self.admit_read(Method::ListVolumes, request).await?;
-        let mut response = self.ctx.replica.read(volume::list);
+        let mut response = self.ctx.replica.read(|state| volume::list(state, permit.scope()));
         if permit.request().with_sizes {
             super::streams::add_sizes(&self.ctx, &mut response.volumes).await;
         }

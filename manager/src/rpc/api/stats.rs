@@ -43,10 +43,14 @@ fn select_services(
     permit: &Authorized<v1::ReadStatsRequest>,
 ) -> Result<BTreeSet<ServiceId>, Refusal> {
     match permit.request().services.as_slice() {
-        [] => Ok(state.services().map(|service| service.id).collect()),
+        [] => Ok(state
+            .services()
+            .filter(|service| permit.scope().includes(&service.stack))
+            .map(|service| service.id)
+            .collect()),
         references => references
             .iter()
-            .map(|reference| Ok(state.resolve_service(reference, Purpose::Show)?.id))
+            .map(|reference| Ok(permit.scope().service(state, reference, Purpose::Show)?.id))
             .collect(),
     }
 }

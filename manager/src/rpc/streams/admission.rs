@@ -6,6 +6,7 @@ use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
+use swarm_deployer::StackScope;
 use swarm_model::{NodeId, Purpose, ServiceId, Task, TaskId, TaskState};
 use swarm_proto::stream::Operation;
 use swarm_proto::v1;
@@ -45,9 +46,9 @@ pub async fn admit(
         forward.allows_host_network = permits_host_access(permit.caller_role());
     }
     let find = |state: &State| {
-        let target = find_target(state, &open, &operation);
+        let target = find_target(state, permit.scope(), &open, &operation);
         // A caller without permission does not learn whether the target exists.
-        check(state, &permit, &operation, target.as_ref().ok().and_then(|target| target.service))?;
+        check(state, &permit, &operation, target.as_ref().ok())?;
         target
     };
     let target = match ctx.replica.read(find) {
@@ -69,7 +70,7 @@ impl AdmittedStream {
                 Some(node) if state.node(&node).is_none() => {
                     Err(Status::unavailable(format!("node {node} was removed from the cluster")))
                 }
-                _ => check(state, &self.permit, &self.operation, self.target.service),
+                _ => check(state, &self.permit, &self.operation, Some(&self.target)),
             });
             if let Err(status) = checked {
                 return status;
@@ -82,7 +83,7 @@ fn check(
     state: &State,
     permit: &Authorized<()>,
     operation: &Operation,
-    _service: Option<ServiceId>,
+    target: Option<&Target>,
 ) -> Result<(), Status> {
     let caller_role = authorize(permit.caller().clone(), permit.method(), (), state)?.caller_role();
     if let Caller::User(caller) = permit.caller()
@@ -93,6 +94,14 @@ fn check(
     if !permits_stream(operation, caller_role) {
         return Err(Denied::QuestionNotPermitted { caller_role }.into());
     }
+    // Every operation on a task or a service enters a container. Logs are an operation on a node.
+    if let Some(Target { service: Some(service), task, .. }) = target {
+        let version = match task {
+            Some(task) => state.task(task).map(|task| task.version),
+            None => state.service(service).map(|service| service.version),
+        };
+        permit.scope().check_exec(state, service, version.unwrap_or_default()).map_err(|e| refusal(&e))?;
+    }
     // Not a denial, because a deployer's own service also leaves its scope when it is removed.
     if let Operation::ServiceLogs(logs) = operation
         && !logs.service.parse().is_ok_and(|id| permit.scope().includes_service(state, &id))
@@ -102,10 +111,15 @@ fn check(
     Ok(())
 }
 
-fn find_target(state: &State, open: &v1::StreamOpen, operation: &Operation) -> Result<Target, Status> {
+fn find_target(
+    state: &State,
+    visible: &StackScope,
+    open: &v1::StreamOpen,
+    operation: &Operation,
+) -> Result<Target, Status> {
     match (scope(operation), operation) {
         (Scope::Task, _) => {
-            let task = find_task(state, &open.task)?;
+            let task = find_task(state, visible, &open.task)?;
             Ok(Target { node: Some(task.node), task: Some(task.id), service: Some(task.service) })
         }
         (Scope::Node, _) => {
@@ -113,7 +127,7 @@ fn find_target(state: &State, open: &v1::StreamOpen, operation: &Operation) -> R
             Ok(Target { node: Some(node.id), ..Target::default() })
         }
         (Scope::Manager, Operation::RunOneOff(run)) => {
-            let service = state.resolve_service(&run.service, Purpose::Change).map_err(|e| refusal(&e))?;
+            let service = visible.service(state, &run.service, Purpose::Change).map_err(|e| refusal(&e))?;
             Ok(Target { service: Some(service.id), ..Target::default() })
         }
         (Scope::Manager, _) => Ok(Target::default()),
@@ -121,15 +135,19 @@ fn find_target(state: &State, open: &v1::StreamOpen, operation: &Operation) -> R
 }
 
 /// See `StreamOpen::task`.
-fn find_task<'s>(state: &'s State, reference: &str) -> Result<&'s Task, Status> {
-    if let Some(task) = reference.parse().ok().and_then(|id| state.task(&id)) {
+fn find_task<'s>(state: &'s State, visible: &StackScope, reference: &str) -> Result<&'s Task, Status> {
+    if let Some(task) = reference.parse().ok().and_then(|id| state.task(&id))
+        && visible.includes_service(state, &task.service)
+    {
         return Ok(task);
     }
     // Hostnames can contain dots.
     let (name, slot) = reference.split_once('.').map_or((reference, None), |(name, slot)| (name, Some(slot)));
-    let service = match state.resolve_service(name, Purpose::Change) {
+    let service = match visible.service(state, name, Purpose::Change) {
         Ok(service) => service,
-        Err(missing) => return state.resolve_task(reference, Purpose::Change).map_err(|_| refusal(&missing)),
+        Err(missing) => {
+            return visible.task(state, reference, Purpose::Change).map_err(|_| refusal(&missing));
+        }
     };
     let is_meant = |task: &&Task| {
         slot.is_none_or(|slot| match slot.parse::<u32>() {

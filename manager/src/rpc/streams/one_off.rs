@@ -8,6 +8,7 @@ use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
+use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{
     NodeId, OneOff, Purpose, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
@@ -26,6 +27,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 pub async fn run(
     ctx: &ManagerContext,
+    scope: &StackScope,
     request: v1::RunOneOff,
     client: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
@@ -33,7 +35,7 @@ pub async fn run(
     let v1::Exec { stdin, tty, size, .. } = request.process.clone().unwrap_or_default();
     ctx.linearizer.barrier().await?;
     let OneOffJob { spec, omitted_mounts } =
-        ctx.replica.read(|state| derive_job(state, request, id, manager))?;
+        ctx.replica.read(|state| derive_job(state, scope, request, id, manager))?;
     if !omitted_mounts.is_empty() {
         let note = format!("note: not mounted without `--volumes`: {}\n", omitted_mounts.join(", "));
         client.tx.send(Frame::Stderr(note.into())).await?;
@@ -48,6 +50,7 @@ pub async fn run(
 
 fn derive_job(
     state: &State,
+    scope: &StackScope,
     request: v1::RunOneOff,
     id: ServiceId,
     manager: NodeId,
@@ -57,10 +60,12 @@ fn derive_job(
             "a manager is too old for one-off containers; upgrade all managers first",
         ));
     }
-    let service = state.resolve_service(&request.service, Purpose::Change).map_err(|e| refusal(&e))?;
+    let service = scope.service(state, &request.service, Purpose::Change).map_err(|e| refusal(&e))?;
     if is_one_off(&service.spec.labels) {
         return Err(Status::invalid_argument(format!("\"{}\" is itself a one-off job", service.spec.name)));
     }
+    // The service may have changed since the stream was admitted.
+    scope.check_exec(state, &service.id, service.version).map_err(|e| refusal(&e))?;
     let v1::RunOneOff { process, entrypoint, volumes, .. } = request;
     let v1::Exec { command, env, user, workdir, stdin, tty, privileged, detach, .. } =
         process.unwrap_or_default();
@@ -73,13 +78,13 @@ fn derive_job(
     let job = job.map_err(|e| Status::invalid_argument(e.to_string()))?;
     for name in job.spec.local_volumes.iter().filter_map(|source| volume_name(source, &job.spec.name, id, 1))
     {
-        check_volume(state, service, &name)?;
+        check_volume(state, scope, service, &name)?;
     }
     Ok(job)
 }
 
 /// Fails at once where the scheduler would wait, or would create an empty volume on any node.
-fn check_volume(state: &State, service: &Service, name: &str) -> Result<(), Status> {
+fn check_volume(state: &State, scope: &StackScope, service: &Service, name: &str) -> Result<(), Status> {
     let home = state.volume_for(service, 1, name).ok_or_else(|| {
         Status::failed_precondition(format!(
             "no node is recorded for volume \"{name}\"; leave out `--volumes`"
@@ -88,6 +93,9 @@ fn check_volume(state: &State, service: &Service, name: &str) -> Result<(), Stat
     let mut tasks = state.tasks_on(&home.node);
     match tasks.find(|task| task.is_live() && task.volumes.iter().any(|used| used == name)) {
         None => Ok(()),
+        Some(user) if !scope.includes_service(state, &user.service) => {
+            Err(Status::failed_precondition(format!("volume \"{name}\" is in use")))
+        }
         Some(user) => Err(Status::failed_precondition(format!(
             "volume \"{name}\" is in use by service \"{}\"; scale that to 0 first, or use `swarmctl service exec`",
             user.service_name

@@ -52,7 +52,7 @@ pub async fn serve_here(
     client: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
     match operation {
-        Operation::RunOneOff(request) => super::one_off::run(ctx, request, client).await,
+        Operation::RunOneOff(request) => super::one_off::run(ctx, permit.scope(), request, client).await,
         Operation::Volume(request) => super::volumes::serve(ctx, permit, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
     }

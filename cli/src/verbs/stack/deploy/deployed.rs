@@ -5,6 +5,7 @@ use super::check::check_changes;
 use super::requests::update_file;
 use crate::client::{Client, call};
 use crate::error::CliError;
+use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use swarm_stack::plan::{
     Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume, spec_changes,
 };
 use tokio::task::JoinSet;
+use tonic::Code;
 
 /// Limits the requests in a large cluster. The plan also detects changed volume options from the specs of the deployed services.
 const MAX_NODES_ASKED_FOR_VOLUMES: usize = 64;
@@ -133,7 +135,10 @@ async fn compare_secrets_and_configs(
         }
     }
     for (key, comparison) in compare(client, secrets).await? {
-        deployed.files.entry(key).and_modify(|known| known.data = comparison);
+        deployed
+            .files
+            .entry(key)
+            .and_modify(|known| known.data = comparison.unwrap_or(Comparison::Different));
     }
     Ok(())
 }
@@ -157,6 +162,13 @@ async fn compare_logins(
         requests.push((name.clone(), Request::UpdateService(request)));
     }
     for (name, comparison) in compare(client, requests).await? {
+        // An unchanged service that requires an admin must not block a deployer's other changes.
+        let Some(comparison) = comparison else {
+            say(&format!(
+                "warning: service \"{name}\" keeps its registry login, because you may not update it"
+            ));
+            continue;
+        };
         if let Some(known) = deployed.services.get_mut(&name) {
             known.registry_login = comparison;
             known.has_irreplaceable_login = false;
@@ -165,17 +177,21 @@ async fn compare_logins(
     Ok(())
 }
 
-/// Asks a manager which of the requests carry data that differs from what it has stored.
-async fn compare<K>(client: &Client, requests: Vec<(K, Request)>) -> Result<Vec<(K, Comparison)>, CliError> {
+/// Asks a manager which of the requests carry data that differs from what it has stored. `None` if the caller may not change it.
+async fn compare<K>(
+    client: &Client,
+    requests: Vec<(K, Request)>,
+) -> Result<Vec<(K, Option<Comparison>)>, CliError> {
     let change = |(key, request)| (key, v1::PlannedChange { request: Some(request), ..Default::default() });
     let (keys, changes): (Vec<K>, Vec<_>) = requests.into_iter().map(change).unzip();
     let Some(response) = check_changes(client, changes).await? else {
-        return Ok(keys.into_iter().map(|key| (key, Comparison::Unknown)).collect());
+        return Ok(keys.into_iter().map(|key| (key, Some(Comparison::Unknown))).collect());
     };
     // A rejected value differs from the stored one. Validation of the plan reports the reason.
     let comparison = |result: v1::ChangeResult| match result.has_new_data || !result.error.is_empty() {
-        true => Comparison::Different,
-        false => Comparison::Same,
+        true if result.code == i32::from(Code::PermissionDenied) => None,
+        true => Some(Comparison::Different),
+        false => Some(Comparison::Same),
     };
     Ok(keys.into_iter().zip(response.results.into_iter().map(comparison)).collect())
 }

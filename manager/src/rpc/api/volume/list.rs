@@ -2,15 +2,18 @@
 
 use super::holders::{Holder, holders};
 use std::collections::BTreeSet;
+use swarm_deployer::StackScope;
 use swarm_model::{NodeId, NodeState, Task};
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_state::State;
 
-pub fn list(state: &State) -> v1::ListVolumesResponse {
+pub fn list(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
+    let mut holders = holders(state);
+    holders.iter_mut().for_each(|holder| holder.volumes.retain(|volume| scope.includes(&volume.stack)));
     let mut volumes: Vec<v1::Volume> =
-        holders(state).into_iter().flat_map(|holder| to_messages(state, holder)).collect();
+        holders.into_iter().flat_map(|holder| to_messages(state, holder)).collect();
     volumes.sort_by(|a, b| (&a.name, &a.service, a.slot).cmp(&(&b.name, &b.service, b.slot)));
-    volumes.extend(state.outdated_copies().map(|copy| v1::Volume {
+    volumes.extend(state.outdated_copies().filter(|_| scope.grants().is_none()).map(|copy| v1::Volume {
         name: copy.name.clone(),
         node: copy.node.to_string(),
         hostname: state.node(&copy.node).map_or(&copy.hostname, |node| &node.hostname).clone(),

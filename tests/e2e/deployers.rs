@@ -1,0 +1,128 @@
+//! A deployer runs its own stack next to a stack whose names have the same prefix.
+
+use crate::code;
+use anyhow::{Result, ensure};
+use swarm_tests::docker::{Engine, IMAGE, image};
+use swarm_tests::{Output, Setup, World, eventually, scenario};
+
+const GRANTS: &str = "--role deployer --stack shop --allow-network proxy --allow-port 8080";
+
+fn as_user(w: &World, user: &str, words: &str) -> Result<Output> {
+    w.host(1).ctl(&format!("-H tcp://{}:2377 --identity /run/{user} {words}", w.host(1).ip))
+}
+
+/// Writes a stack file with the service `web`, and returns the command that deploys it.
+fn deploy(w: &World, stack: &str, keys: &str, rest: &str) -> Result<String> {
+    let file = w.dir().join("compose.yml");
+    let web = format!(
+        "image: {IMAGE}, init: true, command: [sh, -c, 'echo hello; exec sleep 1000'], secrets: [key], \
+         deploy: {{update_config: {{monitor: 1s}}, rollback_config: {{monitor: 1s}}}}, {keys}"
+    );
+    std::fs::write(w.dir().join("key"), stack)?;
+    std::fs::write(&file, format!("secrets: {{key: {{file: ./key}}}}\nservices:\n  web: {{{web}}}\n{rest}"))?;
+    Ok(format!("stack deploy --prune --resolve-image never -c {} {stack}", file.display()))
+}
+
+#[test]
+fn deployer_runs_its_stack_and_reaches_nothing_else() {
+    scenario(Setup::hosts(2), |w| {
+        let h1 = w.host(1);
+        let engine = Engine::start_on(h1, w.dir())?;
+        w.form(&["worker"])?;
+        h1.ctl("network create proxy")?.ok()?;
+        for stack in ["shop", "shop_a"] {
+            let rest = "  old: {image: old, deploy: {replicas: 0}}\nvolumes: {data: }";
+            h1.ctl(&deploy(w, stack, "volumes: ['data:/data']", rest)?)?.ok()?;
+        }
+        h1.ctl(&format!("user create ci {GRANTS} -o /run/ci"))?.ok()?;
+        h1.ctl(&format!("user create dev {GRANTS} --allow-exec -o /run/dev"))?.ok()?;
+        let keys = "volumes: ['data:/data'], ports: ['8080:80'], networks: [proxy]";
+        let rest = "volumes: {data: }\nnetworks: {proxy: {external: true}}";
+        let plan = as_user(w, "ci", &deploy(w, "shop", keys, rest)?)?.ok()?;
+        ensure!(plan.contains("- service shop_old"), "{plan}");
+        as_user(w, "ci", "service rollback shop_web")?.ok()?;
+        check_reads(w)?;
+        check_rejections(w)?;
+        check_node(w, &engine)?;
+        as_user(w, "ci", "stack rm shop")?.ok()?;
+        check_follower(w)
+    });
+}
+
+fn check_reads(w: &World) -> Result<()> {
+    for words in [
+        "service ls",
+        "stack ps shop",
+        "service stats",
+        "secret ls",
+        "network ls",
+        "volume ls",
+        "stack logs shop",
+    ] {
+        let shown = as_user(w, "ci", words)?.ok()?;
+        ensure!(shown.contains("shop_") && !shown.contains("shop_a"), "{words}: {shown}");
+    }
+    for verb in ["exec", "run"] {
+        let words = |service: &str| format!("service {verb} {service} -- cat /run/secrets/key");
+        ensure!(as_user(w, "dev", &words("shop_web"))?.ok()? == "shop");
+        as_user(w, "ci", &words("shop_web"))?.refused_naming(&[code::REFUSED], &["--allow-exec"])?;
+        as_user(w, "dev", &words("shop_a_web"))?.refused(&[code::NOT_FOUND])?;
+    }
+    let task = w.host(1).ctl("service ps -q shop_a_web")?.ok()?;
+    for words in [format!("service exec {task} -- true"), format!("service logs {task}")] {
+        as_user(w, "dev", &words)?.refused(&[code::NOT_FOUND, code::REFUSED])?;
+    }
+    Ok(())
+}
+
+fn check_rejections(w: &World) -> Result<()> {
+    for (keys, rest, reason) in [
+        ("volumes: ['./key:/key']", "", "bind mount"),
+        ("ports: ['443:80']", "", "--allow-port 443"),
+        ("volumes: ['a_data:/data']", "volumes: {a_data: }", "--allow-volume"),
+        ("networks: [shop_a_default]", "networks: {shop_a_default: {external: true}}", "--allow-network"),
+    ] {
+        let words = deploy(w, "shop", keys, &format!("  added: {{image: added}}\n{rest}"))?;
+        as_user(w, "ci", &words)?.refused_naming(&[code::REFUSED], &[reason])?;
+    }
+    ensure!(!w.host(1).ctl("service ls")?.ok()?.contains("added"), "a rejected deploy changed the stack");
+    for words in ["stack rm shop_a", "events", "volume move shop_data h2"] {
+        as_user(w, "dev", words)?.refused(&[code::REFUSED])?;
+    }
+    Ok(())
+}
+
+/// Managers know neither the engine's own volumes nor the labels of an image.
+fn check_node(w: &World, engine: &Engine<'_>) -> Result<()> {
+    let archive = image(w.dir())?.display().to_string();
+    engine.docker_args(&["import", "-c", "LABEL swarm.publish=8443:80", &archive, "labeled"])?.ok()?;
+    as_user(w, "ci", "service update --no-resolve-image --image labeled shop_web")?.ok()?;
+    eventually("the node rejects the label", || {
+        let info = w.host(1).ctl("info")?.to_string();
+        ensure!(info.contains("an image cannot publish"), "{info}");
+        Ok(())
+    })?;
+    engine.docker("volume create shop_other1")?.ok()?;
+    let words = deploy(
+        w,
+        "shop",
+        "volumes: ['other:/data']",
+        "volumes: {other: {name: 'shop_other{{.Task.Slot}}'}}",
+    )?;
+    as_user(w, "ci", &words)?
+        .refused_naming(&[code::FAILED], &["shop_other1", "not a plain volume"])
+        .map(drop)
+}
+
+/// Comes last and retries, because two managers lose their leader on a busy machine. Only the leader checks these requests.
+fn check_follower(w: &World) -> Result<()> {
+    w.host(1).ctl("node promote h2")?.ok()?;
+    for manager in w.hosts() {
+        let ctl =
+            |words: &str| w.host(1).ctl(&format!("-H tcp://{}:2377 --identity /run/ci {words}", manager.ip));
+        eventually("the leader checks the request", || {
+            ctl("network rm proxy")?.refused_naming(&[code::REFUSED], &["not in your stack"])
+        })?;
+    }
+    Ok(())
+}
