@@ -30,6 +30,7 @@ mod engine_service_options;
 mod engine_settings;
 mod engine_standby;
 mod engine_stats;
+mod engine_streams;
 mod engine_task_containers;
 mod engine_user_namespaces;
 mod events;
