@@ -110,6 +110,11 @@ impl TaskContainers {
         self.serial = self.serial.saturating_add(1);
     }
 
+    /// True if the engine may still create a container for a task that is not in `assigned`.
+    pub fn has_abandoned_creation(&self, assigned: &BTreeSet<TaskId>) -> bool {
+        self.creating.keys().any(|task| !assigned.contains(task))
+    }
+
     pub fn note_created(&mut self, task: TaskId, id: &str) {
         self.retire_current(task);
         self.creating.remove(&task);

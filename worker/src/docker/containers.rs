@@ -99,6 +99,7 @@ impl Containers {
     pub(super) fn note_event(&self, container: &str, action: &str) {
         self.host.task_board.note_container_event(container);
         match action {
+            "create" => self.host.task_board.containers.created.notify_one(),
             "start" => kill_if_replaced(&self.host, &self.docker, container),
             // A health check may have ended.
             "exec_die" if self.health.lacks_events(container) => {

@@ -28,12 +28,16 @@ struct RunnerHandle {
 pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     let (mut revisions, mut engine) = (host.cluster.assignments.watch(), host.task_board.engine.subscribe());
     // `cleaned_up_for`: the tasks that were assigned when surplus containers were last removed. `None` if that must still be done.
-    let (mut running, mut cleaned_up_for) = (Running::new(), None);
+    let (mut running, mut cleaned_up_for) = (Running::new(), None::<BTreeSet<TaskId>>);
     let mut is_recovered = false;
+    let record = &host.task_board.containers;
     host.task_board.set_engine_client(&docker);
     revisions.mark_changed();
     loop {
+        // A slow volume plugin can delay the creation of a container until after its task is gone.
+        let expects_surplus = cleaned_up_for.as_ref().is_some_and(|ids| record.has_abandoned_creation(ids));
         tokio::select! {
+            () = record.created.notified(), if expects_surplus => cleaned_up_for = None,
             Ok(()) = revisions.changed() => {}
             Ok(()) = engine.changed() => {}
             () = tokio::time::sleep(RETRY), if cleaned_up_for.is_none() => {}

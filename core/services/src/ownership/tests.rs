@@ -100,6 +100,16 @@ fn container_created_just_before_a_crash_is_recognized() {
 }
 
 #[test]
+fn creation_for_a_removed_task_is_awaited_until_its_container_appears() {
+    let mut record = saved(|record| record.note_creating(task(), NAME));
+    assert!(!record.has_abandoned_creation(&[task()].into()));
+    record.forget_missing(&[], |_| true);
+    assert!(record.has_abandoned_creation(&BTreeSet::new()));
+    record.claim_created(&listed(&[("late", NAME)]));
+    assert!(!record.has_abandoned_creation(&BTreeSet::new()));
+}
+
+#[test]
 fn only_missing_containers_of_covered_tasks_are_forgotten() {
     let other = TaskId::from_random([2; 16]);
     let mut record = saved(|record| {

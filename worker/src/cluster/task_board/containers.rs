@@ -2,18 +2,22 @@
 
 use crate::files::two_slots::TwoSlots;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{NodeId, TaskId};
 use swarm_services::{ContainerRole, TaskContainers};
+use tokio::sync::Notify;
 
 /// After this time a task starts although the record is not on disk yet.
 const WRITE_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct ContainerRecord {
     pub(crate) node: NodeId,
+    /// Notified when the engine has created any container.
+    pub(crate) created: Notify,
     containers: Mutex<TaskContainers>,
     /// Held during a write. Lock it before `containers`.
     file: Mutex<RecordFile>,
@@ -36,6 +40,7 @@ impl ContainerRecord {
         let containers = text.as_deref().and_then(TaskContainers::parse).unwrap_or_default();
         Arc::new(Self {
             node,
+            created: Notify::new(),
             containers: Mutex::new(containers),
             file: Mutex::new(RecordFile { slots, text }),
         })
@@ -61,6 +66,10 @@ impl ContainerRecord {
         let containers = self.containers.lock();
         let wanted = containers.iter().filter(|(_, task, _)| is_wanted(*task));
         wanted.map(|(id, task, role)| (id.to_owned(), task, role)).collect()
+    }
+
+    pub(crate) fn has_abandoned_creation(&self, assigned: &BTreeSet<TaskId>) -> bool {
+        self.containers.lock().has_abandoned_creation(assigned)
     }
 
     pub(crate) fn serial(&self) -> u64 {
