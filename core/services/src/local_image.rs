@@ -101,6 +101,9 @@ pub struct PulledImages {
 struct PulledImage {
     /// The canonical names under which the node has pulled it.
     names: BTreeSet<String>,
+    /// The repositories of the names that have moved on to newer images. The classic image store keeps a digest for each.
+    #[serde(default)]
+    former_repositories: BTreeSet<String>,
     /// When a pull of the node last changed or confirmed its names, in milliseconds since 1970. Anything later was done by a user.
     pulled_ms: u64,
     /// True if a user has also pulled, tagged, built, loaded or pushed this image.
@@ -134,6 +137,16 @@ impl PulledImages {
     /// The names under which the node has pulled this image.
     pub fn names(&self, id: &str) -> Vec<String> {
         self.images.get(id).into_iter().flat_map(|pulled| &pulled.names).cloned().collect()
+    }
+
+    /// Like [`Self::names`], and with the digests that the image's former names have left.
+    pub fn references(&self, local: &LocalImage) -> Vec<String> {
+        let Some(pulled) = self.images.get(&local.id) else { return Vec::new() };
+        let digests = local
+            .digests
+            .iter()
+            .filter(|digest| pulled.former_repositories.contains(&image::repository(digest)));
+        pulled.names.iter().chain(digests).cloned().collect()
     }
 
     /// `is_first_fetch`: the task has not had the image yet.
@@ -177,6 +190,7 @@ impl PulledImages {
         }
         for previous in self.images.values_mut() {
             if previous.names.remove(&name) {
+                previous.former_repositories.insert(image::repository(&name));
                 previous.pulled_ms = now_ms;
             }
         }

@@ -144,7 +144,7 @@ impl Images {
         let is_unwanted = self.record.read(|pulled| pulled.may_remove(&local))
             && needed.current(docker).await.is_some_and(|ids| !ids.contains(id));
         if is_unwanted {
-            let names = self.record.read(|pulled| pulled.names(id));
+            let names = self.record.read(|pulled| pulled.references(&local));
             match remove(docker, id, &names).await {
                 Err(DockerError::Refused { status: 409, .. }) if urgency == Urgency::DiskIsFull => {
                     remove_history(docker, id, needed.tasks).await?;
