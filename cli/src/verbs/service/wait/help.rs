@@ -18,7 +18,7 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         Some(FailureReason::RegistryLogin) => {
             "if the image is private, run `docker login` for its registry, then deploy or update with `--with-registry-auth`".to_owned()
         }
-        Some(FailureReason::ImagePull) => "check the image's name and tag, and that the nodes can reach its registry".to_owned(),
+        Some(FailureReason::ImagePull) => "check the image's name and tag, and that the nodes can reach its registry and have enough disk space".to_owned(),
         // A container that never started has no logs.
         Some(FailureReason::StartError) => format!("check the service's command, mounts and ports; {ps} shows each task's error"),
         Some(FailureReason::ExitCode | FailureReason::OutOfMemory | FailureReason::Unhealthy) => {
