@@ -58,6 +58,17 @@ proptest! {
         prop_assert_eq!(&last.sources[0].details, "a=b");
     }
 
+    /// I20
+    #[test]
+    fn any_bytes_from_an_engine_or_a_node_cause_no_panic(bytes in vec(prop_oneof![9 => Just(0_u8), 1 => any::<u8>()], 0..300)) {
+        let mut decoder = decoder("", Position::default());
+        decoder.decode(&bytes);
+        decoder.finish();
+        let mut position = Position::default();
+        lines(&LogBatch { lines: bytes, ..live() }).for_each(|line| position.advance(&line));
+        engine_query(&LogOptions::default(), &position);
+    }
+
     #[test]
     fn resumed_log_has_every_line_once(steps in vec((any::<bool>(), 0..3_u64), 0..20), cut in 0..900_usize) {
         let (mut clocks, mut log) = ([1, 1], vec![(1, numbered(&[1]))]);
