@@ -80,7 +80,15 @@ impl<R: BufRead> Unpacker<'_, R> {
             Kind::Fifo => replace(parent, name, || mknodat(parent, name, FileType::Fifo, private, 0))?,
             Kind::Device { is_block, major, minor } => {
                 let file_type = if *is_block { FileType::BlockDevice } else { FileType::CharacterDevice };
-                replace(parent, name, || mknodat(parent, name, file_type, private, makedev(*major, *minor)))?;
+                let device = makedev(*major, *minor);
+                replace(parent, name, || mknodat(parent, name, file_type, private, device)).map_err(|e| {
+                    match e.kind() {
+                        ErrorKind::PermissionDenied => {
+                            invalid("this is a device file, which swarmd is not permitted to create")
+                        }
+                        _ => e,
+                    }
+                })?;
             }
         }
         set_attributes(parent, name, &kind, &attributes)
