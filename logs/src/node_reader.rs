@@ -6,7 +6,7 @@ use crate::polling::PolledLogs;
 use crate::position::{Position, drop_tail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use swarm_proto::stream::Operation;
 use swarm_proto::v1::{self, LogBatch, LogSource, log_message};
 use tokio::sync::{mpsc, watch};
@@ -15,6 +15,8 @@ use tonic::{Code, Status};
 /// The pause before a stream is opened again. It doubles while the node is unreachable, because each attempt is audited.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(16);
+/// A large stack needs more streams than a caller may have at once, so some wait for others to end.
+const MAX_WAIT_FOR_STREAM: Duration = Duration::from_secs(60);
 /// Far more containers of one service than a node can have.
 const MAX_POSITIONS: usize = 16_384;
 
@@ -68,11 +70,16 @@ impl NodeReader {
     /// Fails only if the caller may not read the logs.
     pub(crate) async fn run(&mut self) -> Result<(), Status> {
         let follow = self.request.options.is_some_and(|options| options.follow);
+        let begun = Instant::now();
         loop {
             if let Err(status) = self.read_stream().await {
                 match status.code() {
                     Code::Unimplemented => break,
                     Code::PermissionDenied | Code::Unauthenticated => return Err(status),
+                    Code::ResourceExhausted if !follow && begun.elapsed() < MAX_WAIT_FOR_STREAM => {
+                        tokio::time::sleep(FIRST_PAUSE).await;
+                        continue;
+                    }
                     // The node or the service was removed, and so were the logs.
                     Code::NotFound => {}
                     _ if self.failures > 0 => {}
@@ -118,10 +125,16 @@ impl NodeReader {
     fn note_containers(&mut self, containers: v1::LoggedContainers) {
         let existing = BTreeSet::from_iter(containers.ids);
         self.positions.retain(|id, _| existing.contains(id));
-        drop_tail(self.request.options.get_or_insert_default(), containers.opened_ns);
+        // Any other tail applies until its lines have arrived.
+        if let Some(options) = self.request.options.as_mut().filter(|options| options.tail == Some(0)) {
+            drop_tail(options, containers.opened_ns);
+        }
     }
 
     fn note_delivered(&mut self, batch: &LogBatch) {
+        if batch.is_live {
+            self.request.options.get_or_insert_default().tail = None;
+        }
         let known = |source: &LogSource| self.positions.get(&source.container).copied().unwrap_or_default();
         let mut positions: Vec<Position> = batch.sources.iter().map(known).collect();
         for line in lines(batch) {

@@ -31,9 +31,10 @@ pub(super) struct ContainerLog {
 
 impl ContainerLog {
     pub(super) async fn run(mut self) {
-        let mut is_reported = false;
+        // A line without a newline is held back, because a later read may complete it.
+        let (mut rest, mut is_reported) = (LogBatch::default(), false);
         loop {
-            let may_grow = match self.read().await {
+            let may_grow = match self.read(&mut rest).await {
                 Ok(may_grow) => {
                     is_reported = false;
                     may_grow
@@ -48,7 +49,7 @@ impl ContainerLog {
                 }
             };
             if !self.options.follow || !may_grow {
-                return;
+                return self.send(rest).await;
             }
             self.send(live()).await;
             sleep(RETRY_PAUSE).await;
@@ -56,24 +57,26 @@ impl ContainerLog {
     }
 
     /// Returns whether the log may have more lines. A followed log is read once more after the exit, because the engine may end it early.
-    async fn read(&mut self) -> Result<bool, DockerError> {
+    async fn read(&mut self, rest: &mut LogBatch) -> Result<bool, DockerError> {
         let docker = self.host.task_board.engine_client().ok_or(DockerError::Stopped)?;
         if !self.options.follow {
-            return self.copy(&docker).await.map(|()| false);
+            *rest = self.copy(&docker).await?;
+            return Ok(false);
         }
         let state = docker.inspect_container(&self.source.container).await?.state;
         if state.status == "created" {
             self.options.tail = None;
             return Ok(true);
         }
-        self.copy(&docker).await?;
+        *rest = self.copy(&docker).await?;
         // After `docker restart`, a task may keep its container.
         let status =
             self.host.task_board.status(self.task).filter(|status| status.state == TaskState::Running);
         Ok(state.running || status.is_some_and(|status| status.container == self.source.container))
     }
 
-    async fn copy(&mut self, docker: &DockerClient) -> Result<(), DockerError> {
+    /// Sends the complete lines, and returns the rest.
+    async fn copy(&mut self, docker: &DockerClient) -> Result<LogBatch, DockerError> {
         let call = ContainerCall::Logs(engine_query(&self.options, &self.position));
         let response = docker.call_container(&self.source.container, call, docker.version()).await?;
         let mut response = response.require_success().await?;
@@ -87,17 +90,11 @@ impl ContainerLog {
                 self.send(live()).await;
                 continue;
             };
-            let piece = piece?;
-            let batch = match &piece {
-                Some(piece) => decoder.decode(piece),
-                None => decoder.finish(),
-            };
+            let Some(piece) = piece? else { return Ok(decoder.finish()) };
+            let batch = decoder.decode(&piece);
             self.position = decoder.position();
             is_live |= self.options.follow && self.position.latest() >= Some(opened);
             self.send(LogBatch { is_live, ..batch }).await;
-            if piece.is_none() {
-                return Ok(());
-            }
         }
     }
 
