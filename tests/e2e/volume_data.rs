@@ -56,6 +56,7 @@ fn volume_is_exported_imported_moved_and_removed() {
         ensure!(copies(h1)? == "h1:in use, h2:outdated");
         ensure!(in_volume(&engines[0], LIST)? == files);
 
+        h1.ctl("volume export --node h2 data -")?.refused_naming(&[1], &["is outdated"])?;
         h1.ctl("volume rm data")?.refused_naming(&[1], &["--outdated"])?;
         h1.ctl("volume rm --outdated data")?.ok()?;
         eventually("only the current copy is left", || {

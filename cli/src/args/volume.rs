@@ -71,6 +71,9 @@ pub struct VolumeExportArgs {
     /// Export a volume that is in use; the archive may be inconsistent
     #[arg(long)]
     pub live: bool,
+    /// Allow exporting a copy that a move has left behind
+    #[arg(long, requires = "node")]
+    pub outdated: bool,
     /// Replace FILE if it exists
     #[arg(short, long)]
     pub force: bool,
@@ -109,7 +112,7 @@ pub struct VolumeRmArgs {
     /// Delete only the copies that moves have left behind
     #[arg(long)]
     pub outdated: bool,
-    /// Delete the data of a service that is scaled down
+    /// Delete the data of a service that is scaled down, or an outdated copy while no ready node has a current one
     #[arg(short, long)]
     pub force: bool,
     /// Volume names, as shown by `volume ls`

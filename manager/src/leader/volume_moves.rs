@@ -135,6 +135,10 @@ async fn copy_all(ctx: &ManagerContext, record: &VolumeMove, copied: &AtomicU64)
         write(ctx, record, MoveStep::NoteVerified { name: name.clone() }).await?;
         staged.install().await?;
     }
+    // The earlier copies may have been unused for hours, which is what `docker volume prune` looks for.
+    for name in record.volumes.iter().rev().skip(1) {
+        NodeVolume { ctx, node: record.to, name }.check_exists().await?;
+    }
     Ok(())
 }
 

@@ -134,8 +134,12 @@ pub struct CancelMove {}
 /// The manager sends a tar archive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportVolume {
+    /// also if containers use the volume
     #[prost(bool, tag = "1")]
     pub live: bool,
+    /// also if it is an outdated copy
+    #[prost(bool, tag = "2")]
+    pub outdated: bool,
 }
 /// The client sends a tar archive and `eof`. The manager sends ChangedVolume.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -153,7 +157,7 @@ pub struct RemoveVolume {
     /// only outdated copies, and all of them unless a node is named
     #[prost(bool, tag = "1")]
     pub outdated: bool,
-    /// also if a service's next task would mount it
+    /// also if a service's next task would mount it, or if it may be the last copy
     #[prost(bool, tag = "2")]
     pub force: bool,
 }

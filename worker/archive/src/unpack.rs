@@ -7,7 +7,7 @@ use crate::walk::open_directory;
 use crate::xattrs;
 use rustix::fs::{
     Advice, AtFlags, FileType, Gid, Mode, OFlags, Timestamps, Uid, chmodat, chownat, fadvise, linkat,
-    makedev, mkdirat, mknodat, openat, symlinkat, unlinkat, utimensat,
+    makedev, mkdirat, mknodat, openat, statat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -152,8 +152,22 @@ fn set_attributes(parent: &File, name: &OsStr, kind: &Kind, attributes: &Attribu
     chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
     xattrs::write(parent, name, &attributes.xattrs)?;
     if !matches!(kind, Kind::Symlink(_)) {
-        chmodat(parent, name, Mode::from_raw_mode(attributes.mode), AtFlags::empty())?;
+        set_mode(parent, name, Mode::from_raw_mode(attributes.mode))?;
     }
     let times = Timestamps { last_access: attributes.modified, last_modification: attributes.modified };
     Ok(utimensat(parent, name, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+/// A sandbox may reject setuid and setgid bits, and without `CAP_FSETID` the kernel silently drops the latter.
+fn set_mode(parent: &File, name: &OsStr, mode: Mode) -> io::Result<()> {
+    let changed = chmodat(parent, name, mode, AtFlags::empty());
+    if mode.intersects(Mode::SUID | Mode::SGID)
+        && matches!(changed, Ok(()) | Err(Errno::PERM))
+        && Mode::from_raw_mode(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode) != mode
+    {
+        return Err(invalid(
+            "swarmd is not permitted to set setuid and setgid bits; install its current systemd unit",
+        ));
+    }
+    Ok(changed?)
 }

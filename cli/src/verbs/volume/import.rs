@@ -3,13 +3,14 @@
 use super::{failure, open};
 use crate::args::volume::VolumeImportArgs;
 use crate::client::Target;
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::stdio::print;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use swarm_proto::stream::{CHUNK_BYTES, StreamSender, broken};
 use swarm_proto::v1::{self, volume_request::Action};
 use tokio::sync::mpsc;
+use tonic::Status;
 
 const QUEUED_CHUNKS: usize = 4;
 
@@ -29,11 +30,20 @@ pub async fn run(target: &Target, args: VolumeImportArgs) -> Result<(), CliError
     });
     let mut stream = open(target, &args.name, args.node.as_deref(), action).await?;
     let response = tokio::select! {
-        response = stream.rx.message::<v1::ChangedVolume>() => response.map_err(failure)?.ok_or_else(broken)?,
+        response = stream.rx.message::<v1::ChangedVolume>() => response.map_err(import_failure)?.ok_or_else(broken)?,
         Err(e) = send(input, &stream.tx) => return Err(unreadable(e)),
     };
     stream.rx.data().await?;
     print(&format!("Imported volume {} on {}.\n", args.name, response.hostname))
+}
+
+fn import_failure(status: Status) -> CliError {
+    match failure(status) {
+        e if e.exit_code() == exit::UNAVAILABLE => {
+            e.with_help("repeat the import before you start a service on the volume")
+        }
+        e => e,
+    }
 }
 
 /// If sending fails, the manager's response has the reason.

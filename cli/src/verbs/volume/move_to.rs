@@ -38,8 +38,8 @@ pub async fn run(target: &Target, args: VolumeMoveArgs) -> Result<(), CliError> 
         }
     };
     match (result, follower.last) {
-        (Err(e), Some(_)) if e.exit_code() == exit::UNAVAILABLE => {
-            Err(e.with_help(format!("the move continues; {help}")))
+        (Err(e), _) if e.exit_code() == exit::UNAVAILABLE && !args.dry_run => {
+            Err(e.with_help(format!("a move that has begun continues; {help}")))
         }
         (Err(e), _) => Err(e.with_help_if_not_found(list_help::VOLUMES)),
         (Ok(()), Some(v1::MoveProgress { volumes, from, to, .. })) if !args.detach && !args.dry_run => {

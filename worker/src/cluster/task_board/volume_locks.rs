@@ -14,9 +14,13 @@ pub(crate) struct VolumeLock {
 
 impl VolumeLocks {
     /// Blocking work outlives a canceled request, so it must hold a clone of the lock.
-    pub(crate) fn try_lock(&self, name: &str) -> Option<Arc<VolumeLock>> {
-        let is_new = self.0.send_if_modified(|locked| locked.insert(name.to_owned()));
-        is_new.then(|| Arc::new(VolumeLock { locked: self.0.clone(), name: name.to_owned() }))
+    pub(crate) async fn lock(&self, name: &str) -> Arc<VolumeLock> {
+        let mut changes = self.watch();
+        while !self.0.send_if_modified(|locked| locked.insert(name.to_owned())) {
+            // This cannot fail while `self` has the sender.
+            let _ = changes.changed().await;
+        }
+        Arc::new(VolumeLock { locked: self.0.clone(), name: name.to_owned() })
     }
 
     pub(crate) fn is_locked(&self, name: &str) -> bool {

@@ -9,7 +9,7 @@ use swarm_proto::v1;
 use tonic::Status;
 
 pub(super) async fn serve(volume: LocalVolume<'_>, stream: &mut Stream) -> Result<(), Status> {
-    let lock = volume.lock()?;
+    let lock = volume.lock().await?;
     if volume.find().await?.is_some_and(|found| found.driver != "local") {
         return Err(Status::failed_precondition(format!(
             "{volume} belongs to a volume plugin, so other nodes may use its data; run `docker volume rm` on that node"

@@ -8,11 +8,16 @@ use crate::streams::engine::engine_status;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use swarm_archive::IdKind;
 use swarm_engine::api::{ContainerSummary, EngineVolume};
 use swarm_engine::client::DockerClient;
 use swarm_services::{FileAccess, IdMap};
+use tokio::time::timeout;
 use tonic::Status;
+
+/// Longer than it takes to notice that the manager of an earlier request has lost power.
+const LOCK_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 pub(super) struct LocalVolume<'a> {
@@ -28,8 +33,8 @@ impl fmt::Display for LocalVolume<'_> {
 }
 
 impl LocalVolume<'_> {
-    pub(super) fn lock(self) -> Result<Arc<VolumeLock>, Status> {
-        self.host.task_board.volume_locks.try_lock(self.name).ok_or_else(|| self.busy())
+    pub(super) async fn lock(self) -> Result<Arc<VolumeLock>, Status> {
+        timeout(LOCK_WAIT, self.host.task_board.volume_locks.lock(self.name)).await.map_err(|_| self.busy())
     }
 
     pub(super) fn busy(self) -> Status {

@@ -28,7 +28,7 @@ impl Staging {
     pub(super) async fn create(target: LocalVolume<'_>) -> Result<Arc<Self>, Status> {
         let id: RequestId = random::new_id();
         let name = format!("swarmd-incoming-{id}");
-        let lock = LocalVolume { name: &name, ..target }.lock()?;
+        let lock = LocalVolume { name: &name, ..target }.lock().await?;
         let records = target.host.config.staged_volumes_dir();
         let record = records.join(&name);
         let save = move || {

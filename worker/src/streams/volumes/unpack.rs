@@ -5,8 +5,9 @@ use super::staging::Staging;
 use super::{QUEUED_CHUNKS, await_confirmation, checksum_message};
 use crate::streams::engine::engine_status;
 use prost::bytes::Buf;
+use std::fs::Metadata;
 use std::io::{self, BufRead, Read};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::sync::Arc;
 use swarm_archive::{Checksum, checksum, unpack};
 use swarm_proto::stream::{Bytes, Stream};
@@ -36,7 +37,7 @@ pub(super) async fn serve(
     stream: &mut Stream,
 ) -> Result<(), Status> {
     let v1::UnpackVolume { replace, labels } = request;
-    let lock = volume.lock()?;
+    let lock = volume.lock().await?;
     let (staging, owners) = (prepare(volume, replace).await?, Arc::new(volume.owners().await?));
     receive(volume, staging.clone(), owners.clone(), stream).await?;
     let checksum = sync_and_read_back(volume, staging.clone(), owners).await?;
@@ -56,28 +57,40 @@ pub(super) async fn serve(
 
 async fn prepare(volume: LocalVolume<'_>, replace: bool) -> Result<Arc<Staging>, Status> {
     let staging = Staging::create(volume).await?;
-    check_replaceable(volume, staging.clone(), replace).await?;
+    if let Some(existing) = check_replaceable(volume, staging.clone(), replace).await? {
+        // An archive may have no entry for its root.
+        let staging = staging.clone();
+        let inherit = move || {
+            fchown(&staging.directory.data, Some(existing.uid()), Some(existing.gid()))?;
+            staging.directory.data.set_permissions(existing.permissions())
+        };
+        volume.blocking("prepare", inherit).await?;
+    }
     Ok(staging)
 }
 
+/// Returns the metadata of the volume's directory, if the volume exists.
 async fn check_replaceable(
     volume: LocalVolume<'_>,
     staging: Arc<Staging>,
     replace: bool,
-) -> Result<(), Status> {
-    let Some(found) = volume.find().await? else { return Ok(()) };
+) -> Result<Option<Metadata>, Status> {
+    let Some(found) = volume.find().await? else { return Ok(None) };
     let existing = volume.open(&found).await?;
     volume.check_unused().await?;
-    let is_empty = move || {
-        if existing.data.metadata()?.dev() != staging.directory.data.metadata()?.dev() {
+    let inspect = move || {
+        let metadata = existing.data.metadata()?;
+        if metadata.dev() != staging.directory.data.metadata()?.dev() {
             return Err(io::Error::other("it is on another file system than the engine's other volumes"));
         }
-        existing.is_empty()
+        Ok((metadata, existing.is_empty()?))
     };
-    if volume.blocking("replace", is_empty).await? || replace {
-        return Ok(());
+    let (metadata, is_empty) = volume.blocking("replace", inspect).await?;
+    if is_empty || replace {
+        Ok(Some(metadata))
+    } else {
+        Err(Status::already_exists(format!("{volume} already has files")))
     }
-    Err(Status::already_exists(format!("{volume} already has files")))
 }
 
 async fn receive(

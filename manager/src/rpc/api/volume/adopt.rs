@@ -33,7 +33,18 @@ pub async fn adopt(
         return Ok(v1::AdoptVolumesResponse { hostname, names, warnings: Vec::new() });
     }
     let sources = find_sources(ctx.replica.read(holders), &target, &params.from)?;
-    let warnings = check_engine(ctx, &target, &sources).await?;
+    let mut warnings = check_engine(ctx, &target, &sources).await?;
+    ctx.replica.read(|state| {
+        let adopted = state
+            .outdated_copies()
+            .filter(|copy| copy.node == target.id && sources.iter().any(|source| source.holds(&copy.name)));
+        warnings.extend(adopted.map(|copy| {
+            format!(
+                "volume {:?} on {hostname} was outdated: it lacks the changes since it was moved",
+                copy.name
+            )
+        }));
+    });
     let mut names = BTreeSet::new();
     for (index, source) in sources.iter().enumerate() {
         // The last command has the request's ID, so that a repeated request finishes an interrupted one.

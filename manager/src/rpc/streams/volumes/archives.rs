@@ -19,6 +19,12 @@ pub(super) async fn export(
     client: &StreamSender,
 ) -> Result<(), Status> {
     let node = call.ctx.replica.read(|state| call.holder(state, "--node"))?;
+    if !request.outdated && call.ctx.replica.read(|state| state.is_outdated_copy(node, call.name)) {
+        return Err(Status::failed_precondition(format!(
+            "volume {:?} on {} is outdated; omit `--node` for the current copy, or pass `--outdated`",
+            call.name, call.node
+        )));
+    }
     if !request.live {
         let help = "scale the service to 0 first, or pass `--live` to accept a copy that may be inconsistent";
         call.ctx

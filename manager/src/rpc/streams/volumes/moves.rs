@@ -6,7 +6,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{MovePhase, RequestId, Task, VolumeMove};
+use swarm_model::{MovePhase, RequestId, Task, TaskState, VolumeMove};
 use swarm_planner::{MoveHindrance, move_hindrance};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, MoveStage, node_volume_request::Action};
@@ -143,11 +143,12 @@ async fn follow(ctx: &ManagerContext, id: RequestId, client: &StreamSender) -> R
             .ok_or_else(|| Status::not_found("the move has ended, and its result is no longer recorded"))?;
         client.message(&ctx.replica.read(|state| progress(state, &record))?).await?;
         if record.phase == MovePhase::Complete {
-            let Some(task) = ctx.replica.read(|state| starting_task(state, &record).cloned()) else {
+            let Some(task) = ctx.replica.read(|state| task_not_running(state, &record).cloned()) else {
                 return Ok(());
             };
             if completed.get_or_insert_with(Instant::now).elapsed() > START_DEADLINE
                 || task.status.failures > 1
+                || !task.is_live()
             {
                 let service = task.service_name;
                 return Err(Status::failed_precondition(format!(
@@ -180,10 +181,11 @@ fn progress(state: &State, record: &VolumeMove) -> Result<v1::MoveProgress, Stat
     Ok(v1::MoveProgress { stage: stage.into(), attempt, copied_bytes, ..describe(state, &begin) })
 }
 
-fn starting_task<'s>(state: &'s State, record: &VolumeMove) -> Option<&'s Task> {
-    let is_starting = |task: &&Task| task.is_live() && !task.is_running() && !task.status.is_periodic();
+fn task_not_running<'s>(state: &'s State, record: &VolumeMove) -> Option<&'s Task> {
+    let has_failed = |task: &Task| task.status.state == TaskState::Failed && task.revision > record.revision;
+    let is_starting = |task: &Task| task.is_live() && !task.is_running() && !task.status.is_periodic();
     state
         .tasks_on(&record.to)
-        .filter(is_starting)
+        .filter(|task| is_starting(task) || has_failed(task))
         .find(|task| task.volumes.iter().any(|name| record.volumes.contains(name)))
 }

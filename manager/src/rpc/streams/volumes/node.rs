@@ -33,6 +33,16 @@ impl NodeVolume<'_> {
         open_to_node(self.ctx, self.node, open).await
     }
 
+    pub async fn check_exists(self) -> Result<(), Status> {
+        let request = v1::MeasureVolumes { names: vec![self.name.to_owned()] };
+        let found: v1::VolumeSizes = receive(&mut self.open(Action::Measure(request)).await?).await?;
+        if found.sizes.is_empty() {
+            Err(Status::aborted(format!("the copy of volume {:?} has disappeared", self.name)))
+        } else {
+            Ok(())
+        }
+    }
+
     /// Stages this volume on another node, and verifies it there. `count` gets the length of each chunk.
     pub async fn copy_to(
         self,
@@ -40,7 +50,7 @@ impl NodeVolume<'_> {
         replace: bool,
         count: impl Fn(usize) + Sync + Send,
     ) -> Result<StagedVolume, Status> {
-        let mut source = self.open(Action::Pack(v1::ExportVolume { live: false })).await?;
+        let mut source = self.open(Action::Pack(v1::ExportVolume::default())).await?;
         let v1::VolumeLabels { labels } = receive(&mut source).await?;
         let staged =
             Self { node, ..self }.stage(v1::UnpackVolume { replace, labels }, &mut source.rx, count).await?;

@@ -3,7 +3,7 @@
 use super::node::{proceed, receive};
 use super::{VolumeCall, is_member, with_help};
 use crate::rpc::failure::refusal;
-use swarm_model::NodeId;
+use swarm_model::{NodeId, NodeState, Volume};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, node_volume_request::Action};
 use swarm_state::{Command, State};
@@ -67,6 +67,12 @@ fn check_removable(state: &State, node: NodeId, name: &str, request: v1::RemoveV
     }
     if is_current && request.outdated {
         return rejected("is not outdated".into());
+    }
+    let is_available = |volume: &Volume| {
+        volume.has_data && state.node(&volume.node).is_some_and(|node| node.status.state == NodeState::Ready)
+    };
+    if !is_current && !request.force && !state.volumes_named(name).any(is_available) {
+        return rejected("may be the last copy, because no ready node has a current one; pass `--force` to delete it anyway".into());
     }
     state.check_not_moving(node, name).map_err(|e| refusal(&e))?;
     state.check_volume_unused(node, name).map_err(|e| with_help(&refusal(&e), "remove the service first"))?;
