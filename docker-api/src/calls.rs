@@ -73,7 +73,7 @@ impl Calls {
         &self,
         open: pb::StreamOpen,
     ) -> Result<(pb::StreamOpened, Stream), tonic::Status> {
-        let mut streams = StreamsClient::new(self.0.clone());
+        let mut streams = StreamsClient::new(self.local.clone());
         Stream::call(Frame::Open(open), |frames| streams.open_stream(frames)).await?.opened().await
     }
 

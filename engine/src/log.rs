@@ -74,6 +74,11 @@ impl Splitter {
         self.unread.extend_from_slice(piece);
     }
 
+    /// False in the middle of a frame.
+    pub fn is_empty(&self) -> bool {
+        self.unread.is_empty()
+    }
+
     /// `None` until more has arrived.
     pub fn next_entry(&mut self) -> Option<(Channel, BytesMut)> {
         let (channel, entry, _) = split_frame(&self.unread)?;

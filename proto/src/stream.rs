@@ -89,11 +89,15 @@ impl Stream {
         let (reader, mut writer) = socket.split();
         let receive = async {
             while let Some(data) = self.rx.data().await? {
-                writer.write_all(&data).await.map_err(failed)?;
+                // A peer that has stopped reading may still have sent a response, so this does not end the other direction.
+                if let Err(e) = writer.write_all(&data).await {
+                    return Ok(Err(e));
+                }
             }
-            writer.shutdown().await.map_err(failed)
+            Ok::<_, Status>(writer.shutdown().await)
         };
-        tokio::try_join!(self.tx.copy_from(reader), receive)?;
+        let ((), written) = tokio::try_join!(self.tx.copy_from(reader), receive)?;
+        written.map_err(failed)?;
         #[allow(deprecated, reason = "only a linger time blocks, and this turns lingering off")]
         let restored = socket.set_linger(None);
         restored.map_err(failed)

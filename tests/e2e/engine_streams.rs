@@ -5,7 +5,7 @@ use crate::services::{all_run, form, swarm};
 use anyhow::{Result, ensure};
 use std::time::Duration;
 use swarm_tests::docker::IMAGE;
-use swarm_tests::run::binary;
+use swarm_tests::host::binary;
 use swarm_tests::{Host, Output, Setup, scenario, within};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -70,6 +70,12 @@ fn exec_and_port_forward_work_for_admins_until_they_are_removed() {
             "$S service exec -u 12 -w /tmp -e A=hunter2 web.1 -- sh -c 'echo $A $PWD; busybox id -u >&2; exit 7'",
         )?;
         ensure!((seen.code, seen.stdout.trim(), seen.stderr.trim()) == (7, "hunter2 /tmp", "12"), "{seen}");
+        // The command fills all buffers and exits while nobody reads. The engine would drop the rest of its output.
+        let fill = "while printf %4095s x && echo; do echo >>/tmp/written; done & sleep 3; kill $!";
+        let read: usize =
+            sh(h1, &format!("$S service exec web sh -c '{fill}' | (sleep 8; wc -l)"))?.ok()?.parse()?;
+        let written: usize = sh(h1, "$S service exec web cat /tmp/written | wc -l")?.ok()?.parse()?;
+        ensure!(written > 0 && read >= written, "{read} of {written} lines arrived");
         check_terminal(h1, "exec")?;
         h1.ctl("service exec nope true")?.refused(&[code::NOT_FOUND])?;
         h1.ctl("service exec web.2 true")?.refused_naming(&[code::FAILED], &["no running task"])?;

@@ -73,6 +73,25 @@ impl DockerClient {
         self.get_locked(&format!("/exec/{}/json", checked_id(id)?)).await
     }
 
+    /// Like [`ExecState::pid`]; `None` once the process has exited. A container must have been started.
+    pub async fn process_id(&self, process: ProcessRef<'_>) -> Result<Option<i32>, DockerError> {
+        #[derive(Deserialize)]
+        struct Container {
+            #[serde(rename = "State")]
+            state: ExecState,
+        }
+        match process {
+            ProcessRef::Exec(id) => {
+                self.inspect_exec(id).await.map(|state| state.exit_code.is_none().then_some(state.pid))
+            }
+            ProcessRef::Container(id) => {
+                let found: Container =
+                    self.get_locked(&format!("/containers/{}/json", checked_id(id)?)).await?;
+                Ok(Some(found.state.pid).filter(|pid| *pid != 0))
+            }
+        }
+    }
+
     /// False if the engine ignores [`ExecConfig::console_size`].
     pub fn starts_with_console_size(&self) -> bool {
         self.version >= HAS_CONSOLE_SIZE

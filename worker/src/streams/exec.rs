@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
-use swarm_engine::client::exec::{ExecConfig, ProcessRef};
+use swarm_engine::client::exec::{ExecConfig, NO_DETACH_KEYS, ProcessRef};
 use swarm_engine::transport::RawConnection;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1;
@@ -70,7 +70,7 @@ pub(super) async fn serve(
     let exit_code = match exit_code(&docker, &id).await? {
         Some(code) => code,
         // The user has typed the engine's detach keys.
-        None if tty && stdin => 0,
+        None if tty && stdin && config.detach_keys != NO_DETACH_KEYS => 0,
         None => {
             return Err(Status::unavailable(
                 "the engine ended the output while the command was still running",

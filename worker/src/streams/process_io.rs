@@ -1,15 +1,31 @@
 //! Carries the input, output and window size of a process between a stream and the engine.
+//!
+//! Two seconds after a process has exited, the engine silently drops the output that it could not deliver. So the client sets the pace only
+//! while the process runs, and the rest is read into memory.
 
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::client::exec::ProcessRef;
 use swarm_engine::log::{Channel, Splitter};
 use swarm_engine::transport::RawConnection;
 use swarm_proto::stream::{
-    Bytes, CHUNK_BYTES, Frame, Stream, StreamReceiver, StreamSender, unexpected_frame,
+    Bytes, CHUNK_BYTES, Frame, Stream, StreamReceiver, StreamSender, broken, unexpected_frame,
 };
 use swarm_proto::v1;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::time::{sleep, timeout};
 use tonic::Status;
+
+/// More than the pipes and the engine hold of a process's output.
+const LAST_OUTPUT_BYTES: usize = 4 << 20;
+const EXIT_POLL: Duration = Duration::from_millis(200);
+const LOOKUP_WAIT: Duration = Duration::from_millis(600);
 
 pub(super) struct ProcessIo<'a> {
     pub(super) docker: &'a DockerClient,
@@ -51,24 +67,77 @@ impl ProcessIo<'_> {
         }
     }
 
-    async fn send_output(&self, mut output: impl AsyncRead + Unpin, tx: &StreamSender) -> Result<(), Status> {
+    async fn send_output(&self, output: impl AsyncRead + Unpin, tx: &StreamSender) -> Result<(), Status> {
+        let room = Semaphore::new(CHUNK_BYTES);
+        #[expect(clippy::disallowed_methods, reason = "`room` bounds the queue, in bytes")]
+        let (queue, mut queued) = mpsc::unbounded_channel();
+        let send = async {
+            while let Some((frame, _permit)) = queued.recv().await {
+                tx.send(frame).await?;
+            }
+            Ok::<(), Status>(())
+        };
+        let both = async { tokio::try_join!(self.read_output(output, &room, queue), send).map(drop) };
+        tokio::select! { result = both => result, never = self.make_room_at_exit(&room) => match never {} }
+    }
+
+    async fn read_output<'r>(
+        &self,
+        mut output: impl AsyncRead + Unpin,
+        room: &'r Semaphore,
+        queue: mpsc::UnboundedSender<(Frame, SemaphorePermit<'r>)>,
+    ) -> Result<(), Status> {
+        let enqueue = |channel: Channel, data: Bytes| {
+            let cost = (data.len() + size_of::<Frame>()).min(CHUNK_BYTES) as u32;
+            let frame = if channel == Channel::Stdout { Frame::Data(data) } else { Frame::Stderr(data) };
+            let queue = &queue;
+            async move {
+                let permit = room.acquire_many(cost).await.map_err(|_| broken())?;
+                queue.send((frame, permit)).map_err(|_| broken())
+            }
+        };
         let (mut buffer, mut splitter) = (Vec::with_capacity(CHUNK_BYTES), Splitter::default());
         loop {
+            while let Some((channel, data)) = splitter.next_entry() {
+                enqueue(channel, data.freeze()).await?;
+            }
             buffer.clear();
             match output.read_buf(&mut buffer).await {
-                Ok(0) => return Ok(()),
+                Ok(0) => break,
+                Ok(_) if self.tty => enqueue(Channel::Stdout, Bytes::copy_from_slice(&buffer)).await?,
+                Ok(_) => splitter.add(&buffer),
                 // After all output, a Unix socket reports this if its peer has left input unread.
-                Err(e) if e.kind() == std::io::ErrorKind::ConnectionReset => return Ok(()),
+                Err(e) if e.kind() == std::io::ErrorKind::ConnectionReset => break,
                 Err(e) => {
                     return Err(Status::unavailable(format!("the connection to the engine failed: {e}")));
                 }
-                Ok(_) if self.tty => tx.data(Bytes::copy_from_slice(&buffer)).await?,
-                Ok(_) => splitter.add(&buffer),
-            }
-            while let Some((channel, data)) = splitter.next_entry() {
-                let frame = if channel == Channel::Stdout { Frame::Data } else { Frame::Stderr };
-                tx.send(frame(data.freeze())).await?;
             }
         }
+        if splitter.is_empty() { Ok(()) } else { Err(Status::unavailable("the engine's output broke off")) }
+    }
+
+    async fn make_room_at_exit(&self, room: &Semaphore) -> Infallible {
+        let mut lookup = pin!(async {
+            loop {
+                sleep(EXIT_POLL).await;
+                match self.docker.process_id(self.process).await {
+                    Ok(Some(0)) => {}
+                    other => return other.ok().flatten(),
+                }
+            }
+        });
+        let pid = match timeout(LOOKUP_WAIT, &mut lookup).await {
+            Ok(pid) => pid,
+            // The process may have exited already: the engine does not respond about it during those two seconds.
+            Err(_) => {
+                room.add_permits(LAST_OUTPUT_BYTES);
+                lookup.await
+            }
+        };
+        while pid.is_some_and(|pid| kill(Pid::from_raw(pid), None) != Err(Errno::ESRCH)) {
+            sleep(EXIT_POLL).await;
+        }
+        room.add_permits(LAST_OUTPUT_BYTES);
+        std::future::pending().await
     }
 }

@@ -5,6 +5,7 @@ use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +35,8 @@ pub type ServeStream = Arc<dyn Fn(Stream) + Send + Sync>;
 pub struct NodeStreams {
     pub(super) tickets: Tickets,
     pub(super) one_offs: LiveOneOffs,
-    /// `None` stands for all callers that are not users.
-    pub(super) by_caller: KeyedLimit<Option<UserId>, MAX_PER_CALLER>,
+    /// `None` stands for all callers that are not users. The flag counts logs apart, so that following many cannot lock out `exec`.
+    pub(super) by_caller: KeyedLimit<(Option<UserId>, bool), MAX_PER_CALLER>,
     by_node: KeyedLimit<NodeId, MAX_PER_NODE>,
     dialing: KeyedLimit<NodeId, MAX_DIALING>,
     own_host: RwLock<Option<ServeStream>>,
@@ -48,37 +49,39 @@ impl NodeStreams {
 }
 
 /// Starts an operation on a node, without authorizing or auditing it. `open.task` must be an ID.
-pub async fn open_to_node(
+pub fn open_to_node(
     ctx: &ManagerContext,
     node: NodeId,
     open: v1::StreamOpen,
-) -> Result<Stream, Status> {
-    let host = ctx.replica.read(|state| match state.node(&node) {
-        Some(record) if record.features < STREAMS_LEVEL => Err(Status::unimplemented(format!(
-            "{} runs an older release, which does not support this request; upgrade it",
-            record.hostname
-        ))),
-        _ => Ok(state.hostname(node)),
-    })?;
-    let counted = ctx.streams.by_node.of(node).try_acquire_owned().map_err(|_| {
-        Status::resource_exhausted(format!("{host} has reached its limit of {MAX_PER_NODE} open streams"))
-    })?;
-    let mut stream = if node == ctx.me().node {
-        let serve = ctx.streams.own_host.read().clone();
-        let serve =
-            serve.ok_or_else(|| Status::unavailable(format!("{host} is still starting; try again")))?;
-        let (ours, theirs) = Stream::pair();
-        ours.tx.send(Frame::Open(open)).await?;
-        serve(theirs);
-        ours
-    } else {
-        timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open))).await.map_err(|_| {
-            let seconds = OPEN_DEADLINE.as_secs();
-            Status::deadline_exceeded(format!("{host} did not open a stream within {seconds} s"))
-        })??
-    };
-    stream.hold(counted);
-    Ok(stream)
+) -> BoxFuture<'_, Result<Stream, Status>> {
+    Box::pin(async move {
+        let host = ctx.replica.read(|state| match state.node(&node) {
+            Some(record) if record.features < STREAMS_LEVEL => Err(Status::unimplemented(format!(
+                "{} runs an older release, which does not support this request; upgrade it",
+                record.hostname
+            ))),
+            _ => Ok(state.hostname(node)),
+        })?;
+        let counted = ctx.streams.by_node.of(node).try_acquire_owned().map_err(|_| {
+            Status::resource_exhausted(format!("{host} has reached its limit of {MAX_PER_NODE} open streams"))
+        })?;
+        let mut stream = if node == ctx.me().node {
+            let serve = ctx.streams.own_host.read().clone();
+            let serve =
+                serve.ok_or_else(|| Status::unavailable(format!("{host} is still starting; try again")))?;
+            let (ours, theirs) = Stream::pair();
+            ours.tx.send(Frame::Open(open)).await?;
+            serve(theirs);
+            ours
+        } else {
+            timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open))).await.map_err(|_| {
+                let seconds = OPEN_DEADLINE.as_secs();
+                Status::deadline_exceeded(format!("{host} did not open a stream within {seconds} s"))
+            })??
+        };
+        stream.hold(counted);
+        Ok(stream)
+    })
 }
 
 async fn request_dial_back(

@@ -7,9 +7,10 @@ use super::{StreamsService, open_to_node};
 use crate::access::{Caller, Method};
 use crate::audit::{AuditObject, PendingRecord};
 use crate::rpc::ManagerContext;
+use futures::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_proto::stream::{Frame, Stream, broken, unexpected_frame};
+use swarm_proto::stream::{Frame, Operation, Stream, broken, unexpected_frame};
 use swarm_proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status};
@@ -35,7 +36,7 @@ pub async fn start(
     let is_audited = request.get_ref().operation.as_ref().and_then(audit_text).is_some();
     let record = is_audited.then(|| ctx.audit.open(service.listener, Method::OpenStream, &request));
     let object = record.as_ref().map(PendingRecord::object).unwrap_or_default();
-    let connecting = connect(service, request, client, object);
+    let connecting = connect(service, request, client, object).boxed();
     let (stream, end_record) = match record {
         Some(record) => {
             record.close_and_continue(connecting).await.map(|(stream, end)| (stream, Some(end)))?
@@ -55,7 +56,8 @@ async fn connect(
     let ctx = &service.ctx;
     let permit = ctx.access.admit(service.listener, Method::OpenStream, request).await?.permit;
     let user = if let Caller::User(caller) = permit.caller() { Some(caller.user) } else { None };
-    client.hold(ctx.streams.by_caller.of(user).try_acquire_owned().map_err(|_| {
+    let is_logs = matches!(permit.request().operation, Some(Operation::ServiceLogs(_)));
+    client.hold(ctx.streams.by_caller.of((user, is_logs)).try_acquire_owned().map_err(|_| {
         Status::resource_exhausted(format!("you have reached the limit of {MAX_PER_CALLER} open streams"))
     })?);
     let admitted = admit(ctx, permit).await?;
