@@ -6,11 +6,13 @@
 mod admission;
 mod path_frame;
 mod replicated;
+mod schedule;
 mod stack_file;
 
 pub use admission::{csr, token};
 pub use path_frame::path_frame;
 pub use replicated::{entries, snapshot};
+pub use schedule::schedule;
 pub use stack_file::stack_file;
 pub use swarm_kernel::fuzz::netlink_reply;
 pub use swarm_raft::fuzz::log_record;
@@ -40,7 +42,7 @@ pub fn volume_archive(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -52,6 +54,7 @@ pub const TARGETS: [Target; 13] = [
     ("gossip_frame", gossip_frame),
     ("machine_frame", machine_frame),
     ("path_frame", path_frame),
+    ("schedule", schedule),
     ("stack_file", stack_file),
     ("volume_archive", volume_archive),
 ];
