@@ -7,6 +7,7 @@ use crate::names::short_name;
 use crate::violation::{Violation, excerpt};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
+use core::cell::LazyCell;
 use swarm_model::{DnsName, Grants, NetworkId, Service, ServiceSpec, is_dns_label};
 use swarm_spec::TaskTemplate;
 use swarm_state::State;
@@ -23,7 +24,7 @@ pub fn check(
     let networks: BTreeSet<NetworkId> = spec.networks.iter().map(|attachment| attachment.network).collect();
     for network in networks.into_iter().filter(|network| is_shared(state, grants, network)) {
         let kept = before.map(|before| names_on(before, network)).unwrap_or_default();
-        let taken = names_of_others(state, grants, network);
+        let taken = LazyCell::new(|| names_of_others(state, grants, network));
         for name in names_on(spec, network).difference(&kept) {
             let has_prefix = is_dns_label(name) && short_name(&grants.stack, name).is_some();
             if !has_prefix && *name != full_name && Some(name.as_str()) != short {
@@ -70,9 +71,8 @@ fn names_of_others(state: &State, grants: &Grants, shared: NetworkId) -> BTreeSe
         let short = short.filter(|short| short_name(&grants.stack, short).is_none());
         for attachment in spec.networks.iter().filter(|attachment| networks.contains(&attachment.network)) {
             names.extend(
-                attachment.aliases.iter().map(DnsName::key).filter(|alias| Some(alias.as_str()) != short),
+                names_on(spec, attachment.network).into_iter().filter(|name| Some(name.as_str()) != short),
             );
-            names.insert(full_name.clone());
         }
     }
     for endpoint in networks.iter().flat_map(|network| state.endpoints_on(network)) {

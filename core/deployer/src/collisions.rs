@@ -5,7 +5,7 @@
 
 use crate::aliases::names_on;
 use crate::names::short_name;
-use crate::volumes::{NamePattern, stacks_using};
+use crate::volumes::{NamePattern, known_uses};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use swarm_model::{Service, ServiceSpec, stack_name};
@@ -84,8 +84,8 @@ impl<'s> Rivals<'s> {
             if let Some(pattern) =
                 NamePattern::parse(source, &spec.name).filter(|pattern| looks_own(&pattern.start))
             {
-                stacks_using(state, &pattern)
-                    .try_for_each(|owner| self.check_owner("volume", source, owner))?;
+                known_uses(state, &pattern)
+                    .try_for_each(|(_, owner)| self.check_owner("volume", source, owner))?;
             }
         }
         self.check_dns_name(spec, before)

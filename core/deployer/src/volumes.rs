@@ -4,6 +4,7 @@
 
 use crate::names::short_name;
 use crate::violation::{Violation, excerpt};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Grants, STACK_LABEL, ServiceSpec, is_plain_volume_name};
@@ -27,28 +28,43 @@ pub fn check_mount(
     let is_declared = short_name(&grants.stack, &pattern.start).is_some()
         && mount.volume.labels.get(STACK_LABEL) == Some(&grants.stack);
     // An admin can share one of the stack's volumes, for example with a backup service.
-    let stacks: Vec<Option<&str>> = stacks_using(state, &pattern).collect();
-    if is_declared && (stacks.is_empty() || stacks.contains(&Some(grants.stack.as_str()))) {
+    let mut is_own: BTreeMap<&str, bool> = BTreeMap::new();
+    for (name, stack) in known_uses(state, &pattern) {
+        *is_own.entry(name).or_default() |= stack == Some(grants.stack.as_str());
+    }
+    if is_declared && is_own.values().all(|is_own| *is_own) {
         Ok(())
     } else {
         Err(Violation::Volume(excerpt(source)))
     }
 }
 
-/// The owners of the records and services that have such a volume.
-pub fn stacks_using<'s>(state: &'s State, pattern: &NamePattern) -> impl Iterator<Item = Option<&'s str>> {
-    let records = state.volumes().filter(|volume| pattern.matches(&volume.name));
-    let services = state
-        .services()
-        .filter(|service| service.spec.local_volumes.iter().any(|name| pattern.matches(name)));
-    records.map(|volume| volume.stack.as_deref()).chain(services.map(|service| service.stack.as_deref()))
+/// The volume's name and the owning stack, for each record and service that has a matching volume.
+pub fn known_uses<'s>(
+    state: &'s State,
+    pattern: &NamePattern,
+) -> impl Iterator<Item = (&'s str, Option<&'s str>)> {
+    let records = state.volumes().map(|volume| (volume.name.as_str(), volume.stack.as_deref()));
+    let mounts = state.services().flat_map(|service| {
+        service.spec.local_volumes.iter().map(move |name| (name.as_str(), service.stack.as_deref()))
+    });
+    records.chain(mounts).filter(move |(name, _)| pattern.matches(name))
 }
 
 /// The `checked_volumes` of a deployer's spec. Scaling an admin's container adds none, or running tasks could fail at their next restart.
 pub fn checked_by_nodes(grants: &Grants, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Vec<String> {
     let unchanged = before.filter(|before| is_same_container(before, spec));
-    let sources = unchanged.map_or(&spec.local_volumes, |before| &before.checked_volumes);
-    sources.iter().filter(|source| !grants.volumes.contains(*source)).cloned().collect()
+    // The same container can spell a placeholder differently, and nodes look for the source as it is written.
+    let was_exempt = |source: &String| {
+        unchanged.is_some_and(|before| {
+            before.local_volumes.contains(source) && !before.checked_volumes.contains(source)
+        })
+    };
+    spec.local_volumes
+        .iter()
+        .filter(|source| !grants.volumes.contains(*source) && !was_exempt(source))
+        .cloned()
+        .collect()
 }
 
 /// The names to which the source of a mount can expand.

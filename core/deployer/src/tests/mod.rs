@@ -260,3 +260,30 @@ fn admins_deploy_does_not_use_names_that_a_deployer_took_first() {
         assert!(error.contains("belongs to stack \"shop\""), "{error}");
     }
 }
+
+#[test]
+fn respelled_placeholder_is_still_checked_by_nodes() {
+    let mut cluster = TestCluster::new();
+    for source in ["{{.Service.Name}}", "{{ .Service.Name }}", "shop_web"] {
+        cluster.deployer(cluster.update_web(&with_volume("shop", source))).unwrap();
+        assert_eq!(cluster.web().spec.checked_volumes, [source]);
+    }
+}
+
+#[test]
+fn own_volume_does_not_excuse_a_template_that_also_matches_a_foreign_one() {
+    let mut cluster = TestCluster::new();
+    cluster.deployer(cluster.update_web(&with_volume("shop", "shop_a_data2"))).unwrap();
+    cluster.assert_denied(
+        cluster.update_web(&with_volume("shop", "shop_a_data{{.Task.Slot}}")),
+        "--allow-volume",
+    );
+}
+
+#[test]
+fn short_name_cannot_shadow_the_hostname_of_another_service() {
+    let mut cluster = TestCluster::new();
+    cluster.admin(create(&service("edge", "smtp", &container("Hostname", json!("mail")))));
+    cluster.assert_denied(create(&service("shop", "mail", &json!({}))), "not available");
+    cluster.deployer(create(&service("shop", "smtp", &json!({})))).unwrap();
+}
