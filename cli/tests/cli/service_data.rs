@@ -131,6 +131,7 @@ pub fn drain(request: &v1::GetDrainRequest) -> v1::GetDrainResponse {
         service_name: "shop_db".into(),
         slot: 1,
         is_on_node: true,
+        message: "would stop: its data is on this node".into(),
         volumes: vec!["shop_data".into()],
         ..Default::default()
     };

@@ -2,7 +2,7 @@
 
 use crate::classify::keeps_failing;
 use crate::lost::is_node_lost;
-use crate::obstacle::{Prospect, Waiting};
+use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
 use crate::slots::{ServiceView, SlotView};
 use crate::waiting::waiting;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub struct DrainSlot {
     pub service_name: DnsName,
     pub slot: u32,
     pub phase: DrainPhase,
-    /// For operators. It has no log lines.
+    /// For operators. It has no log lines. Before the drain, it says what would happen.
     pub message: String,
     /// True until the node has reported that the slot's tasks there have stopped.
     pub is_on_node: bool,
@@ -73,8 +73,12 @@ pub fn drain_status(
     let may_be_affected =
         |service: &&Service| known.contains(&service.id) || !service.spec.local_volumes.is_empty();
     for service in state.services().filter(|service| !service.spec.mode.is_global()).filter(may_be_affected) {
-        // A scheduled job needs no node between its runs.
-        let Some(service) = service.in_effect() else { continue };
+        let Some(service) = service.in_effect() else {
+            if let Some(entry) = idle_job(state, node, service) {
+                slots.entry((service.id, entry.slot)).or_insert(entry);
+            }
+            continue;
+        };
         let drain = ServiceDrain::new(ServiceView::new(state, &service, now_ms), node);
         for slot in &drain.view.wanted {
             let key = (service.id, slot.id.number());
@@ -82,6 +86,42 @@ pub fn drain_status(
         }
     }
     slots.into_values().collect()
+}
+
+/// A scheduled job needs no node between its runs, so the drain affects it only if its data is on the node.
+fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
+    let slot = 1;
+    let mut volumes = job.volumes_of(job.version, slot);
+    volumes.retain(|name| state.volume_for(job, slot, name).is_some_and(|volume| volume.node == node.id));
+    (!volumes.is_empty()).then(|| DrainSlot {
+        service: job.id,
+        service_name: job.spec.name.clone(),
+        slot,
+        phase: DrainPhase::Done,
+        message: "idle until its next run".into(),
+        is_on_node: false,
+        volumes,
+        leaves_volumes: job.spec.leaves_volumes,
+    })
+}
+
+/// What a drain would do to a task. Free resources and ports are left out, because the moving tasks compete for them.
+fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
+    let spec = &service.spec;
+    let is_alternative = |node: &Node| {
+        node.id != task.node && unavailability(node).is_none() && mismatch(spec, node).is_none()
+    };
+    if spec.mode.is_job() && task.is_running() {
+        "would be left to finish"
+    } else if spec.mode.is_global() {
+        "would stop"
+    } else if !spec.leaves_volumes && !service.volumes_of(task.version, task.slot).is_empty() {
+        "would stop: its data is on this node"
+    } else if state.nodes().any(is_alternative) {
+        "would move, if another node has room"
+    } else {
+        "would stop: no other available node matches its placement rules"
+    }
 }
 
 /// The progress of a task that has not left the node yet.
@@ -92,6 +132,8 @@ fn stop_progress(state: &State, node: &Node, task: &Task, now_ms: u64) -> Progre
         (DrainPhase::Moving, "stopping".into())
     } else if state.is_scheduling_paused() {
         scheduling_paused()
+    } else if let Some(service) = state.service(&task.service).filter(|_| !node.is_drained()) {
+        (DrainPhase::Moving, forecast(state, service, task).into())
     } else if state.service(&task.service).is_some_and(|service| service.spec.mode.is_job()) {
         (DrainPhase::Moving, "waiting for the job to finish".into())
     } else {

@@ -38,7 +38,7 @@ impl Drain {
                     format!("warning: {name} starts on another node without its data on {host} ({volumes})")
                 }
                 false => format!(
-                    "warning: {name} cannot move, because its data is on {host} ({volumes}); it is down while {host} is drained"
+                    "warning: {name} cannot move, because its data is on {host} ({volumes}); it does not run while {host} is drained"
                 ),
             });
             for volume in &slot.volumes {
@@ -49,11 +49,7 @@ impl Drain {
 
     /// For `--dry-run`.
     pub fn print_tasks(&self) -> Result<(), CliError> {
-        for slot in self.0.slots.iter().filter(|slot| slot.is_on_node) {
-            let is_pinned = slot.slot == 0 || (!slot.volumes.is_empty() && !slot.leaves_volumes);
-            let action = if is_pinned { "would stop" } else { "would leave the node" };
-            print(&format!("{}   {action}\n", self.name(slot)))?;
-        }
+        self.print_changes(&mut BTreeMap::new())?;
         print(&format!("dry run: {} was not changed\n", self.0.hostname))
     }
 

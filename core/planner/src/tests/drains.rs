@@ -55,7 +55,10 @@ fn volume_is_named_before_the_drain_and_keeps_its_slot_stuck() {
 #[test]
 fn replica_without_another_node_is_stuck_for_a_later_caller_too() {
     let mut cluster = on_h1(1, "{}");
-    (0..NODES).for_each(|n| cluster.set_availability(n, Availability::Drain));
+    assert!(status(&cluster, &[])[0].message.starts_with("would move"));
+    [0, 2, 3, 4].into_iter().for_each(|n| cluster.set_availability(n, Availability::Pause));
+    assert!(status(&cluster, &[])[0].message.starts_with("would stop"));
+    cluster.set_availability(1, Availability::Drain);
     cluster.settle();
     assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, false)]);
     assert!(status(&cluster, &[])[0].message.starts_with("no suitable node"));

@@ -187,6 +187,8 @@ fn adding_and_removing_the_schedule_keeps_a_running_task() {
 #[test]
 fn drain_does_not_wait_for_the_next_run() {
     let mut cluster = Cluster::with_job(ONCE, "@hourly");
+    cluster.update(1, |spec| spec.local_volumes = vec!["dumps".into()]);
+    cluster.let_pass(0);
     cluster.let_pass(HOUR_MS);
     let (node, followed) = (cluster.node_of(1), [(id(1), 1)].into());
     cluster.set_availability(node, Availability::Drain);
@@ -195,5 +197,6 @@ fn drain_does_not_wait_for_the_next_run() {
     };
     assert_eq!(status(&cluster)[0].message, "waiting for the job to finish");
     cluster.complete_tasks();
-    assert_eq!(status(&cluster), []);
+    let idle = status(&cluster).remove(0);
+    assert_eq!((idle.phase, idle.volumes), (DrainPhase::Done, vec!["dumps".to_string()]));
 }
