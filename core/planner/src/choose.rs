@@ -138,6 +138,11 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.recount(node, |candidates| candidates.loads.place(spec, node.id));
     }
 
+    /// Treats these nodes like those with failures. Call this before the first choice.
+    pub fn avoid(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.failing.extend(nodes);
+    }
+
     /// The service's tasks in each of the node's groups, and then on the node.
     pub fn crowding(&mut self, node: &Node) -> (Vec<usize>, u32) {
         let (service, on_node) = (self.view.service, self.rank(node.id).tasks_of_service);

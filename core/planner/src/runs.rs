@@ -33,10 +33,10 @@ pub fn plan(
     };
     let view = ServiceView::new(state, &in_effect, now.wall_ms);
     timers.observe(&view, now);
-    let age_ms = timers.age_of_run(run, now);
     let timeout_ms = service.spec.schedule.as_ref().and_then(|schedule| schedule.timeout_ms);
-    let times_out_in_ms = timeout_ms.map(|timeout_ms| timeout_ms.saturating_sub(age_ms));
-    let abandoned_in_ms = abandoned_in_ms(&view);
+    let times_out_in_ms = timeout_ms.map(|timeout_ms| timers.until_timeout(run, timeout_ms, now));
+    let abandoned_in_ms =
+        timers.lost_for(awaits_only_lost_nodes(&view)).map(|ms| LOST_NODE_MS.saturating_sub(ms));
     let result = result_of_slots(&view)
         .or((times_out_in_ms == Some(0)).then_some(RunResult::TimedOut))
         .or((abandoned_in_ms == Some(0)).then_some(RunResult::NodeLost));
@@ -96,13 +96,8 @@ fn result_of_slots(view: &ServiceView<'_>) -> Option<RunResult> {
     Some(if has_failed { RunResult::TaskFailed } else { RunResult::Succeeded })
 }
 
-/// The time until the run stops waiting for lost nodes. `None` if it also waits for something else.
-fn abandoned_in_ms(view: &ServiceView<'_>) -> Option<u64> {
-    let mut last_loss_ms = None;
-    for slot in open_slots(view) {
-        let task = slot.live().next().filter(|_| slot.live().all(|task| view.is_lost(task)))?;
-        let lost_ms = view.state.node(&task.node)?.status.since_ms.max(task.reported_ms);
-        last_loss_ms = last_loss_ms.max(Some(lost_ms));
-    }
-    Some(LOST_NODE_MS.saturating_sub(view.now_ms.abs_diff(last_loss_ms?)))
+fn awaits_only_lost_nodes(view: &ServiceView<'_>) -> bool {
+    let open = open_slots(view);
+    !open.is_empty()
+        && open.iter().all(|slot| slot.live().next().is_some() && slot.live().all(|task| view.is_lost(task)))
 }

@@ -7,6 +7,9 @@ use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use swarm_model::{JobRun, Revision, Task, TaskId};
 
+/// A run may have succeeded while there was no leader. Its nodes get this long to report that to a new one.
+const REPORT_GRACE_MS: u64 = 30_000;
+
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
     /// Milliseconds since 1970.
@@ -23,6 +26,8 @@ pub struct Timers {
     /// The last progress of the rollout, and when it was first seen.
     progress: Option<(Progress, u64)>,
     run: Option<SeenRun>,
+    /// Since when the open run has been waiting only for lost nodes.
+    lost_since_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -92,11 +97,19 @@ impl Timers {
         Some(duration_ms.saturating_sub(ran_ms))
     }
 
-    pub(crate) fn age_of_run(&mut self, run: &JobRun, now: Now) -> u64 {
+    pub(crate) fn until_timeout(&mut self, run: &JobRun, timeout_ms: u64, now: Now) -> u64 {
         let seen = self.run.filter(|seen| seen.id == run.id).unwrap_or(SeenRun { id: run.id, at: now });
         self.run = Some(seen);
         let head_start_ms = seen.at.wall_ms.saturating_sub(run.started_ms);
-        now.steady_ms.saturating_sub(seen.at.steady_ms).saturating_add(head_start_ms)
+        let left_when_seen_ms =
+            timeout_ms.saturating_sub(head_start_ms).max(head_start_ms.min(REPORT_GRACE_MS));
+        left_when_seen_ms.saturating_sub(now.steady_ms.saturating_sub(seen.at.steady_ms))
+    }
+
+    /// How long `is_lost` has been true without interruption.
+    pub(crate) fn lost_for(&mut self, is_lost: bool) -> Option<u64> {
+        self.lost_since_ms = is_lost.then_some(self.lost_since_ms.unwrap_or(self.steady_ms));
+        Some(self.steady_ms.saturating_sub(self.lost_since_ms?))
     }
 
     /// Call this while there is no rollout, or while it waits for something that will end.

@@ -9,9 +9,10 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
 use crate::render::sort::natural;
 use crate::render::words::some_of;
-use crate::stdio::{print, print_error};
+use crate::stdio::{print, print_error, print_warnings};
 use swarm_model::ServiceMode;
 use swarm_proto::v1::{self, RebalanceObstacle, TaskState};
+use swarm_spec::{Mount, MountType};
 
 pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -39,6 +40,13 @@ pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
 
 async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs) -> Result<(), CliError> {
     let name = &service.name;
+    if let Some(mount) = spec_of(service)?.task.container.mounts.iter().find(|mount| may_hold_data(mount)) {
+        let risk = format!("data in {} does not move with a task", mount.target);
+        if args.services.is_empty() {
+            return print(&format!("{name}   skipped unless you name it: {risk}\n"));
+        }
+        print_warnings(&[format!("service \"{name}\": {risk}")]);
+    }
     let request = v1::RebalanceServiceRequest {
         reference: service.id.clone(),
         dry_run: args.dry_run,
@@ -67,6 +75,16 @@ async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs)
         return Ok(());
     }
     poll(client, service, |_, tasks| progress(name, &response.moves, tasks)).await
+}
+
+/// True for writable bind mounts and anonymous volumes, which the scheduler does not track.
+fn may_hold_data(mount: &Mount) -> bool {
+    !mount.read_only
+        && match mount.kind {
+            None | Some(MountType::Bind) => true,
+            Some(MountType::Volume) => mount.source.is_empty(),
+            Some(_) => false,
+        }
 }
 
 fn progress(name: &str, moves: &[v1::TaskMove], tasks: &[v1::Task]) -> Result<Progress, CliError> {

@@ -158,7 +158,8 @@ fn started_task_on_a_lost_node_is_not_repeated() {
     let mut cluster = Cluster::with_job(ONCE, "@hourly");
     cluster.let_pass(HOUR_MS);
     let first = cluster.live(1);
-    cluster.lose(cluster.node_of(1));
+    cluster.let_pass(20 * 60_000);
+    cluster.lose_engine(cluster.node_of(1));
     cluster.let_pass(60_000);
     assert_eq!(cluster.live(1), first);
     cluster.let_pass(5 * 60_000);
@@ -199,4 +200,15 @@ fn drain_does_not_wait_for_the_next_run() {
     cluster.complete_tasks();
     let idle = status(&cluster).remove(0);
     assert_eq!((idle.phase, idle.volumes), (DrainPhase::Done, vec!["dumps".to_string()]));
+}
+
+#[test]
+fn run_that_succeeded_without_a_leader_does_not_time_out() {
+    let mut cluster = Cluster::with_job(ONCE, "@hourly");
+    cluster.update(1, |spec| spec.schedule.as_mut().unwrap().timeout_ms = Some(60_000));
+    cluster.let_pass(HOUR_MS);
+    cluster.timers.clear();
+    cluster.let_pass(10 * 60_000);
+    cluster.complete_tasks();
+    assert_eq!(cluster.run_results(), [Some(RunResult::Succeeded)]);
 }

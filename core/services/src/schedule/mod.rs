@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use croner::{Cron, CronError};
-use swarm_model::{JobSchedule, SCHEDULE_LABEL, duration};
+use swarm_model::{JobSchedule, SCHEDULE_LABEL, ServiceMode, duration};
 use swarm_spec::ServiceSpec;
 use tz::TimeZone;
 use zoned::Zoned;
@@ -32,6 +32,10 @@ pub enum ScheduleError {
     NoSchedule(String),
     #[error("only a job can have the label swarm.schedule; set the mode to replicated-job or global-job")]
     NotAJob,
+    #[error(
+        "a scheduled job with 0 replicas would run nothing; use 1 or more, or suspend it with swarm.schedule=manual"
+    )]
+    NoReplicas,
     #[error("a swarm.schedule label is longer than {} bytes", MAX_LABEL_BYTES)]
     TooLong,
     #[error(
@@ -68,6 +72,9 @@ pub fn read_schedule(spec: &ServiceSpec) -> Result<Option<JobSchedule>, Schedule
     };
     if !spec.mode.is_job() {
         return Err(ScheduleError::NotAJob);
+    }
+    if matches!(spec.mode.resolve(), Some(ServiceMode::ReplicatedJob { completions: 0, .. })) {
+        return Err(ScheduleError::NoReplicas);
     }
     let zone = label(TIMEZONE_LABEL).unwrap_or("UTC");
     let (timezone, _) = find_zone(zone).ok_or_else(|| ScheduleError::Timezone(zone.into()))?;

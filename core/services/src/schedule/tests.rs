@@ -79,6 +79,9 @@ fn labels_that_would_have_no_effect_are_rejected() {
     assert!(matches!(read(&job(&json!({ TIMEZONE_LABEL: "UTC" }))), Err(ScheduleError::NoSchedule(_))));
     let labeled = json!({ "Labels": { SCHEDULE_LABEL: "@daily" } });
     assert_eq!(read(&labeled), Err(ScheduleError::NotAJob));
+    let empty =
+        json!({ "Labels": labeled["Labels"], "Mode": { "ReplicatedJob": { "TotalCompletions": 0 } } });
+    assert_eq!(read(&empty), Err(ScheduleError::NoReplicas));
     let on_container = json!({ "TaskTemplate": { "ContainerSpec": labeled } });
     assert!(matches!(read(&on_container), Err(ScheduleError::OnContainer(_))));
 }
