@@ -97,8 +97,20 @@ fn read_cron(text: &str) -> Result<String, ScheduleError> {
         5 | 6 => invalid(&error.to_string()),
         count => invalid(&format!("expected 5 fields, found {count}")),
     })?;
+    if let Some((step, values)) = oversized_step(&fields) {
+        return Err(invalid(&format!("the step {step} exceeds the {values} values of its field")));
+    }
     next_match(&cron, &TimeZone::utc(), 0).ok_or_else(|| invalid("no date matches it"))?;
     Ok(fields.join(" "))
+}
+
+/// Returns the step and its field's number of values. The parser accepts `*/90` as minutes, and takes it to mean hourly.
+fn oversized_step(fields: &[&str]) -> Option<(u16, u16)> {
+    const VALUES_FROM_WEEKDAY_TO_SECOND: [u16; 6] = [7, 12, 31, 24, 60, 60];
+    fields.iter().rev().zip(VALUES_FROM_WEEKDAY_TO_SECOND).find_map(|(field, values)| {
+        let step = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u16>().ok()).max()?;
+        (step > values).then_some((step, values))
+    })
 }
 
 fn read_timeout(text: &str) -> Result<u64, ScheduleError> {
