@@ -15,11 +15,6 @@ pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
     let fields = Fields::new(service.take("deploy").unwrap_or(&empty), &keys::DEPLOY, service.findings);
     spec.mode = mode(service, &fields).into();
     spec.labels = fields.labels("labels");
-    if spec.labels.contains_key("swarm.schedule") {
-        let at = fields.peek("labels").map_or(fields.at, |labels| labels.at);
-        let reason = "scheduled jobs are not supported; run `swarmctl service update --force` from a timer";
-        fields.findings.note(at, format!("label \"swarm.schedule\" has no effect: {reason}"));
-    }
     spec.endpoint.mode = fields.keyword("endpoint_mode", "vip or dnsrr");
     spec.update = fields.nested("update_config", &keys::UPDATE, update_config).unwrap_or_default();
     spec.rollback = fields.nested("rollback_config", &keys::UPDATE, update_config).unwrap_or_default();

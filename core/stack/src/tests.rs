@@ -377,11 +377,11 @@ fn init_that_is_turned_off_reaches_the_container() {
 }
 
 #[test]
-fn job_schedule_is_reported_as_ignored() {
+fn job_schedule_gets_no_note() {
     let job =
         "services: {report: {image: a, deploy: {mode: replicated-job, labels: [swarm.schedule=@daily]}}}";
     let notes = notes(&load(&[("compose.yml", job)]).unwrap());
-    assert!(notes.contains("label \"swarm.schedule\" has no effect"), "{notes}");
+    assert!(!notes.contains("swarm.schedule"), "{notes}");
 }
 
 #[test]
