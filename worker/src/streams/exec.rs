@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::client::exec::{ExecConfig, NO_DETACH_KEYS, ProcessRef};
-use swarm_engine::transport::RawConnection;
+use swarm_engine::transport::{DockerError, RawConnection};
 use swarm_proto::stream::Stream;
 use swarm_proto::v1;
 use tokio::time::{Instant, sleep};
@@ -45,7 +45,13 @@ pub(super) async fn serve(
         tty,
         console_size: size.map(|size| [size.rows, size.columns]),
     };
-    let id = docker.create_exec(&container, &config).await.map_err(engine_status)?;
+    let id = docker.create_exec(&container, &config).await.map_err(|error| match error {
+        // The container is stopped or paused, usually between the attempts of a task that keeps crashing.
+        DockerError::Refused { status: 409, message } => Status::failed_precondition(format!(
+            "{message}; see `swarmctl service ps`, or start a separate container with `swarmctl service run`"
+        )),
+        other => engine_status(other),
+    })?;
     if detach {
         return docker
             .start_exec_detached(&id)
