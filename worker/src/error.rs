@@ -9,8 +9,8 @@ use tonic::{Code, Status};
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(
-        "sandbox {0:?} was not found on this host; list sandboxes with `swarmctl ps`. For a service, use `swarmctl service`, or \
-         `docker exec` on the node that runs its container"
+        "sandbox {0:?} was not found on this host; list sandboxes with `swarmctl ps`. For a service, use \
+         `swarmctl service exec` or another `swarmctl service` command"
     )]
     SandboxNotFound(String),
     #[error("network {0:?} was not found on this host; list networks with `swarmctl network ls`")]

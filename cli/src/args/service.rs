@@ -1,7 +1,7 @@
 //! Arguments of `service …`, `secret …` and `config …`.
 
 use super::output::ListOutput;
-use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs};
+use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs, task_reference};
 use super::values::{env, label, past_time_ns, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -80,7 +80,7 @@ pub struct LogsArgs {
     #[command(flatten)]
     pub flags: LogFlags,
     /// Service name or ID, SERVICE.SLOT, SERVICE.NODE, or a task ID
-    #[arg(value_name = "SERVICE", value_parser = reference)]
+    #[arg(value_name = "SERVICE", value_parser = task_reference)]
     pub service: String,
 }
 

@@ -29,7 +29,7 @@ pub struct ServiceExecArgs {
     #[command(flatten)]
     pub process: ProcessArgs,
     /// SERVICE for its first running task, SERVICE.SLOT, SERVICE.NODE, or a task ID
-    #[arg(value_name = "SERVICE", value_parser = reference)]
+    #[arg(value_name = "SERVICE", value_parser = task_reference)]
     pub task: String,
     /// Command to run, and its arguments
     #[arg(value_name = "CMD", required = true, trailing_var_arg = true)]
@@ -62,11 +62,21 @@ pub struct PortForwardArgs {
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub address: IpAddr,
     /// SERVICE for its first running task, SERVICE.SLOT, SERVICE.NODE, or a task ID
-    #[arg(value_name = "SERVICE", value_parser = reference)]
+    #[arg(value_name = "SERVICE", value_parser = task_reference)]
     pub task: String,
     /// TCP ports; the local port 0 picks a free one
     #[arg(value_name = "[LOCAL:]REMOTE", required = true, value_parser = port_pair)]
     pub ports: Vec<(u16, u16)>,
+}
+
+/// Also accepts `SERVICE@NODE`, which is how lists name the task of a global service.
+pub fn task_reference(given: &str) -> Result<String, String> {
+    let text = reference(given)?;
+    let Some((name, node)) = text.split_once('@') else { return Ok(text) };
+    match name.split_once('.') {
+        Some((service, _)) => Err(format!("name either the slot ({name}) or the node ({service}.{node})")),
+        None => Ok(format!("{name}.{node}")),
+    }
 }
 
 fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
@@ -88,4 +98,13 @@ fn local_port_defaults_to_the_remote_one() {
     for text in ["", "0", "80:", "80:0", "65536", "53/udp", "127.0.0.1:80:80"] {
         assert!(port_pair(text).is_err(), "{text}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn listed_task_names_are_accepted() {
+    let listed = |slot| task_reference(&crate::render::service::slot_name("web", slot, "h1.example.com"));
+    assert_eq!(listed(0).unwrap(), "web.h1.example.com");
+    assert_eq!(listed(2).unwrap(), "web.2");
+    assert!(task_reference("web.2@h1").is_err());
 }
