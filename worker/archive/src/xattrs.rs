@@ -1,7 +1,10 @@
 //! Reads and writes extended attributes, which include ACLs and capabilities.
 
 use crate::entry::Xattrs;
-use rustix::fs::{XattrFlags, flistxattr, fremovexattr, lgetxattr, llistxattr, lsetxattr};
+use rustix::fs::{
+    XattrFlags, flistxattr_query, fremovexattr, lgetxattr, lgetxattr_query, llistxattr, llistxattr_query,
+    lsetxattr,
+};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -26,21 +29,22 @@ fn path_in(parent: &File, name: &OsStr) -> PathBuf {
 
 /// `opened`: the file itself, if it is open. Most files have no attributes, and this finds that out faster.
 pub fn read(parent: &File, name: &OsStr, opened: Option<&File>) -> io::Result<Xattrs> {
-    if opened.is_some_and(|file| flistxattr(file, &mut [0_u8; 0]) == Ok(0)) {
+    if opened.is_some_and(|file| flistxattr_query(file) == Ok(0)) {
         return Ok(Xattrs::new());
     }
     let path = path_in(parent, name);
-    let names = match read_sized(|buffer| llistxattr(&path, buffer)) {
-        Err(Errno::NOTSUP) => Vec::new(),
-        names => names?,
+    let names = match llistxattr_query(&path) {
+        Ok(0) | Err(Errno::NOTSUP) => return Ok(Xattrs::new()),
+        size => read_sized(size?, |buffer| llistxattr(&path, buffer))?,
     };
     let names = names.split(|byte| *byte == 0).map(OsStr::from_bytes).filter(|name| is_copied(name));
-    names.map(|name| Ok((name.to_owned(), read_sized(|buffer| lgetxattr(&path, name, buffer))?))).collect()
+    let value =
+        |name: &OsStr| read_sized(lgetxattr_query(&path, name)?, |buffer| lgetxattr(&path, name, buffer));
+    names.map(|name| Ok((name.to_owned(), value(name)?))).collect()
 }
 
-/// `call` returns the size that it needs if its buffer is empty.
-fn read_sized(call: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
-    let mut buffer = vec![0; call(&mut [])?];
+fn read_sized(size: usize, call: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
+    let mut buffer = vec![0; size];
     let length = call(&mut buffer)?;
     buffer.truncate(length);
     Ok(buffer)
