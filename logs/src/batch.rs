@@ -53,10 +53,31 @@ pub fn problem(source: LogSource, message: &str) -> LogBatch {
 
 /// The message for users about a line on [`Channel::Server`].
 pub fn describe_problem(source: &LogSource, line: &Line<'_>) -> String {
-    format!("node {}: {}", source.hostname, String::from_utf8_lossy(line.text))
+    // A problem of the whole node has the same text for all services, so that callers can report it once.
+    let service = if source.container.is_empty() {
+        String::new()
+    } else {
+        format!("service {}: ", source.service_name)
+    };
+    format!("node {}: {service}{}", source.hostname, String::from_utf8_lossy(line.text))
 }
 
 /// A container's ID as Docker's client shows it.
 pub fn short_id(source: &LogSource) -> &str {
     source.container.get(..12).unwrap_or(&source.container)
+}
+
+#[cfg(test)]
+#[test]
+fn problem_of_a_container_names_its_service() {
+    for (container, expected) in [("", "node h2: failed"), ("3fa2", "node h2: service web: failed")] {
+        let source = LogSource {
+            container: container.into(),
+            service_name: "web".into(),
+            hostname: "h2".into(),
+            ..LogSource::default()
+        };
+        let batch = problem(source.clone(), "failed");
+        assert_eq!(describe_problem(&source, &lines(&batch).next().unwrap()), expected);
+    }
 }
