@@ -93,7 +93,10 @@ async fn advance_until_end(ctx: &ManagerContext, id: RequestId) -> Option<String
 /// Returns the reason if no further attempt should follow.
 async fn attempt(ctx: &ManagerContext, record: VolumeMove) -> Option<String> {
     if record.attempt >= MAX_COPY_ATTEMPTS {
-        return Some(format!("the copy was interrupted {MAX_COPY_ATTEMPTS} times"));
+        // A leader that sees the last attempt fail gives its cause instead.
+        return Some(format!(
+            "the copy was interrupted {MAX_COPY_ATTEMPTS} times, last by a leader change; check the managers with `swarmctl doctor`"
+        ));
     }
     let (id, number) = (record.id, record.attempt + 1);
     let failure = copy_and_switch(ctx, record).await.err()?;
