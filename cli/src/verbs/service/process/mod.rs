@@ -36,6 +36,10 @@ fn describe(args: &ProcessArgs, command: Vec<String>) -> Result<v1::Exec, CliErr
     if args.tty && args.interactive && !std::io::stdin().is_terminal() {
         return Err(CliError::Usage("standard input is not a terminal".into()).with_help("leave out `-t`"));
     }
+    // `psql <dump.sql` would restore nothing and exit with 0.
+    if !args.interactive && pipes::is_unread_file(std::io::stdin()).unwrap_or(false) {
+        say("warning: the command does not get the file on standard input; pass `-i` to send it");
+    }
     Ok(v1::Exec {
         command,
         env: args.env.iter().map(|(name, value)| format!("{name}={value}")).collect(),

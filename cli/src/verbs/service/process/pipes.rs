@@ -2,12 +2,18 @@
 //! `stdin` would keep this program from exiting until the next line is typed.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::fd::AsFd;
 use swarm_proto::stream::{Bytes, CHUNK_BYTES, Frame};
 use tokio::sync::{mpsc, oneshot};
 
 const QUEUED_CHUNKS: usize = 8;
+
+/// True after `<FILE`, but not inside a shell loop that reads the file's lines itself.
+pub fn is_unread_file(input: impl AsFd) -> io::Result<bool> {
+    let mut file = File::from(input.as_fd().try_clone_to_owned()?);
+    Ok(file.metadata()?.is_file() && file.stream_position()? == 0)
+}
 
 /// The channel closes at the end of the input.
 pub fn read_stdin() -> io::Result<mpsc::Receiver<io::Result<Bytes>>> {
@@ -46,4 +52,14 @@ fn write_frames(mut frames: mpsc::Receiver<Frame>) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_file_at_its_start_is_unread() {
+    let mut file = File::open("/proc/self/exe").unwrap();
+    assert!(is_unread_file(&file).unwrap());
+    file.read_exact(&mut [0]).unwrap();
+    assert!(!is_unread_file(&file).unwrap());
+    assert!(!is_unread_file(File::open("/dev/null").unwrap()).unwrap());
 }
