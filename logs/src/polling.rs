@@ -37,7 +37,8 @@ impl PolledLogs {
                 continue;
             };
             let before = self.opened.insert(task.id.clone(), status.container.clone());
-            if before.is_none() && (status.failures > 0 || status.exit_code.is_some()) {
+            // The status does not show whether there is a previous container: these releases forget failures when a node restarts.
+            if before.is_none() {
                 previous_names(task).for_each(|name| self.open(task, name, true));
             }
             if before.as_ref() != Some(&status.container) {

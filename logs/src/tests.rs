@@ -150,7 +150,7 @@ impl LogCluster for MockCluster {
     async fn open_stream(&self, open: v1::StreamOpen) -> Result<Stream, Status> {
         let request = match (open.node.as_str(), open.operation) {
             ("flaky", Some(Operation::ServiceLogs(request))) => request,
-            ("old", _) => return Err(Status::unimplemented("")),
+            ("old" | "restarted", _) => return Err(Status::unimplemented("")),
             ("forbidden", _) => return Err(Status::permission_denied("")),
             _ => return Err(Status::unavailable("no session")),
         };
@@ -165,6 +165,9 @@ impl LogCluster for MockCluster {
 
     async fn ask_node(&self, request: v1::AskNodeRequest) -> Result<v1::AskNodeResponse, Status> {
         let Some(v1::question::Kind::ReadLog(read)) = request.question.unwrap().kind else { panic!() };
+        if read.container.ends_with(".previous") != (request.reference == "restarted") {
+            return Err(Status::not_found(""));
+        }
         let since = read.query.split_once("since=0.").map_or(0, |(_, ns)| ns.parse().unwrap());
         let mut times = self.write_line();
         times.retain(|ns| *ns >= since && !read.query.contains("tail=0"));
@@ -214,4 +217,9 @@ async fn missing_permission_ends_the_log() {
     for follow in [false, true] {
         assert_eq!(read(&["forbidden"], follow, None).await.unwrap_err().code(), Code::PermissionDenied);
     }
+}
+
+#[tokio::test]
+async fn previous_container_is_polled_although_the_status_shows_no_failure() {
+    assert_eq!(read(&["restarted"], false, None).await.unwrap(), ["restarted 1"]);
 }
