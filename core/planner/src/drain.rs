@@ -199,7 +199,8 @@ impl<'a> ServiceDrain<'a> {
         match (old, new.map(|new| self.start_progress(slot, new))) {
             (None, None) => self.placement_progress(slot),
             (Some(old), Some(start))
-                if start.0 != DrainPhase::Done && (old.wanted || self.view.is_lost(old)) =>
+                if start.0 != DrainPhase::Done
+                    && (old.wanted || self.view.is_lost(old) || new.is_some_and(Task::is_running)) =>
             {
                 start
             }

@@ -162,7 +162,8 @@ function serviceDetails(cluster, id, service) {
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
       ['Last update', Update],
       ['Published', Ports],
-      ['Labels', labels(Labels)],
+      // The table shows the stack and the image.
+      ['Labels', labels(Labels).filter(label => !label.startsWith('com.docker.stack.'))],
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl service logs --tail 100 ${Name}`),
