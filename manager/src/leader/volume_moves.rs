@@ -1,11 +1,14 @@
 //! Carries out volume moves. `swarm_planner` decides each step from the move's record, so a new leader continues where the last one
 //! stopped. The data passes through the leader, because workers accept no streams.
+//!
+//! A copy loads disks and links, which can cause elections. So a manager finishes its attempt even if it is no longer the leader, and a
+//! new leader begins another only when the progress reports stop.
 
 use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use crate::rpc::streams::NodeVolume;
-use futures::future::{Fuse, FusedFuture};
+use futures::future::{BoxFuture, Fuse, FusedFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use std::collections::BTreeSet;
@@ -23,6 +26,8 @@ const RECHECK: Duration = Duration::from_secs(1);
 /// The pause after a failed attempt is this times its number.
 const RETRY: Duration = Duration::from_secs(2);
 const PROGRESS_EVERY: Duration = Duration::from_secs(3);
+/// An attempt without a progress report for this long is abandoned.
+const ABANDONED_AFTER: Duration = Duration::from_secs(12);
 
 /// Runs until stopped.
 pub async fn run_volume_moves(ctx: Arc<ManagerContext>, stop: CancellationToken) {
@@ -48,7 +53,7 @@ pub async fn run_volume_moves(ctx: Arc<ManagerContext>, stop: CancellationToken)
     stop.run_until_cancelled(work).await;
 }
 
-/// Returns `id` when the move or this leadership has ended.
+/// Returns `id` when the move has ended, or this manager's part in it.
 async fn drive(ctx: &ManagerContext, id: RequestId) -> RequestId {
     if let Some(reason) = advance_until_end(ctx, id).await {
         tracing::warn!(%id, reason, "aborting a volume move");
@@ -63,8 +68,9 @@ async fn drive(ctx: &ManagerContext, id: RequestId) -> RequestId {
 async fn advance_until_end(ctx: &ManagerContext, id: RequestId) -> Option<String> {
     let mut changes = ctx.replica.service_changes().watch();
     let (mut last_action, mut since) = (None, Instant::now());
-    let mut copying = Fuse::terminated();
-    while leader_now(&ctx.raft) == Leader::Here {
+    let (mut last_revision, mut reported) = (0, Instant::now());
+    let (mut own_attempt, mut copying) = (0, Fuse::<BoxFuture<'_, Option<String>>>::terminated());
+    loop {
         let (record, action) = ctx.replica.read(|state| {
             let record = state.volume_move(&id)?;
             Some((record.clone(), next_move_action(state, record, now_ms())?))
@@ -72,14 +78,28 @@ async fn advance_until_end(ctx: &ManagerContext, id: RequestId) -> Option<String
         if last_action.as_ref() != Some(&action) {
             (last_action, since) = (Some(action.clone()), Instant::now());
         }
+        if last_revision != record.revision {
+            (last_revision, reported) = (record.revision, Instant::now());
+        }
+        let is_taken_over = record.attempt > own_attempt;
+        if is_taken_over {
+            copying = Fuse::terminated();
+        }
+        let is_idle = copying.is_terminated() && (!is_taken_over || reported.elapsed() > ABANDONED_AFTER);
+        let leads = leader_now(&ctx.raft) == Leader::Here;
         match action {
+            _ if !leads && copying.is_terminated() => return None,
+            _ if !leads => {}
             MoveAction::Abort(reason) => return Some(reason),
             MoveAction::Wait { reason, limit_ms } if since.elapsed() > Duration::from_millis(limit_ms) => {
                 return Some(reason);
             }
             // If this fails, the next round repeats it.
             MoveAction::StopTasks => drop(write(ctx, &record, MoveStep::StopTasks).await),
-            MoveAction::Copy if copying.is_terminated() => copying = attempt(ctx, record).boxed().fuse(),
+            MoveAction::Copy if is_idle => {
+                own_attempt = record.attempt + 1;
+                copying = attempt(ctx, record).boxed().fuse();
+            }
             MoveAction::Copy | MoveAction::Wait { .. } => {}
         }
         tokio::select! {
@@ -87,7 +107,6 @@ async fn advance_until_end(ctx: &ManagerContext, id: RequestId) -> Option<String
             _ = timeout(RECHECK, changes.changed()) => {}
         }
     }
-    None
 }
 
 /// Returns the reason if no further attempt should follow.
@@ -95,7 +114,7 @@ async fn attempt(ctx: &ManagerContext, record: VolumeMove) -> Option<String> {
     if record.attempt >= MAX_COPY_ATTEMPTS {
         // A leader that sees the last attempt fail gives its cause instead.
         return Some(format!(
-            "the copy was interrupted {MAX_COPY_ATTEMPTS} times, last by a leader change; check the managers with `swarmctl doctor`"
+            "the copy was interrupted {MAX_COPY_ATTEMPTS} times, last by the loss of a manager; check the managers with `swarmctl doctor`"
         ));
     }
     let (id, number) = (record.id, record.attempt + 1);
@@ -122,7 +141,7 @@ async fn copy_and_switch(ctx: &ManagerContext, before: VolumeMove) -> Result<(),
     tracing::info!(id = %record.id, volumes = ?record.volumes, attempt = record.attempt, "copying volumes to another node");
     tokio::select! {
         result = copy_all(ctx, &record, &copied) => result?,
-        never = record_progress(ctx, &record, &copied) => match never {},
+        failure = record_progress(ctx, &record, &copied) => return Err(failure),
     }
     write(ctx, &record, MoveStep::Switch).await
 }
@@ -145,16 +164,18 @@ async fn copy_all(ctx: &ManagerContext, record: &VolumeMove, copied: &AtomicU64)
     Ok(())
 }
 
-async fn record_progress(
-    ctx: &ManagerContext,
-    record: &VolumeMove,
-    copied: &AtomicU64,
-) -> std::convert::Infallible {
+/// Returns once the reports have failed for so long that a leader may need the target's lock for another attempt.
+async fn record_progress(ctx: &ManagerContext, record: &VolumeMove, copied: &AtomicU64) -> Status {
+    let mut reported = Instant::now();
     loop {
         sleep(PROGRESS_EVERY).await;
-        // Only clients read it.
-        let _ =
-            write(ctx, record, MoveStep::NoteProgress { copied_bytes: copied.load(Ordering::Relaxed) }).await;
+        match write(ctx, record, MoveStep::NoteProgress { copied_bytes: copied.load(Ordering::Relaxed) })
+            .await
+        {
+            Ok(()) => reported = Instant::now(),
+            Err(failure) if reported.elapsed() > ABANDONED_AFTER => return failure,
+            Err(_) => {}
+        }
     }
 }
 
