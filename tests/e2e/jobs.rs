@@ -28,7 +28,7 @@ fn scheduled_job_runs_only_when_due_or_asked_and_reports_failures() {
         let run_again = Fix::new("job-failed", commands::run_job("dump"));
         ensure!(text(&run_again.find(h1)?, "Details") == "disk full");
         ensure!(h1.ctl("service logs dump")?.ok()?.contains("disk full"));
-        update("--args 'echo dumped'")?;
+        update("--args 'busybox echo dumped'")?;
         run_again.clears_finding(h1, h1)?;
         ensure!(h1.ctl("service logs dump")?.ok()?.matches("dumped").count() == 1);
 
@@ -37,7 +37,7 @@ fn scheduled_job_runs_only_when_due_or_asked_and_reports_failures() {
             ensure!(!h1.sh("docker ps -q")?.ok()?.is_empty());
             Ok(())
         })?;
-        update("--args 'echo on time'")?;
+        update("--args 'busybox echo on time'")?;
         Fix::new("job-overdue", commands::stop_job("dump")).run(h1, h1)?;
         eventually("a later run succeeds", || {
             let result = h1.ctl("job ls --format {{.LastResult}}")?.ok()?;

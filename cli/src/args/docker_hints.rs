@@ -28,7 +28,8 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["job"], &["logs", "ps", "rm"], "a job is a service: use `swarmctl service logs`, `service ps` or `service rm`"),
     (TOP_OR_SERVICE, &["start"], "to start a stopped service, use `swarmctl service scale SERVICE=NUMBER`"),
     (TOP_OR_SERVICE, &["stop", "kill"], "to stop a service, use `swarmctl service scale SERVICE=0`"),
-    (&["service", "stack"], &["exec", "attach"], "use `swarmctl service exec SERVICE -- CMD`"),
+    (&["service", "stack"], &["attach"], EXEC),
+    (&["stack"], &["exec"], EXEC),
     (&["service"], &["create"], "use `swarmctl stack deploy`, or `docker -H unix:///run/swarmd/docker.sock service create`"),
     (&["service"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock service inspect`"),
     (&["secret"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock secret inspect`"),
@@ -49,7 +50,8 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["ls", "list"], "use `swarmctl service ls`, `stack ls`, `node ls` or `network ls`"),
     (TOP, &["inspect"], "use `swarmctl node inspect`, `network inspect` or `service ps`"),
     (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
-    (TOP, &["container", "cp", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
+    (TOP, &["cp"], "use `docker -H unix:///run/swarmd/docker.sock cp` on a manager"),
+    (TOP, &["container", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
     (TOP, &["image", "images", "pull", "build"], "use `docker` to manage images; nodes pull a service's image when they need it"),
     (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
@@ -58,6 +60,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
     (&["", "stack", "service", "job", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];
+const EXEC: &str = "use `swarmctl service exec SERVICE -- CMD`";
 const DEPLOY: &str = "use `swarmctl stack deploy -c FILE STACK`";
 
 const RUN: &[&str] = &["run"];

@@ -23,7 +23,7 @@ const TOPICS: [(&str, &str, &[&str]); 7] = [
     (
         "Services",
         "[Services](../concepts/services.md), [Stack files](stack-files.md)",
-        &["stack", "service", "secret", "config", "volume"],
+        &["stack", "service", "job", "secret", "config", "volume"],
     ),
     (
         "Sandboxes",

@@ -160,7 +160,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (16, 21, 43));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (18, 23, 48));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
@@ -186,6 +186,8 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     assert_eq!(asks(question::Kind::ReadLog(v1::ReadLog::default())), trace, "viewers read no logs");
     let roles = CallerRole::ALL.map(permits_role);
     assert_eq!(roles, [true, true, false, false, false, false, true]);
+    let deployer = CallerRole::User(UserRole::Deployer);
+    assert!(!permits_role(deployer) && !permits(Method::AskNode, deployer));
 }
 
 #[test]

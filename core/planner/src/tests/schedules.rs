@@ -146,7 +146,10 @@ fn run_that_times_out_has_exited_before_the_next_one_starts() {
     let mut cluster = Cluster::with_job(ONCE, "@hourly");
     cluster.update(1, |spec| spec.schedule.as_mut().unwrap().timeout_ms = Some(HOUR_MS));
     cluster.let_pass(HOUR_MS);
+    // The task's `monitor` time is due first.
+    cluster.let_pass(HOUR_MS / 2);
     cluster.now_ms = cluster.due_ms.unwrap();
+    assert_eq!((cluster.now_ms - NEW_YEAR_MS) / 1000, 2 * 3600);
     while cluster.lead() {}
     assert_eq!((cluster.run_results(), cluster.live(1).len()), (vec![Some(RunResult::TimedOut), None], 0));
     cluster.let_pass(0);
