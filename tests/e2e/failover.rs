@@ -170,9 +170,13 @@ fn unreachable_follower_is_shown_and_the_others_write() {
         println!("cut off until Unreachable: {took:?}");
         for host in [h1, w.host(2)] {
             create_network(host, &format!("by_{}", host.name))?;
-            let rows = host.nodes()?;
-            let rest = rows.iter().filter(|n| n.hostname != "h3");
-            ensure!(rest.clone().all(|n| n.status == "Ready" && n.manager != "Unreachable"), "{rows:?}");
+            // The worker may have had its session with h3.
+            eventually("the other nodes are ready", || {
+                let rows = host.nodes()?;
+                let mut rest = rows.iter().filter(|n| n.hostname != "h3");
+                ensure!(rest.all(|n| n.status == "Ready" && n.manager != "Unreachable"), "{rows:?}");
+                Ok(())
+            })?;
         }
         w.host(4).run("a", "--network by_h1")?;
         filter.unblock(cut)?;
