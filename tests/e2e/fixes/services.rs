@@ -23,7 +23,11 @@ fn services_that_do_not_run_are_named_and_repaired() {
         let found = Fix::new("service-fails", commands::show_service_logs("app")).run(h1, h1)?;
         ensure!(text(&found, "What").ends_with("on h1: non-zero exit (3)."), "{found:#}");
         ensure!(text(&found, "Details") == "no licence", "{found:#}");
-        ensure!(h1.ctl("service logs app")?.ok()?.contains("app.1@h1 | no licence"));
+        eventually("the current attempt has written its log", || {
+            let log = h1.ctl("service logs app")?.ok()?;
+            ensure!(log.contains("app.1@h1 | no licence"), "{log}");
+            Ok(())
+        })?;
         Fix::new("service-fails", commands::roll_service_back("app")).clears_finding(h1, h1)?;
 
         h1.ctl("node update --availability drain h1")?.ok()?;
