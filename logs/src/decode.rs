@@ -27,7 +27,7 @@ pub struct Decoder {
     has_details: bool,
     is_terminal: Option<bool>,
     unread: Vec<u8>,
-    /// Of stdout and stderr: the time and the parts so far of a long line.
+    /// The time and the received parts of an incomplete line, for stdout and for stderr.
     unfinished: [(Timestamp, Vec<u8>); 2],
     output: NewLines,
 }

@@ -105,7 +105,7 @@ fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
     })
 }
 
-/// What a drain would do to a task. Free resources and ports are left out, because the moving tasks compete for them.
+/// Describes a drain's effect on a task. It ignores free resources and ports, because the moving tasks compete for them.
 fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
     let spec = &service.spec;
     let is_alternative = |node: &Node| {

@@ -22,7 +22,7 @@ pub struct RemoteContainer {
 
 pub struct TaskContainer {
     pub task: String,
-    /// Its ID or name. The node checks that the task has it.
+    /// The container's ID or name. The node checks that it belongs to the task.
     pub container: String,
 }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 pub const BLOCK: usize = 512;
 /// Also limits the depth of a tree, and so the number of open directories.
 pub const MAX_PATH_BYTES: usize = 16 * 1024;
-/// Of one sparse file.
+/// The maximum number of data regions in one sparse file.
 pub const MAX_EXTENTS: usize = 1 << 20;
 
 pub type Xattrs = BTreeMap<OsString, Vec<u8>>;

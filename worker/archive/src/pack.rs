@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// What happens if the tree changes while it is read.
+/// Selects how `pack` treats files that change while it reads them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Changes {
     /// The archive then lacks its end marker.

@@ -117,7 +117,7 @@ fn make_directories(base: &File, path: &Path) -> io::Result<File> {
     })
 }
 
-/// Of two entries with the same path, the later one counts.
+/// A later entry replaces an earlier one with the same path.
 fn replace<T>(parent: &File, name: &OsStr, create: impl Fn() -> Result<T, Errno>) -> io::Result<T> {
     Ok(match create() {
         Err(Errno::EXIST) => unlinkat(parent, name, AtFlags::empty()).and_then(|()| create())?,

@@ -174,7 +174,7 @@ fn only_the_last_run_of_a_job_needs_its_image() {
 }
 
 #[test]
-fn image_whose_tags_have_moved_on_is_referenced_by_the_digests_of_own_pulls() {
+fn untagged_image_is_referenced_by_the_digests_of_own_pulls() {
     let record = PulledImages::parse("a:1 old\nb:1 old\na:1 new\nb:1 new\n", 0).unwrap();
     let digests = ["a@sha256:d", "b@sha256:d", "of-a-user@sha256:d"].map(String::from).into();
     let old = LocalImage { id: "old".into(), digests, ..LocalImage::default() };

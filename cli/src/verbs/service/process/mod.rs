@@ -99,7 +99,7 @@ async fn print_output(mut rx: StreamReceiver) -> Result<(), CliError> {
             }
         }
     };
-    // What has arrived is written even if the stream then fails.
+    // Received output is written even if the stream then fails.
     let ((), exit_code) = tokio::try_join!(written, async { Ok(receive.await) }).map_err(failed)?;
     match exit_code? {
         0 => Ok(()),

@@ -20,7 +20,7 @@ use swarm_proto::v1::{self, volume_request::Action};
 use swarm_state::{Command, Refusal, State};
 use tonic::Status;
 
-/// What all actions of a `VolumeRequest` have in common.
+/// The arguments that all actions of a `VolumeRequest` share.
 #[derive(Clone, Copy)]
 struct VolumeCall<'a> {
     ctx: &'a ManagerContext,
