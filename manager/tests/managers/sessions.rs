@@ -309,6 +309,30 @@ async fn node_that_left_has_no_endpoints_and_no_permissions() {
     dispatcher.leave(v1::LeaveClusterRequest::default()).await.expect("a node may leave twice");
 }
 
+/// The removal is committed shortly before or after the registration, depending on the delay.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_removed_while_it_registers_keeps_no_session() {
+    let host = Host::first().await;
+    host.create_network("web").await.unwrap();
+    let mut control = host.control().await;
+    for delay_ms in 0..30 {
+        let worker = WorkerHost::joined(&host, &format!("w{delay_ms}")).await;
+        // The manager releases this endpoint between the registration and the start of the session.
+        worker.attach(&host, "web", "a").await.unwrap();
+        let removal = async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            let reference = worker.hostname.clone();
+            control.remove_node(v1::RemoveNodeRequest { reference, force: true, ..Default::default() }).await
+        };
+        let (opened, removed) = tokio::join!(Session::open(&worker, &host, &[]), removal);
+        removed.unwrap();
+        if let Ok(session) = opened {
+            let end = timeout(Duration::from_secs(10), session.end()).await;
+            assert_eq!(end.expect("the session of a removed node must end").code(), Code::PermissionDenied);
+        }
+    }
+}
+
 /// A copy of a node's files has its certificate but does not know its session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_holder_of_the_session_may_leave() {

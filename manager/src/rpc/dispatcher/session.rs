@@ -128,6 +128,11 @@ impl LiveSession {
             tasks: Reports::default(),
             engine: Reports::default(),
         };
+        // The session is not told of a change between the registration and the opening of its queue, such as the node's removal.
+        if let Some(status) = live.follow_record().and_then(|end| end.status()) {
+            live.ctx.replica.sessions().close(live.registration.node, &live.outbox);
+            return Err(status);
+        }
         live.send_now(v1::ManagerMessage { message: Some(Message::Welcome(welcome)) })?;
         let first = live.encode(first);
         live.send_now(first)?;
@@ -195,11 +200,8 @@ impl LiveSession {
                     return SessionEnd::Silent;
                 },
                 ended = outbox.ended() => return SessionEnd::ByManager(ended),
-                () = outbox.node_changed() => match self.validity() {
-                    SessionValidity::Valid => {}
-                    SessionValidity::RegisterAgain => self.register_again(),
-                    SessionValidity::Superseded => return SessionEnd::ByManager(EndReason::Replaced),
-                    SessionValidity::NodeGone => return SessionEnd::NodeGone,
+                () = outbox.node_changed() => if let Some(end) = self.follow_record() {
+                    return end;
                 },
                 () = outbox.wait_for_messages(), if !may_have_messages => may_have_messages = true,
                 slot = out.reserve(), if may_have_messages => match (slot, self.next_message()) {
@@ -334,6 +336,19 @@ impl LiveSession {
         }
         let next = self.ctx.replica.next_assignment(self.registration.node, &self.outbox);
         next.map(|assignment| self.encode(assignment))
+    }
+
+    /// Compares the session with the node's record. Registers the node again if needed, and returns why the session must end, if it must.
+    fn follow_record(&mut self) -> Option<SessionEnd> {
+        match self.validity() {
+            SessionValidity::Valid => None,
+            SessionValidity::RegisterAgain => {
+                self.register_again();
+                None
+            }
+            SessionValidity::Superseded => Some(SessionEnd::ByManager(EndReason::Replaced)),
+            SessionValidity::NodeGone => Some(SessionEnd::NodeGone),
+        }
     }
 
     fn validity(&self) -> SessionValidity {
