@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use swarm_model::{AssignedTask, ServiceId};
-use swarm_spec::image;
+use swarm_spec::{TaskTemplate, image};
 
 /// Forgetting a forced update costs only a longer wait for a registry that is down.
 const MAX_FORCED_UPDATES: usize = 256;
@@ -166,6 +166,20 @@ impl PulledImages {
         if self.forced_updates.len() > MAX_FORCED_UPDATES {
             self.forced_updates.pop_front();
         }
+    }
+
+    /// Forgets the forced updates that no wanted task has. A rollback restores the earlier counter, so the next forced update repeats the
+    /// counter of the one that was rolled back.
+    pub fn forget_ended_updates<'a>(&mut self, on_node: impl Iterator<Item = &'a AssignedTask> + Clone) {
+        self.forced_updates.retain(|update| {
+            let mut tasks = on_node.clone().filter(|task| task.wanted && task.service == update.service);
+            // A locked manager lacks the specs of its tasks.
+            tasks.any(|task| {
+                TaskTemplate::parse(&task.template)
+                    .ok()
+                    .is_none_or(|template| template.force_update == update.counter)
+            })
+        });
     }
 
     /// True if the node should ask the registry for a newer image of this name.

@@ -57,6 +57,7 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
         if !host.cluster.assignments.is_from_manager() {
             continue;
         }
+        host.cluster.assignments.read(|assigned| host.task_board.images.note_tasks(assigned.tasks.values()));
         if cleaned_up_for.as_ref() != Some(&ids) {
             let removed = remove_surplus(&host, &docker, &ids).await;
             cleaned_up_for = removed.is_ok().then_some(ids);

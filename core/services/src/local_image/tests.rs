@@ -158,6 +158,21 @@ fn each_forced_update_waits_for_the_registry_once_also_across_restarts() {
 }
 
 #[test]
+fn forced_update_after_a_rollback_asks_the_registry_again() {
+    let stable = crate::testing::task("{}");
+    let forced = crate::testing::task(r#"{ "ForceUpdate": 1 }"#);
+    let update = ForcedUpdate { service: forced.service, counter: 1, image: APP.into() };
+    let mut pulled = pulled(APP);
+    pulled.note_forced_update(update.clone());
+    pulled.forget_ended_updates([&stable, &forced].into_iter());
+    assert_eq!(pulled.image_use(&update, true), ImageUse::NewTask);
+
+    let rolled_back = AssignedTask { wanted: false, ..forced };
+    pulled.forget_ended_updates([&stable, &rolled_back].into_iter());
+    assert_eq!(pulled.image_use(&update, true), ImageUse::ForcedUpdate);
+}
+
+#[test]
 fn only_the_last_run_of_a_job_needs_its_image() {
     let run = |state, since_ms| AssignedTask {
         status: TaskStatus { state, since_ms, ..TaskStatus::default() },

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{RegistryLogin, ServiceId};
+use swarm_model::{AssignedTask, RegistryLogin, ServiceId};
 use swarm_services::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, canonical_image};
 
 /// How long a check for a newer version of an image is valid.
@@ -85,6 +85,11 @@ impl Images {
             disk: Disk::default(),
             removal: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Call this with all tasks of the node whenever they have changed.
+    pub(crate) fn note_tasks<'a>(&self, on_node: impl Iterator<Item = &'a AssignedTask> + Clone) {
+        self.record.change_in_memory(|pulled| pulled.forget_ended_updates(on_node));
     }
 
     /// Pulls the image if it is missing, or if a newer version may exist. Returns a warning if the task gets a copy that may be outdated.
