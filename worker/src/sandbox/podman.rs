@@ -76,8 +76,12 @@ impl Takeover {
         }
         let mut redirects = Vec::new();
         for server in &servers {
-            redirects
-                .push((SocketAddr::new(*server, AardvarkClient::PORT), self.listener_for(*server).await?));
+            match self.listener_for(*server).await {
+                Ok(listener) => redirects.push((SocketAddr::new(*server, AardvarkClient::PORT), listener)),
+                // A container that has disabled IPv6 lacks `::1`, and cannot reach this server either.
+                Err(e) if server.is_ipv6() && e.kind() == io::ErrorKind::AddrNotAvailable => {}
+                Err(e) => return Err(e),
+            }
         }
         // `podman network reload` attaches the namespace again at once, so the table of the previous sandbox may still exist.
         let table = format!("swarmd_podman_{}", self.id.short());
