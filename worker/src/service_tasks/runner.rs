@@ -27,6 +27,8 @@ const RETRY: Duration = Duration::from_secs(1);
 const PROGRESS: Duration = Duration::from_secs(60);
 /// After a container has failed, reading its output stops at this many bytes.
 const MAX_OUTPUT: usize = 64 * 1024;
+/// The restart waits for that output, and the engine has no limit for a log driver that hangs.
+const OUTPUT_DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) struct Runner {
     pub(super) host: Arc<WorkerContext>,
@@ -196,8 +198,9 @@ impl Runner {
         }
         if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
             // If the output cannot be read, the failure is reported without it.
-            found.output =
-                read_output_tail(&self.docker, &found.id, details.config.tty).await.unwrap_or_default();
+            let reading = read_output_tail(&self.docker, &found.id, details.config.tty);
+            let output = tokio::time::timeout(OUTPUT_DEADLINE, reading).await;
+            found.output = output.ok().and_then(Result::ok).unwrap_or_default();
         }
         Ok(Some(found))
     }
