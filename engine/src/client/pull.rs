@@ -105,9 +105,9 @@ impl Stage {
     }
 }
 
-/// The last line about each layer, by the layer's ID.
+/// The last line about each layer and the layer's stage, by the layer's ID.
 #[derive(Default)]
-struct Progress(BTreeMap<String, Line>);
+struct Progress(BTreeMap<String, (Line, Stage)>);
 
 #[derive(Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -144,13 +144,22 @@ impl Progress {
         if line.id.is_empty() || line.status.starts_with("Pulling from") {
             return Ok(true);
         }
-        let is_new = self.0.get(&line.id) != Some(&line);
-        self.0.insert(line.id.clone(), line);
-        Ok(is_new)
+        let previous = self.0.get(&line.id).map(|(previous, _)| previous);
+        if previous == Some(&line) {
+            return Ok(false);
+        }
+        let has_same_status = previous.is_some_and(|previous| previous.status == line.status);
+        let stage = match Stage::of_layer(&line.status) {
+            // The containerd image store reports the bytes of an interrupted pull at once, even while the layer is queued.
+            Stage::Downloading if !has_same_status => Stage::Requested,
+            stage => stage,
+        };
+        self.0.insert(line.id.clone(), (line, stage));
+        Ok(true)
     }
 
     fn stage(&self) -> Stage {
-        self.0.values().map(|line| Stage::of_layer(&line.status)).min().unwrap_or(Stage::Resolving)
+        self.0.values().map(|(_, stage)| *stage).min().unwrap_or(Stage::Resolving)
     }
 }
 
@@ -177,10 +186,21 @@ mod tests {
             for (id, status) in layers.iter().copied().enumerate() {
                 progress.advances(&line(&id.to_string(), "Pulling fs layer", 0)).unwrap();
                 progress.advances(&line(&id.to_string(), status, 0)).unwrap();
+                progress.advances(&line(&id.to_string(), status, 1)).unwrap();
             }
             let minutes = |queues_silently| progress.stage().max_silence(queues_silently).as_secs() / 60;
             assert_eq!([false, true].map(minutes), expected_minutes, "{layers:?}");
         }
+    }
+
+    #[test]
+    fn bytes_of_an_interrupted_pull_do_not_start_the_download() {
+        let mut progress = Progress::default();
+        let stages = [5, 5, 6].map(|bytes| {
+            progress.advances(&line("a", "Downloading", bytes)).unwrap();
+            progress.stage()
+        });
+        assert_eq!(stages, [Stage::Requested, Stage::Requested, Stage::Downloading]);
     }
 
     #[test]
