@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, StreamExt};
 use prost::bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
@@ -87,6 +87,8 @@ impl Stream {
         let failed = |e: std::io::Error| Status::aborted(e.to_string());
         socket.set_nodelay(true).and_then(|()| socket.set_zero_linger()).map_err(failed)?;
         let (reader, mut writer) = socket.split();
+        let all_sent = Notify::new();
+        let send = async { self.tx.copy_from(reader).await.map(|()| all_sent.notify_one()) };
         let receive = async {
             while let Some(data) = self.rx.data().await? {
                 // A peer that has stopped reading may still have sent a response, so this does not end the other direction.
@@ -94,9 +96,15 @@ impl Stream {
                     return Ok(Err(e));
                 }
             }
-            Ok::<_, Status>(writer.shutdown().await)
+            let closed = writer.shutdown().await;
+            // The stream can still fail. The other end then discards its input, so sending does not notice.
+            tokio::select! {
+                biased;
+                () = all_sent.notified() => Ok::<_, Status>(closed),
+                frame = self.rx.next() => Err(frame.err().unwrap_or_else(unexpected_frame)),
+            }
         };
-        let ((), written) = tokio::try_join!(self.tx.copy_from(reader), receive)?;
+        let ((), written) = tokio::try_join!(send, receive)?;
         written.map_err(failed)?;
         #[allow(deprecated, reason = "only a linger time blocks, and this turns lingering off")]
         let restored = socket.set_linger(None);
@@ -253,6 +261,18 @@ mod tests {
             assert_eq!(client.rx.data().await.unwrap().unwrap(), "a");
             assert_eq!(client.rx.data().await.map_err(|status| status.code()), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn failure_after_eof_ends_a_forwarded_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut client, node) = Stream::pair();
+        node.tx.eof().await.unwrap();
+        node.tx.end(Err(Status::aborted("broken pipe"))).await;
+        let carrying = client.carry_tcp(listener.accept().await.unwrap().0);
+        let result = tokio::time::timeout(std::time::Duration::from_secs(10), carrying).await.unwrap();
+        assert_eq!(result.unwrap_err().code(), Code::Aborted);
     }
 
     /// I18
