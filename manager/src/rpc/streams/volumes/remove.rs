@@ -24,10 +24,13 @@ pub(super) async fn remove(
         ctx.linearizer.barrier().await?;
         check()?;
         proceed(stream).await?;
-        call.write(Command::ForgetVolume { name: name.to_owned(), node: Some(node) }).await?;
-        client
-            .message(&v1::ChangedVolume { hostname: ctx.replica.read(|state| state.hostname(node)) })
-            .await?;
+        let hostname = ctx.replica.read(|state| state.hostname(node));
+        let forgotten = call.write(Command::ForgetVolume { name: name.to_owned(), node: Some(node) }).await;
+        forgotten.map_err(|status| {
+            let (code, why) = (status.code(), status.message());
+            Status::new(code, format!("deleted volume {name:?} on {hostname}, but not its record: {why}"))
+        })?;
+        client.message(&v1::ChangedVolume { hostname }).await?;
     }
     Ok(())
 }
