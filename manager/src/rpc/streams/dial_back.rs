@@ -74,10 +74,18 @@ pub fn open_to_node(
             serve(theirs);
             ours
         } else {
-            timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open))).await.map_err(|_| {
+            let dialing = timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open)));
+            let dialed = dialing.await.map_err(|_| {
                 let seconds = OPEN_DEADLINE.as_secs();
                 Status::deadline_exceeded(format!("{host} did not open a stream within {seconds} s"))
-            })??
+            })?;
+            dialed.map_err(|status| match status.code() {
+                // The node is new enough, but an older manager drops the unknown part of a request that it passes on.
+                Code::Unimplemented => Status::unimplemented(format!(
+                    "the manager that {host} is connected to runs an older release; upgrade it"
+                )),
+                _ => status,
+            })?
         };
         stream.hold(counted);
         Ok(stream)
