@@ -132,6 +132,23 @@ fn neither_prefix_nor_label_gives_access_to_another_stack() {
 }
 
 #[test]
+fn new_secret_data_does_not_replace_a_one_off_container() {
+    let mut cluster = TestCluster::new();
+    let origin = swarm_model::OneOff {
+        service_name: cluster.web().spec.name.clone(),
+        service: cluster.web().id,
+        manager: id("h1"),
+    };
+    let mut job = with_secret("shop_key");
+    job["Labels"][swarm_model::ONE_OFF_LABEL] = origin.to_string().into();
+    cluster.admin(create(&service("shop", "run", &job)));
+    let version = |cluster: &TestCluster| cluster.state.service(&id("shop_run")).unwrap().version;
+    let before = version(&cluster);
+    cluster.deployer(update_secret("shop", "shop_key", "second")).unwrap();
+    assert_eq!(version(&cluster), before);
+}
+
+#[test]
 fn deployer_creates_only_plain_overlay_networks() {
     let mut cluster = TestCluster::new();
     let changes: [fn(&mut CreateNetwork); 5] = [

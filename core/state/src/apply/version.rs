@@ -7,8 +7,8 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    EarlierVersion, Revision, RolloutCause, SecretOrConfigId, SecretOrConfigRef, Service, ServiceId,
-    ServiceSpec, ServiceUpdate, UpdatePhase,
+    EarlierVersion, Revision, RolloutCause, STREAMS_LEVEL, SecretOrConfigId, SecretOrConfigRef, Service,
+    ServiceId, ServiceSpec, ServiceUpdate, UpdatePhase, is_one_off,
 };
 
 const IN_PROGRESS: &str = "update in progress";
@@ -219,7 +219,7 @@ pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
     secrets_and_configs::forget_unused_versions(step);
 }
 
-/// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones.
+/// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones and one-off jobs.
 pub fn update_services_using(
     step: &mut Step<'_>,
     file: SecretOrConfigId,
@@ -228,8 +228,12 @@ pub fn update_services_using(
 ) -> Result<(), Refusal> {
     let is_outdated = |used: &SecretOrConfigRef| used.file == file && used.version != version;
     let services = step.state.services().filter(|service| service.spec.files.iter().any(is_outdated));
-    let services: Vec<Service> =
-        services.filter(|service| !deferred.contains(&service.id)).cloned().collect();
+    // A new version would stop the command of `service run`, and nothing would run it again.
+    let has_one_offs = step.state.feature_level() >= STREAMS_LEVEL;
+    let keeps_version = |service: &Service| {
+        deferred.contains(&service.id) || (has_one_offs && is_one_off(&service.spec.labels))
+    };
+    let services: Vec<Service> = services.filter(|service| !keeps_version(service)).cloned().collect();
     for before in services {
         let renew = |used: &SecretOrConfigRef| {
             if used.file == file { SecretOrConfigRef { version, ..used.clone() } } else { used.clone() }
