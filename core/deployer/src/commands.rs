@@ -78,8 +78,10 @@ impl CommandCheck<'_> {
 
     /// A deployer can make its update fail. That must not bring back rights that an admin has just removed from the service.
     fn check_automatic_rollback(&self, service: &Service, next: &ServiceSpec) -> Result<(), Violation> {
+        // An unchanged spec retries a paused rollout and keeps `previous`, even if the service has become stable since the pause.
+        let may_keep_previous = !service.is_good || service.is_paused();
         match &service.previous {
-            Some(stable) if !service.is_good && next.update.on_failure == FailureAction::Rollback => {
+            Some(stable) if may_keep_previous && next.update.on_failure == FailureAction::Rollback => {
                 allow_list::check_service(self.state, self.grants, &stable.spec)
                     .map_err(|cause| Violation::RollbackTarget(Box::new(cause)))
             }

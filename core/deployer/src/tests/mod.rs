@@ -199,6 +199,26 @@ fn service_with_rights_from_an_admin_is_read_only() {
 }
 
 #[test]
+fn retry_of_a_paused_rollout_cannot_restore_rights_from_an_admin() {
+    let mut cluster = TestCluster::new();
+    let with_rollback = json!({ "UpdateConfig": { "FailureAction": "rollback" } });
+    for changes in [&with_rollback, &with_bind_mount()] {
+        cluster.admin(cluster.update_web(changes));
+        cluster.mark_web_stable();
+    }
+    cluster.admin(change("shop_web", ServiceChange::Back));
+    cluster.admin(Command::JudgeVersion(swarm_state::JudgeVersion {
+        service: cluster.web().id,
+        version: cluster.web().version,
+        verdict: swarm_state::Verdict::Pause("a task failed".into()),
+        cause: None,
+        if_revision: None,
+    }));
+    cluster.mark_web_stable();
+    cluster.assert_denied(cluster.update_web(&with_rollback), "could roll back");
+}
+
+#[test]
 fn change_between_check_and_apply_voids_the_check() {
     let mut cluster = TestCluster::new();
     let check = |cluster: &TestCluster| {
