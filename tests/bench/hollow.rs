@@ -9,8 +9,9 @@ use crate::stats::{Sample, short};
 use crate::{cpu, interrupt, memory};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
+use swarm_tests::Host;
 use swarm_tests::hollow::{Fleet, allow_sessions};
-use swarm_tests::{Host, within};
+use swarm_tests::poll::as_soon_as;
 
 /// The managers are nodes too.
 const MAX_WORKERS: usize = 10_000 - HOSTS;
@@ -170,7 +171,7 @@ fn failover(rig: &Rig, fleet: &Fleet, workers: usize) -> Result<Vec<Row>> {
     let begun = Instant::now();
     lost.start()?;
     let client = Client::of(lost)?;
-    within(LIMIT, "the restarted manager accepts a write", || client.create_network(&new_name()))?;
+    as_soon_as(LIMIT, "the restarted manager accepts a write", || client.create_network(&new_name()))?;
     let restarted = begun.elapsed();
     let outage_ms = outage.as_secs_f64() * 1e3;
     let peaks: Vec<String> = peaks.into_iter().map(short).collect();

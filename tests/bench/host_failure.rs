@@ -7,6 +7,7 @@ use crate::stats::Sample;
 use anyhow::{Result, bail, ensure};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+use swarm_tests::poll::as_soon_as;
 use swarm_tests::service::{Call, Service, tally};
 use swarm_tests::within;
 
@@ -41,7 +42,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         })?;
         let cut = Instant::now();
         goes.sh("ip link set eth0 down")?.ok()?;
-        let (begun, _) = within(Duration::from_secs(30), "no new connection goes to the lost host", || {
+        let begun = as_soon_as(Duration::from_secs(30), "no new connection goes to the lost host", || {
             let begun = Instant::now();
             (0..CALLS).try_for_each(|_| Call::begin_within(&wire, to, ANSWER).map(drop))?;
             Ok(begun)

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 /// The time limit for most conditions. It allows for a busy machine with two cores and debug builds.
 pub const DEFAULT_LIMIT: Duration = Duration::from_secs(20);
-const POLL_EVERY: Duration = Duration::from_millis(20);
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(300);
 
 /// Sleeps between two polls of a condition.
 #[allow(
@@ -17,7 +18,23 @@ pub fn pause(time: Duration) {
 }
 
 /// Polls until `look` succeeds, and returns how long that took. After `limit` it fails with the last error.
-pub fn within<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Result<T>) -> Result<(T, Duration)> {
+///
+/// The pauses grow with the wait, because most polls start processes, which take CPU time from the daemons.
+pub fn within<T>(limit: Duration, what: &str, look: impl FnMut() -> Result<T>) -> Result<(T, Duration)> {
+    poll(limit, MAX_PAUSE, what, look)
+}
+
+/// Like `within`, but the pauses stay short. For measurements.
+pub fn as_soon_as<T>(limit: Duration, what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+    poll(limit, MIN_PAUSE, what, look).map(|(found, _)| found)
+}
+
+fn poll<T>(
+    limit: Duration,
+    max_pause: Duration,
+    what: &str,
+    mut look: impl FnMut() -> Result<T>,
+) -> Result<(T, Duration)> {
     let begun = Instant::now();
     loop {
         match look() {
@@ -25,7 +42,7 @@ pub fn within<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Result<T
             Err(reason) if begun.elapsed() > limit => {
                 return Err(anyhow!("{what}: not within {limit:?}; the last attempt said: {reason:#}"));
             }
-            Err(_) => pause(POLL_EVERY),
+            Err(_) => pause((begun.elapsed() / 5).clamp(MIN_PAUSE, max_pause)),
         }
     }
 }

@@ -5,19 +5,15 @@ use crate::boot::System;
 use crate::host::Host;
 pub use crate::host::OUTSIDE;
 use crate::run::MARK;
+use crate::slots::{ALL_SLOTS, Slot};
 use crate::space::Space;
 use crate::within;
 use anyhow::{Context, Result, bail, ensure};
-use parking_lot::{Condvar, Mutex};
 use std::fs;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Worlds that may run at the same time. Each has several daemons, and the machine may have only two cores.
-const WORLDS_AT_ONCE: usize = 3;
-/// The number of slots in use, and the signal that some were freed.
-static WORLDS: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// A second address for servers outside.
@@ -65,7 +61,7 @@ impl Setup {
 
     /// Runs no other world at the same time. For measurements.
     pub fn alone(self) -> Self {
-        Self { slots: WORLDS_AT_ONCE, ..self }
+        Self { slots: ALL_SLOTS, ..self }
     }
 
     /// Takes no slot, so that the world can run beside one that was made with [`Self::alone`].
@@ -242,26 +238,4 @@ fn processes_with(mark: &str) -> Result<Vec<String>> {
         }
     }
     Ok(found)
-}
-
-/// A share of the worlds that may run at the same time.
-struct Slot(usize);
-
-impl Slot {
-    fn take(share: usize) -> Self {
-        let (used, freed) = (&WORLDS.0, &WORLDS.1);
-        let mut used = used.lock();
-        while *used + share > WORLDS_AT_ONCE {
-            freed.wait(&mut used);
-        }
-        *used += share;
-        Self(share)
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        *WORLDS.0.lock() -= self.0;
-        WORLDS.1.notify_all();
-    }
 }

@@ -5,7 +5,7 @@ mod session;
 mod worker;
 
 use crate::host::Host;
-use crate::poll::within;
+use crate::poll::{as_soon_as, within};
 use crate::space::Space;
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -145,11 +145,10 @@ impl Fleet {
     /// Waits until every worker has a session and an assignment.
     pub fn wait_until_connected(&self, limit: Duration) -> Result<()> {
         let all = self.workers.len();
-        within(limit, "all workers have a session", || {
+        as_soon_as(limit, "all workers have a session", || {
             ensure!(self.connected() == all, "{} of {all}", self.connected());
             Ok(())
         })
-        .map(drop)
     }
 
     /// Fails if a worker received an assignment that did not continue the one before (I8).
