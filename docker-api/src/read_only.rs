@@ -9,6 +9,7 @@ use crate::catalog::Catalog;
 use crate::engine::{EngineFacts, HostEngine};
 use crate::error::ApiError;
 use crate::handlers::Api;
+use crate::request::discard_body;
 use crate::response::{self, ApiResponse};
 use crate::route::{Call, Route, route};
 use hyper::body::Incoming;
@@ -77,10 +78,13 @@ async fn respond(api: Arc<Api>, request: Request<Incoming>, arrival: &Arrival) -
             | Call::ListNetworks
             | Call::InspectNetwork(_),
         ) => return api.answer(request, arrival).await,
-        _ => response::error(&ApiError::new(
-            StatusCode::FORBIDDEN,
-            "this socket only lists services, tasks, nodes and networks (label swarm.socket=read)",
-        )),
+        _ => {
+            discard_body(request).await;
+            response::error(&ApiError::new(
+                StatusCode::FORBIDDEN,
+                "this socket only lists services, tasks, nodes and networks (label swarm.socket=read)",
+            ))
+        }
     };
     response::with_server(response, &EngineFacts::default())
 }

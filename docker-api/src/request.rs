@@ -57,6 +57,13 @@ impl ApiRequest {
     }
 }
 
+/// Call this before rejecting a request unread. A client that is still writing its body would report a broken pipe instead of the response.
+pub async fn discard_body(request: Request<Incoming>) {
+    const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+    let mut body = request.into_body();
+    let _ = tokio::time::timeout(MAX_WAIT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
+}
+
 async fn read_body(mut body: Incoming, arrival: &Arrival) -> Result<Bytes, ApiError> {
     let (mut kept, mut length) = (Vec::new(), 0);
     while length <= MAX_DISCARDED

@@ -97,6 +97,10 @@ fn read_only_socket_on_a_worker_lists_without_environment_values() {
             let error = docker(worker, &format!("{words} 2>&1 || true"))?.ok()?;
             ensure!(error.contains("this socket only lists"), "{words}: {error}");
         }
+        // The body is larger than the socket's buffer, so the client is still writing when the request is rejected.
+        let large = "head -c 400000 /dev/zero | docker config create large - 2>&1 || true";
+        let error = docker(worker, &format!("--version; {large}"))?.ok()?;
+        ensure!(error.contains("this socket only lists"), "{error}");
         let error = docker(manager, "service ls 2>&1 || true")?.ok()?;
         ensure!(error.contains("no task on this node"), "{error}");
         Ok(())

@@ -15,7 +15,7 @@ use crate::arrivals::Arrival;
 use crate::calls::Calls;
 use crate::engine::HostEngine;
 use crate::error::ApiError;
-use crate::request::ApiRequest;
+use crate::request::{ApiRequest, discard_body};
 use crate::response::{self, ApiResponse};
 use crate::route::{Call, Route, route};
 use hyper::body::Incoming;
@@ -37,20 +37,27 @@ impl Api {
         let checked = facts.offer.check(crate::version::split(path).0);
         let call = route(request.method().as_str(), path);
         let result = match (checked, call) {
-            (Err(error), _) => Err(error),
+            (Err(error), _) => {
+                discard_body(request).await;
+                Err(error)
+            }
             (Ok(()), Route::Ours(call)) => match ApiRequest::read(request, arrival, facts.offer).await {
                 Ok(api_request) => self.call(call, api_request).await,
                 Err(error) => Err(error),
             },
             // The next two arms get only requests that `connection.rs` did not relay: the caller is not root, or no engine was reached.
             (Ok(()), Route::Plugin) => {
+                discard_body(request).await;
                 Err(ApiError::new(StatusCode::FORBIDDEN, "only root may call swarmd's network plugin"))
             }
-            (Ok(()), Route::Engine) => match self.engine.connect().await {
+            (Ok(()), Route::Engine) => {
+                discard_body(request).await;
                 // Connecting again gives the reason. If it succeeds now, the engine has just started.
-                Err(reason) => Err(reason),
-                Ok(_) => Err(ApiError::unavailable("the Docker engine is starting; try again")),
-            },
+                self.engine
+                    .connect()
+                    .await
+                    .and(Err(ApiError::unavailable("the Docker engine is starting; try again")))
+            }
         };
         let response = result.unwrap_or_else(|error| response::error(&error));
         response::with_server(response, &facts)
