@@ -37,7 +37,9 @@ impl LogReader {
     /// Sends `request` to each node that has one of the cluster's tasks, once for each service.
     pub async fn open(cluster: Arc<dyn LogCluster>, request: v1::ServiceLogs) -> Result<Self, Status> {
         let follow = request.options.is_some_and(|options| options.follow);
-        let mut lister = Lister { cluster: cluster.clone(), follow, hostnames: BTreeMap::new() };
+        let (is_single_task, hostnames) = (!request.task.is_empty(), BTreeMap::new());
+        let mut lister =
+            Lister { cluster: cluster.clone(), follow, is_single_task, has_ended: false, hostnames };
         let placement = lister.list().await?;
         let (update_sender, updates) = mpsc::channel(1);
         let lister = follow.then(|| AbortOnDropHandle::new(tokio::spawn(lister.run(update_sender.clone()))));
@@ -98,13 +100,16 @@ impl LogReader {
 struct Lister {
     cluster: Arc<dyn LogCluster>,
     follow: bool,
+    is_single_task: bool,
+    /// That single task has ended, so its log is complete.
+    has_ended: bool,
     hostnames: BTreeMap<String, String>,
 }
 
 impl Lister {
     async fn run(mut self, updates: mpsc::Sender<Result<Placement, Status>>) {
         let mut pause = LIST_INTERVAL;
-        loop {
+        while !self.has_ended {
             tokio::time::sleep(pause).await;
             let begun = Instant::now();
             let listed = self.list().await;
@@ -117,10 +122,12 @@ impl Lister {
                 update => drop(updates.send(update).await),
             }
         }
+        let _ = updates.send(Err(Status::not_found("the task has ended"))).await;
     }
 
     async fn list(&mut self) -> Result<Placement, Status> {
         let mut tasks = with_deadline(self.cluster.tasks()).await?;
+        let has_ended = self.is_single_task && tasks.iter().all(is_final);
         tasks.retain(|task| !task.node.is_empty() && (has_started(task) || (self.follow && task.wanted)));
         if tasks.iter().any(|task| !self.hostnames.contains_key(&task.node)) {
             let nodes = with_deadline(self.cluster.nodes()).await?;
@@ -144,8 +151,14 @@ impl Lister {
             on_node.earlier.extend(is_earlier.then(|| task.id.clone()));
             on_node.tasks.push(task.clone());
         }
+        self.has_ended = has_ended;
         Ok(placement)
     }
+}
+
+fn is_final(task: &v1::Task) -> bool {
+    let state = task.status.as_ref().map(v1::TaskStatus::state);
+    matches!(state, Some(TaskState::Complete | TaskState::Failed | TaskState::Shutdown))
 }
 
 fn has_started(task: &v1::Task) -> bool {

@@ -27,19 +27,19 @@ pub(super) async fn serve(
     let options = request.options.unwrap_or_default();
     let (tx, opened_ns) = (&stream.tx, now_ns());
     let mut logs = NodeLogs { host, tx, request, options, opened_ns, opened: None, merge: Merge::default() };
-    let mut has_tasks = logs.open_new().await?;
+    let mut expects_more = logs.open_new().await?;
     // Later containers are read from their beginning.
     logs.options.tail = None;
     let mut scans = interval(SCAN_INTERVAL);
     scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while (options.follow && has_tasks) || !logs.merge.is_drained() {
+    while (options.follow && expects_more) || !logs.merge.is_drained() {
         tokio::select! {
             batch = logs.merge.next(), if !logs.merge.is_drained() => {
                 if let Some(batch) = batch {
                     tx.message(&v1::LogMessage { kind: Some(Kind::Batch(batch)) }).await?;
                 }
             }
-            _ = scans.tick(), if options.follow => has_tasks = logs.open_new().await?,
+            _ = scans.tick(), if options.follow => expects_more = logs.open_new().await?,
         }
     }
     Ok(v1::StreamEnd::default())
@@ -57,15 +57,15 @@ struct NodeLogs<'a> {
 }
 
 impl NodeLogs<'_> {
-    /// Returns whether the service has tasks on this node.
+    /// Returns whether more containers may follow.
     async fn open_new(&mut self) -> Result<bool, Status> {
         let (request, mut found) = (&self.request, BTreeSet::new());
-        let slots: BTreeMap<TaskId, u32> = self.host.cluster.assignments.read(|assigned| {
+        let (slots, has_ended) = self.host.cluster.assignments.read(|assigned| {
             let of_service = assigned.tasks.values().filter(|task| task.service.as_str() == request.service);
-            of_service
-                .filter(|task| [0, task.slot].contains(&request.slot))
-                .map(|task| (task.id, task.slot))
-                .collect()
+            let tasks = of_service.filter(|task| [0, task.slot].contains(&request.slot));
+            let slots: BTreeMap<TaskId, u32> = tasks.clone().map(|task| (task.id, task.slot)).collect();
+            let mut unfinished = tasks.filter(|task| !task.status.state.is_final());
+            (slots, !request.task.is_empty() && !unfinished.any(|task| task.id.as_str() == request.task))
         });
         for (container, task, role) in
             self.host.task_board.containers.of_tasks(|task| slots.contains_key(&task))
@@ -96,6 +96,6 @@ impl NodeLogs<'_> {
             self.tx.message(&v1::LogMessage { kind: Some(Kind::Containers(containers)) }).await?;
             self.opened = Some(found);
         }
-        Ok(!slots.is_empty())
+        Ok(!slots.is_empty() && !has_ended)
     }
 }
