@@ -54,8 +54,9 @@ fn logs_of_another_node_are_whole_and_survive_restarts() {
         let log = h1.ctl("service logs app.1")?.ok()?;
         ensure!(log.lines().map(|line| line.contains("(earlier ")).eq([true, true, false]), "{log}");
 
-        let follow =
-            format!("task=$(docker service ps -q app); docker service logs -f --raw $task >{file}.task");
+        let follow = format!(
+            "task=$(docker service ps -q -f desired-state=running app); docker service logs -f --raw $task >{file}.task"
+        );
         swarm(h1, &format!("({follow}; echo exit $? >>{file}.task) >/dev/null 2>&1 &"))?.ok()?;
         wait_for_output(h1, &format!("tail -n 1 {file}.task"), "begun")?;
         swarm(h1, "docker service update -d --no-resolve-image --force app")?.ok()?;
