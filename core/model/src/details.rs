@@ -123,6 +123,7 @@ mod tests {
             ended_ms: None,
             cause: None,
             started: None,
+            completed_after: None,
         };
         assert_eq!(paused.split_details(), ("update paused due to a task", "exit (3); its output: s3cret"));
         let unplaced = ServiceUpdate { cause: Some(RolloutCause::NoSuitableNode), ..paused };

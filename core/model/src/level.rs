@@ -36,6 +36,8 @@ pub const VOLUME_MOVES_LEVEL: u32 = 10;
 pub const SCHEDULES_LEVEL: u32 = 10;
 /// The first level at which tasks can be moved to even out a service.
 pub const REBALANCE_LEVEL: u32 = 10;
+/// The first level at which a change of a service is accepted although a rollout has completed since the client read the service.
+pub const COMPLETION_LEVEL: u32 = 10;
 /// The first level with services.
 pub const SERVICES_LEVEL: u32 = 9;
 /// The first level at which endpoints have a readiness, and aliases keep their virtual IPs.

@@ -234,6 +234,9 @@ pub struct ServiceUpdate {
     /// The revision at which it began. Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<Revision>,
+    /// The service's revision just before the rollout completed. Since `COMPLETION_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completed_after: Option<Revision>,
 }
 
 /// A version of a service that is not the current one.
@@ -334,6 +337,13 @@ impl Service {
     /// True if the last rollout has stopped, so that slots keep the version that they have.
     pub fn is_paused(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase.is_paused())
+    }
+
+    /// True if nothing but the completion of a rollout has changed the service since this revision. Every other change replaces a
+    /// completed `update`.
+    pub fn is_unchanged_since(&self, revision: Revision) -> bool {
+        let completed_after = self.update.as_ref().and_then(|update| update.completed_after);
+        self.revision == revision || completed_after == Some(revision)
     }
 
     /// The spec that tasks of a version were made from.

@@ -8,7 +8,7 @@ use crate::size;
 use crate::{JudgeVersion, Refusal, Reply, Verdict};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{RolloutCause, Service, UpdatePhase};
+use swarm_model::{COMPLETION_LEVEL, RolloutCause, Service, UpdatePhase};
 
 pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply, Refusal> {
     let before = existing(step, judge.service)?;
@@ -91,6 +91,9 @@ fn end(
         update.message = message;
         update.ended_ms = Some(step.wall_ms);
         update.cause = step.state.has_slots().then_some(cause);
+        if !phase.is_paused() && step.state.feature_level() >= COMPLETION_LEVEL {
+            update.completed_after = Some(service.revision);
+        }
     }
     service
 }

@@ -15,7 +15,7 @@ const IN_PROGRESS: &str = "update in progress";
 
 pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refusal> {
     let before = existing(step, update.service)?;
-    if let Some(expected) = update.if_revision.filter(|expected| *expected != before.revision) {
+    if let Some(expected) = update.if_revision.filter(|expected| !before.is_unchanged_since(*expected)) {
         let name = before.spec.name.clone();
         return Err(Refusal::ServiceChanged { name, expected, found: before.revision });
     }
@@ -162,7 +162,15 @@ fn choose_version(
 fn new_rollout(step: &Step<'_>, phase: UpdatePhase, message: &str, cause: RolloutCause) -> ServiceUpdate {
     let cause = step.state.has_slots().then_some(cause);
     let started = step.state.has_slots().then_some(step.index);
-    ServiceUpdate { phase, message: message.into(), started_ms: step.wall_ms, ended_ms: None, cause, started }
+    ServiceUpdate {
+        phase,
+        message: message.into(),
+        started_ms: step.wall_ms,
+        ended_ms: None,
+        cause,
+        started,
+        completed_after: None,
+    }
 }
 
 /// The service with the spec of `target` again.

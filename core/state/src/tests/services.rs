@@ -398,6 +398,37 @@ fn a_rollback_after_two_bad_versions_finds_the_stable_one() {
 }
 
 #[test]
+fn only_the_completion_of_a_rollout_keeps_a_read_revision_valid() {
+    let failure = || "a failure".to_string();
+    let results =
+        [(Verdict::Good, true), (Verdict::Pause(failure()), false), (Verdict::RollBack(failure()), false)];
+    for (verdict, stays_valid) in results {
+        let mut log = Log::with_engines();
+        let spec = |text: &str| ServiceSpec { template: text.into(), ..service_spec("web", &[]) };
+        log.ask(service(1, spec("1")));
+        log.ask(change(1, spec("2")));
+        let read = log.state.service(&id(1)).unwrap().clone();
+        log.ask(judge(1, read.version, verdict));
+        assert!(log.state.service(&id(1)).unwrap().revision > read.revision);
+        // Starts no rollout, so it has to invalidate the revision by itself.
+        let scale = Command::UpdateService(Box::new(UpdateService {
+            service: id(1),
+            change: ServiceChange::To(Box::new(ServiceSpec {
+                mode: ServiceMode::Replicated { replicas: 3 },
+                ..spec("2")
+            })),
+            if_revision: Some(read.revision),
+            same_container: Vec::new(),
+            is_redeploy: false,
+        }));
+        if stays_valid {
+            assert!(matches!(log.ask(scale.clone()), Reply::Service { .. }));
+        }
+        assert!(matches!(log.refused(scale), Refusal::ServiceChanged { .. }));
+    }
+}
+
+#[test]
 fn verdicts_about_another_version_are_ignored() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
