@@ -8,6 +8,7 @@ import re
 import sys
 import tempfile
 from collections import defaultdict
+from functools import cache
 from pathlib import Path
 
 # How many places are named for each step of a circle.
@@ -64,13 +65,18 @@ def first_names(code, at):
     return [name.strip().split("::")[0].strip() for name in group.split(",") if name.strip()]
 
 
+@cache
+def inline_modules(code: str) -> list[tuple[str, range]]:
+    """The name and the extent of each `mod name { … }`. Cached, because generated code has thousands of paths."""
+    return [(m[1], range(m.end(), end_of_item(code, m.start()))) for m in INLINE_MODULE.finditer(code)]
+
+
 def module_of(src, file, code, at):
     """The path of the module that contains this place."""
     names = list(file.relative_to(src).with_suffix("").parts)
     if names[-1] in ("mod", "lib", "main"):
         names.pop()
-    inline = (m for m in INLINE_MODULE.finditer(code, 0, at) if end_of_item(code, m.start()) > at)
-    return names + [module[1] for module in inline]
+    return names + [name for name, extent in inline_modules(code) if at in extent]
 
 
 def imports(src):
