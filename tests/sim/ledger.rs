@@ -59,6 +59,7 @@ impl Ledger {
                 | Event::PeerChanged(_)
                 | Event::NetworkCreated(_)
                 | Event::NetworkGrown(_)
+                | Event::NetworkClosingChanged(_)
                 | Event::EndpointNamed { .. }
                 | Event::EndpointReadinessChanged { .. }
                 | Event::PresenceChanged { .. }

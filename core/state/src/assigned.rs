@@ -96,6 +96,7 @@ impl State {
                 | Event::NodeRemoved(_)
                 | Event::NetworkCreated(_)
                 | Event::NetworkGrown(_)
+                | Event::NetworkClosingChanged(_)
                 | Event::NetworkRemoved { was_predefined: false, .. } => {}
                 Event::RoleChanged(node) | Event::TaskChanged { node, .. } => {
                     nodes.insert(*node);
@@ -257,6 +258,7 @@ impl AffectedObjects {
             | Event::NodeRemoved(_)
             | Event::NetworkCreated(_)
             | Event::NetworkGrown(_)
+            | Event::NetworkClosingChanged(_)
             | Event::NetworkRemoved { .. } => {}
             Event::PeerChanged(peer) => {
                 if state.shares_network(node, peer) {

@@ -34,6 +34,8 @@ pub enum Event {
     NetworkCreated(NetworkId),
     /// The network has another subnet.
     NetworkGrown(NetworkId),
+    /// The network is closing, or has been opened again. Its nodes keep it either way.
+    NetworkClosingChanged(NetworkId),
     NetworkRemoved {
         network: NetworkId,
         /// Every node was assigned the network, also those without an endpoint on it.

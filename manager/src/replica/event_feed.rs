@@ -242,6 +242,7 @@ impl KnownObjects {
             | Event::KeyGenerationsChanged
             | Event::VolumesChanged
             | Event::MovePhaseChanged
+            | Event::NetworkClosingChanged(_)
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)
             | Event::RetirementChanged { .. }

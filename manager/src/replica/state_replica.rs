@@ -207,7 +207,13 @@ fn concerns_managers(state: &State, event: &Event) -> bool {
 }
 
 fn concerns_networks(event: &Event) -> bool {
-    matches!(event, Event::NetworkCreated(_) | Event::NetworkGrown(_) | Event::NetworkRemoved { .. })
+    matches!(
+        event,
+        Event::NetworkCreated(_)
+            | Event::NetworkGrown(_)
+            | Event::NetworkClosingChanged(_)
+            | Event::NetworkRemoved { .. }
+    )
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub struct NetworkPlan {
 
 pub fn create(step: &mut Step<'_>, create: &CreateNetwork) -> Result<Reply, Refusal> {
     let Some(cluster) = step.state.tables.cluster.clone() else { return Err(Refusal::NoCluster) };
-    if let Some(reply) = closing_networks::reopen(step.state, create) {
+    if let Some(reply) = closing_networks::reopen(step, create) {
         return reply;
     }
     let plan = plan(step, &cluster.settings, create)?;
@@ -240,7 +240,7 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
     }
     if !users.is_empty() {
         // A network that can be closed counts as removed now, and disappears when its stopping tasks have exited.
-        if closing_networks::close(step.state, id) {
+        if closing_networks::close(step, id) {
             return Ok(Reply::Removed { network: id, name });
         }
         users.sort_by(|left, right| left.endpoint.cmp(&right.endpoint));

@@ -24,6 +24,7 @@ fn stopping() -> Log {
 fn closing() -> Log {
     let mut log = stopping();
     assert_eq!(log.ask(remove_network()), Reply::Removed { network: id(10), name: name("shop_net") });
+    assert_eq!(log.events, [Event::NetworkClosingChanged(id(10))]);
     log
 }
 
@@ -65,6 +66,7 @@ fn same_network_is_reopened_and_another_one_has_to_wait() {
         assert_eq!(log.refused(network(11, other)), Refusal::NetworkClosing(name("shop_net")));
     }
     assert_eq!(log.network(11, same).id, id(10));
+    assert_eq!(log.events, [Event::NetworkClosingChanged(id(10))]);
     log.report(2, 1, TaskState::Shutdown);
     assert!(log.state.open_network(&id(10)).is_some());
 }
