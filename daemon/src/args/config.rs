@@ -5,6 +5,7 @@ use super::{Args, FastPath, LogFormat, Services};
 use anyhow::{Context, bail};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use swarm_manager::Timing;
 use swarm_model::is_dns_name;
 use swarm_worker::{DockerConfig, PLUGIN_SOCKET};
 
@@ -25,6 +26,8 @@ pub struct Config {
     pub docker_api_socket: Option<PathBuf>,
     pub fast_path: FastPath,
     pub services: Services,
+    /// Raft's timeouts, while this node is a manager.
+    pub timing: Timing,
     /// The feature level that this node reports and uses.
     pub features: u32,
 }
@@ -67,6 +70,7 @@ impl Args {
         let engine = docker.as_ref().map(|docker| docker.socket.as_path());
         let docker_api_socket =
             docker_api(self.docker_api_socket.or(file.docker_api_socket), &run_dir, engine)?;
+        let election_timeout = self.election_timeout.or(file.election_timeout).unwrap_or_default();
         Ok(Config {
             state_dir: absolute(self.state_dir.or(file.state_dir), "/var/lib/swarmd")?,
             run_dir,
@@ -79,6 +83,7 @@ impl Args {
             docker_api_socket,
             fast_path: self.fast_path.or(file.fast_path).unwrap_or(FastPath::Auto),
             services: self.services.or(file.services).unwrap_or(Services::Auto),
+            timing: Timing::default().with_election_timeout(election_timeout),
             features: self.feature_level,
         })
     }

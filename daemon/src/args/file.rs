@@ -7,7 +7,7 @@ use std::path::Path;
 use swarm_identity::read_text;
 
 /// The flags that the configuration file may contain, without their dashes.
-pub(super) const KEYS: [&str; 12] = [
+pub(super) const KEYS: [&str; 13] = [
     "state-dir",
     "run-dir",
     "hostname",
@@ -20,6 +20,7 @@ pub(super) const KEYS: [&str; 12] = [
     "docker-api-socket",
     "services",
     "fast-path",
+    "election-timeout",
 ];
 
 /// The keys whose values are paths.

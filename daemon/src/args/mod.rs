@@ -12,8 +12,10 @@ use clap::{Parser, ValueEnum};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 use swarm_identity::typed_path;
-use swarm_model::{FEATURE_LEVEL, FIRST_RELEASED_LEVEL, typed};
+use swarm_manager::Timing;
+use swarm_model::{FEATURE_LEVEL, FIRST_RELEASED_LEVEL, duration, typed};
 use swarm_worker::{FastPathMode, ServicesMode};
 
 /// Container orchestrator that replaces Docker Swarm. Run one daemon on each host.
@@ -64,6 +66,10 @@ pub struct Args {
     /// [default: auto]
     #[arg(long, value_enum, ignore_case = true)]
     fast_path: Option<FastPath>,
+    /// How long a manager waits for the leader before it starts an election, from 250ms to 5s. Raise it on all managers if slow
+    /// links or disks cause elections [default: 250ms]
+    #[arg(long, value_name = "DURATION", value_parser = election_timeout)]
+    election_timeout: Option<Duration>,
     /// Behave like an older release with this feature level, to test a cluster upgrade
     #[arg(long, value_name = "N", hide = true, default_value_t = FEATURE_LEVEL,
           value_parser = clap::value_parser!(u32).range(i64::from(FIRST_RELEASED_LEVEL)..=i64::from(FEATURE_LEVEL)))]
@@ -130,6 +136,17 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
 
 fn trimmed(given: &str) -> Result<String, Infallible> {
     Ok(given.trim().to_owned())
+}
+
+fn election_timeout(given: &str) -> Result<Duration, String> {
+    let allowed = Timing::ELECTION_TIMEOUTS;
+    duration::parse_typed(given).filter(|timeout| allowed.contains(timeout)).ok_or_else(|| {
+        format!(
+            "expected a duration from {:?} to {:?} with its unit, as in 2s",
+            allowed.start(),
+            allowed.end()
+        )
+    })
 }
 
 fn metrics_address(given: &str) -> Result<SocketAddr, String> {

@@ -103,6 +103,9 @@ fn wrong_setting_is_named_with_the_expected_value() {
     for (text, expected) in [
         ("metrics-addr = \":7947\"", "127.0.0.1:7947 for this host only, or 0.0.0.0:7947"),
         ("metrics-addr = 7947", "missing IP address"),
+        ("election-timeout = 2000", "from 250ms to 5s with its unit"),
+        ("election-timeout = \"249ms\"", "from 250ms to 5s"),
+        ("election-timeout = \"5.001s\"", "from 250ms to 5s"),
         ("log-format = \"smoke\"", "text, json"),
         ("hostname = true", "`hostname` must be a quoted string"),
         ("state-dir = \"/a\"\nstate_dir = \"/b\"", "multiple times"),
@@ -121,6 +124,13 @@ fn wrong_setting_is_named_with_the_expected_value() {
         let said = parse(text).unwrap_err().to_string();
         assert!(said.contains(expected) && !said.contains("--help"), "{text}: {said}");
     }
+}
+
+#[test]
+fn election_timeout_sets_the_timing_of_raft() {
+    let flags = ["swarmd", "--hostname", "h", "--election-timeout", "1.5 s"];
+    let timing = Args::parse_from(flags).resolve().unwrap().timing;
+    assert_eq!((timing.election_min_ms, timing.election_max_ms), (1_500, 2_400));
 }
 
 #[test]

@@ -285,6 +285,7 @@ impl Launcher {
             moves: member.moves,
             former: member.former.clone(),
             features: self.config.features,
+            timing: self.config.timing,
             run_dir: Some(self.config.run_dir.clone()),
             ..ManagerConfig::new(self.state.raft(), key, member.advertise)
         })

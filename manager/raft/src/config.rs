@@ -1,6 +1,7 @@
 //! The configuration that a Raft node starts with.
 
 use crate::disk_space::{FreeSpace, RESERVE_BYTES};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -72,6 +73,30 @@ pub struct Timing {
 }
 
 impl Timing {
+    /// The election timeouts that an operator can choose. With a longer one, an election would outlast the requests of
+    /// clients.
+    pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
+        Duration::from_millis(250)..=Duration::from_secs(5);
+
+    /// Lengthens the election timeouts so that the shortest is `timeout`, within [`Self::ELECTION_TIMEOUTS`].
+    ///
+    /// The heartbeat stays as it is, so that managers with different timeouts can work together.
+    #[must_use]
+    pub fn with_election_timeout(self, timeout: Duration) -> Self {
+        let capped = timeout.min(*Self::ELECTION_TIMEOUTS.end());
+        let election_min_ms = self.election_min_ms.max(u64::try_from(capped.as_millis()).unwrap_or(u64::MAX));
+        // The range grows by the same factor as its lower end.
+        let spread = self.election_max_ms.saturating_sub(self.election_min_ms);
+        let stretched = spread.saturating_mul(election_min_ms) / self.election_min_ms.max(1);
+        Self { election_min_ms, election_max_ms: election_min_ms + stretched, ..self }
+    }
+
+    /// How much later than with the default timeouts a lost leader may be replaced. Both its lease and the pause before a
+    /// manager becomes a candidate are longer.
+    pub fn election_delay(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms.saturating_sub(Self::default().election_max_ms)) * 2
+    }
+
     /// The longest time that an election takes. It covers the lost leader's lease, the pause before a manager becomes a
     /// candidate, and the voting.
     pub fn longest_election(&self) -> Duration {

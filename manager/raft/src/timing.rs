@@ -13,27 +13,17 @@ const TRIPS_PER_ELECTION: u32 = 10;
 /// A heartbeat interval lasts at least this many round trips. openraft abandons a heartbeat that takes longer than the
 /// interval.
 const TRIPS_PER_HEARTBEAT: u32 = 2;
-/// Upper limit of the shortest election timeout. A lost leader must be noticed within seconds, however far apart the
-/// managers are.
-const MAX_ELECTION: Duration = Duration::from_secs(5);
 /// Number of measurements kept for each voter: those of the last two minutes.
 const MAX_SAMPLES: usize = 12;
 
 /// Returns the given timeouts, lengthened if `round_trip` is too long for them.
 pub fn adapt_timing(given: Timing, round_trip: Duration) -> Timing {
-    let capped_ms = |time: Duration| u64::try_from(time.min(MAX_ELECTION).as_millis()).unwrap_or(u64::MAX);
-    let election_min_ms = given.election_min_ms.max(capped_ms(round_trip.saturating_mul(TRIPS_PER_ELECTION)));
-    // The range of election timeouts grows by the same factor as its lower end.
-    let spread = given.election_max_ms.saturating_sub(given.election_min_ms);
-    let stretched = spread.saturating_mul(election_min_ms) / given.election_min_ms.max(1);
+    let timing = given.with_election_timeout(round_trip.saturating_mul(TRIPS_PER_ELECTION));
+    let suitable_ms =
+        u64::try_from(round_trip.saturating_mul(TRIPS_PER_HEARTBEAT).as_millis()).unwrap_or(u64::MAX);
     // A follower must miss several heartbeats before it starts an election.
-    let heartbeat_ms = capped_ms(round_trip.saturating_mul(TRIPS_PER_HEARTBEAT)).min(election_min_ms / 4);
-    Timing {
-        heartbeat_ms: given.heartbeat_ms.max(heartbeat_ms),
-        election_min_ms,
-        election_max_ms: election_min_ms + stretched,
-        ..given
-    }
+    let heartbeat_ms = suitable_ms.min(timing.election_min_ms / 4);
+    Timing { heartbeat_ms: given.heartbeat_ms.max(heartbeat_ms), ..timing }
 }
 
 /// Whether the election timeouts differ by more than a quarter. Smaller differences are not worth a restart.
@@ -74,6 +64,17 @@ mod tests {
 
     const GIVEN: Timing =
         Timing { heartbeat_ms: 60, election_min_ms: 250, election_max_ms: 450, request_ms: 5_000 };
+
+    #[test]
+    fn chosen_election_timeout_keeps_the_heartbeat_and_is_never_shortened() {
+        let default = Timing::default();
+        assert_eq!(default.with_election_timeout(*Timing::ELECTION_TIMEOUTS.start()), default);
+        assert_eq!(default.election_delay(), Duration::ZERO);
+        let long = default.with_election_timeout(Duration::from_secs(2));
+        assert_eq!(long, Timing { election_min_ms: 2_000, election_max_ms: 3_200, ..default });
+        assert_eq!(long.election_delay(), Duration::from_millis(5_600));
+        assert_eq!(adapt_timing(long, Duration::from_millis(40)), long);
+    }
 
     #[test]
     fn near_managers_keep_the_configured_timing() {

@@ -1,13 +1,15 @@
 //! Makes reads linearizable: waits until everything that was committed before the read is applied here.
 
+use super::slow_election;
 use crate::peers::{Leader, Links, leader_now, wait_for_leader, while_it_leads};
+use futures::future::BoxFuture;
 use std::time::Duration;
 use swarm_proto::v1;
 use swarm_raft::{Member, RaftNode, ReadError, WaitError};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a read waits for a leader, and for the entries that must be applied here first. An election takes about a
-/// second.
+/// How long a read waits for a leader, and for the entries that must be applied here first. With the default timeout,
+/// an election takes about a second.
 const READ_DEADLINE: Duration = Duration::from_millis(3_500);
 
 /// How long a caller waits, after a restart of this manager, until the manager has applied again what it had applied
@@ -58,14 +60,25 @@ impl Linearizer {
     }
 
     /// Returns once everything committed before the call is applied here.
-    pub fn barrier(&self) -> impl Future<Output = Result<(), NotFresh>> + Send + '_ {
-        self.barrier_if_led(READ_DEADLINE)
+    pub fn barrier(&self) -> BoxFuture<'_, Result<(), NotFresh>> {
+        Box::pin(async {
+            let result = self.barrier_if_led(READ_DEADLINE).await;
+            if result == Err(NotFresh::NoLeader)
+                && let Some(extra) = slow_election::extra_wait(&self.raft, &self.links).await
+            {
+                return self.barrier_until(Instant::now() + extra, Instant::now() + extra).await;
+            }
+            result
+        })
     }
 
-    /// Like `barrier`, but waits at most `within` for the leader's response.
+    /// Like `barrier`, but waits at most `within` for the leader's response, and not for a slow election.
     pub async fn barrier_if_led(&self, within: Duration) -> Result<(), NotFresh> {
         let now = Instant::now();
-        let (deadline, leader_deadline) = (now + READ_DEADLINE, now + within);
+        self.barrier_until(now + within.min(READ_DEADLINE), now + READ_DEADLINE).await
+    }
+
+    async fn barrier_until(&self, leader_deadline: Instant, deadline: Instant) -> Result<(), NotFresh> {
         loop {
             match self.attempt(leader_deadline).await {
                 Attempt::Index(index) => return self.wait_applied(index, deadline).await,

@@ -1,5 +1,6 @@
 //! Proposes commands to Raft: finds the leader, forwards to it, and retries while a new one is elected.
 
+use super::slow_election;
 use crate::access::{Authorized, FORWARDED};
 use crate::clock::now_ms;
 use crate::peers::{
@@ -118,7 +119,8 @@ impl Proposer {
             }
             let checked = self.replica.read(|state| state.check_text(permit.request()));
             checked.map_err(ProposeFailed::Refused)?;
-            let deadline = Instant::now() + PROPOSE_DEADLINE;
+            let mut deadline = Instant::now() + PROPOSE_DEADLINE;
+            let mut is_extended = false;
             let mut unconfirmed = false;
             loop {
                 match self.attempt(&permit, request, deadline).await {
@@ -130,10 +132,16 @@ impl Proposer {
                     Attempt::NotNow => {}
                     Attempt::Unconfirmed => unconfirmed = true,
                 }
-                if !wait_for_leader(&self.raft, deadline).await {
-                    let why = self.why_no_leader().await;
-                    return Err(if unconfirmed { unknown_result(why) } else { why.into() });
+                if wait_for_leader(&self.raft, deadline).await {
+                    continue;
                 }
+                if !is_extended && let Some(extra) = slow_election::extra_wait(&self.raft, &self.links).await
+                {
+                    (deadline, is_extended) = (Instant::now() + extra, true);
+                    continue;
+                }
+                let why = self.why_no_leader().await;
+                return Err(if unconfirmed { unknown_result(why) } else { why.into() });
             }
         })
     }
