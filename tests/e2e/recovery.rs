@@ -3,9 +3,10 @@
 use crate::code;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
+use std::process::Stdio;
 use std::time::Duration;
 use swarm_tests::poll::pause;
-use swarm_tests::{Host, Setup, create_network, eventually, scenario, view, wait_until_writable, within};
+use swarm_tests::{Host, Setup, create_network, eventually, scenario, view, wait_until_writable};
 
 fn node_ids(host: &Host) -> Result<BTreeSet<String>> {
     Ok(host.nodes()?.into_iter().map(|n| n.id).collect())
@@ -15,13 +16,15 @@ fn network_ids(host: &Host) -> Result<BTreeSet<String>> {
     Ok(host.ctl("network ls -q -f scope=swarm")?.ok()?.lines().map(str::to_owned).collect())
 }
 
-fn role(host: &Host) -> Result<String> {
-    view::text(&host.info()?, "role").ok_or_else(|| anyhow::anyhow!("info names no role"))
+fn ensure_role(host: &Host, wanted: &str) -> Result<()> {
+    let role = view::text(&host.info()?, "role");
+    ensure!(role.as_deref() == Some(wanted), "{} has the role {role:?}", host.name);
+    Ok(())
 }
 
 #[test]
 fn writes_are_refused_until_the_quorum_is_back() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let h1 = w.host(1);
         w.host(2).kill()?;
@@ -73,7 +76,7 @@ fn reachable_managers_are_counted_without_a_quorum() {
 
 #[test]
 fn force_new_cluster_keeps_nodes_and_networks() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         create_network(h1, "my_net")?;
@@ -100,9 +103,9 @@ fn force_new_cluster_keeps_nodes_and_networks() {
         // The other two are a majority of the former managers, but must not continue the former cluster.
         h2.start()?;
         h3.start()?;
-        within(Duration::from_secs(30), "h2 and h3 are workers of the recovered cluster", || {
+        eventually("h2 and h3 are workers of the recovered cluster", || {
             for host in [h2, h3] {
-                ensure!(role(host)? == "worker", "{} is still {}", host.name, role(host)?);
+                ensure_role(host, "worker")?;
                 ensure!(!host.membership_on_disk().contains(&"raft".to_owned()));
             }
             w.wait_until_ready(4)
@@ -120,11 +123,63 @@ fn force_new_cluster_keeps_nodes_and_networks() {
     });
 }
 
+#[test]
+fn force_new_cluster_is_rejected_while_the_other_managers_stall() {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
+        w.form(&["manager", "manager"])?;
+        let (h1, others) = (w.host(1), [w.host(2), w.host(3)]);
+        others.into_iter().try_for_each(Host::freeze)?;
+        let force = h1.ctl_command(&["init", "--force-new-cluster"])?.stderr(Stdio::piped()).spawn()?;
+        // Longer than an election and two surveys of the others.
+        pause(Duration::from_millis(3_500));
+        others.into_iter().try_for_each(Host::thaw)?;
+        let output = force.wait_with_output()?;
+        ensure!(output.status.code() == Some(code::FAILED), "{output:?}");
+        ensure!(String::from_utf8_lossy(&output.stderr).contains("quorum"), "{output:?}");
+        wait_until_writable("the cluster still works", w.host(2), "after")?;
+        w.hosts().iter().try_for_each(|host| ensure_role(host, "manager"))
+    });
+}
+
+#[test]
+fn force_new_cluster_waits_until_the_other_survivor_is_stopped() {
+    scenario(Setup::hosts(4), |w| {
+        w.form(&["manager", "manager", "manager"])?;
+        let (h1, h2) = (w.host(1), w.host(2));
+        w.host(3).kill()?;
+        w.host(4).kill()?;
+        eventually("the error names the survivor", || {
+            h1.ctl("init --force-new-cluster")?
+                .refused_naming(&[code::FAILED], &["h2 (", "stop swarmd there"])
+        })?;
+        h2.stop()?;
+        h1.ctl("init --force-new-cluster")?.ok()?;
+        h2.start()?;
+        eventually("the survivor follows", || ensure_role(h2, "worker"))
+    });
+}
+
+/// With the harness's election timeout, an election takes longer than a request usually waits for a leader.
+#[test]
+fn commands_wait_for_a_slow_election() {
+    scenario(Setup::hosts(3), |w| {
+        w.form(&["manager", "manager"])?;
+        let leader = w.leader()?;
+        let others: Vec<&Host> = w.hosts().iter().filter(|host| host.name != leader.name).collect();
+        leader.kill()?;
+        std::thread::scope(|scope| {
+            let read = scope.spawn(|| others[0].token("worker"));
+            create_network(others[1], "after")?;
+            read.join().map_err(|_| anyhow::anyhow!("reading panicked"))?.map(drop)
+        })
+    });
+}
+
 /// A leader that leaves hands over leadership first. After that, the former leader must still be removed from Raft before the
 /// next manager leaves, or the quorum is lost.
 #[test]
 fn third_manager_works_after_two_leave_at_once() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         for (round, later_ms) in [(0, 0), (1, 150), (2, 400)] {
             let leader = w.leader()?;

@@ -2,8 +2,8 @@
 //!
 //! A new Raft directory is built from this manager's log and snapshot. In it the other managers are removed, and the cluster has a new
 //! epoch. The complete directory then replaces the old one in a single exchange of directories, so one of the two is complete even
-//! after a crash. Just before the exchange the other managers are asked once more. If they have a quorum again, or if another
-//! manager is about to continue alone too, the recovery ends without a change.
+//! after a crash. Just before the exchange the other managers are asked once more. If one of them responds, the recovery
+//! ends without a change.
 
 use crate::daemon::{Daemon, Phase};
 use crate::host;
@@ -13,18 +13,13 @@ use crate::node::manager_server::ManagerServer;
 use crate::node::running::RunningNode;
 use crate::state_dir::node_json::Membership;
 use std::sync::Arc;
-use std::time::Duration;
 use swarm_manager::{OtherManagers, PreparedRecovery, Successor, recover};
 use swarm_model::{Availability, Labels};
 use swarm_proto::v1 as pb;
 use tonic::Status;
 
-/// Time until a leader notices that the other managers are gone.
-const QUORUM_LOST_WITHIN: Duration = Duration::from_millis(1_500);
-const POLL: Duration = Duration::from_millis(20);
-
 /// # Errors
-/// This host is not a manager, the managers have a quorum, or another reachable manager has newer state. Nothing was changed then.
+/// This host is not a manager, the managers have a quorum, or another manager responds. Nothing was changed then.
 pub async fn force_new_cluster(daemon: &Arc<Daemon>, advertise: &str) -> Result<pb::InitResponse, Status> {
     let _guard = daemon.lock_membership().await;
     daemon.must_be_unlocked()?;
@@ -54,25 +49,12 @@ fn with_advertise_address(member: Membership, advertise: &str) -> Result<Members
     Ok(member.with_addresses(chosen, typed.to_stored()))
 }
 
-/// Fails if the managers still have a quorum, or if a manager with newer state can be reached, because continuing alone would lose
-/// that state.
 async fn check_quorum_is_lost(running: &RunningNode) -> Result<OtherManagers, Status> {
     let Some(server) = running.manager_server() else {
         return Err(Status::failed_precondition(
             "this node is not a manager; use `--force-new-cluster` on a manager that still has its state directory",
         ));
     };
-    let quorum_is_lost = async {
-        // It takes an election timeout until managers that have just died are noticed.
-        while server.manager.has_quorum().await {
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    if tokio::time::timeout(QUORUM_LOST_WITHIN, quorum_is_lost).await.is_err() {
-        return Err(Status::failed_precondition(
-            "the managers have a quorum; to remove a manager, use `swarmctl node demote` and `swarmctl node rm`",
-        ));
-    }
     server.manager.prepare_to_continue_alone().await.map_err(Status::failed_precondition)
 }
 

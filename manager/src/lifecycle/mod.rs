@@ -278,12 +278,11 @@ impl Manager {
         epochs::find_later_epoch(&self.ctx.peers).await.is_some()
     }
 
-    /// Asks the other managers whether `--force-new-cluster` may run here: none of them may have newer state than
-    /// this manager, or be running `--force-new-cluster` too. From now on, managers that ask this one learn that the
-    /// command runs here.
+    /// Checks for several seconds whether `--force-new-cluster` may run here: the quorum must be lost, and no other
+    /// manager may respond.
     ///
     /// # Errors
-    /// A sentence that names the managers that prevent it.
+    /// A sentence that says what prevents it.
     pub async fn prepare_to_continue_alone(&self) -> Result<OtherManagers, String> {
         recovery::prepare_to_continue_alone(&self.ctx.peers).await
     }

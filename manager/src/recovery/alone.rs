@@ -1,38 +1,52 @@
-//! Checks whether this manager may continue alone (`--force-new-cluster`): no manager that responds may have a quorum,
-//! have newer state, or be about to continue alone too.
+//! Checks whether this manager may continue alone (`--force-new-cluster`): the quorum must be missing for several seconds, and
+//! no other manager may respond. One that responds may belong to a quorum with managers that this one cannot reach.
 
+use super::quorum_watch::{QuorumStatus, QuorumWatch};
 use crate::peers::survey::{knows_more, lineage_of, managers_with_hostnames, own_survey, survey_manager};
-use crate::peers::{Links, Peers};
+use crate::peers::{Links, Peers, quorum};
+use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
 use swarm_model::{LineageRelation, ManagerPeer};
 use swarm_proto::v1;
+use tokio::time::Instant;
 
-/// The managers that would be left behind, and the response of each.
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
+const HAS_QUORUM: &str =
+    "the managers have a quorum; to remove a manager, use `swarmctl node demote` and `swarmctl node rm`";
+
+/// The managers that would be left behind, with their hostnames.
 pub struct OtherManagers {
     own: v1::SurveyResponse,
     managers: Vec<(ManagerPeer, String)>,
-    answers: Vec<Option<v1::SurveyResponse>>,
 }
 
-/// Asks the other managers whether this one may continue alone. From now on, managers that ask this one learn that it
-/// is about to do so.
+/// A manager's name for messages, and its response.
+type Response = (String, v1::SurveyResponse);
+
+/// Watches the quorum and the other managers until it is clear whether this one may continue alone. If it may, managers
+/// that ask this one learn that it is about to do so.
 ///
 /// # Errors
-/// A sentence that names the managers that prevent it. From then on, other managers no longer learn that this one is
-/// about to continue alone.
+/// A sentence that says what prevents it.
 pub async fn prepare_to_continue_alone(peers: &Peers) -> Result<OtherManagers, String> {
-    peers.other_epochs.set_continuing_alone(true);
     let me = peers.own_id();
     let managers = peers.replica.read(|state| managers_with_hostnames(state, |node| node.id != me));
-    let answers = ask_all(&peers.links, &managers).await;
-    let names = managers.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
-    let own = own_survey(peers);
-    let named_answers: Vec<_> = names.zip(&answers).collect();
-    match find_obstacle(&own, &named_answers) {
-        None => Ok(OtherManagers { own, managers, answers }),
-        Some(reason) => {
-            peers.other_epochs.set_continuing_alone(false);
-            Err(reason)
+    let mut watch = QuorumWatch::new(Duration::from_millis(peers.raft.timing().election_max_ms));
+    let began = Instant::now();
+    loop {
+        let (responses, quorum) = tokio::join!(ask_all(&peers.links, &managers), quorum(peers));
+        let (own, has_quorum) = (own_survey(peers), quorum.leader.is_some());
+        if let Some(obstacle) = find_obstacle(&own, &responses) {
+            let is_majority = responses.len() + 1 > peers.raft.status().voters.len() / 2;
+            return Err(if has_quorum && is_majority { HAS_QUORUM.to_owned() } else { obstacle });
+        }
+        match watch.after_check(has_quorum, began.elapsed()) {
+            QuorumStatus::Held => return Err(HAS_QUORUM.to_owned()),
+            QuorumStatus::Undecided => tokio::time::sleep(CHECK_PAUSE).await,
+            QuorumStatus::Lost => {
+                peers.other_epochs.set_continuing_alone(true);
+                return Ok(OtherManagers { own, managers });
+            }
         }
     }
 }
@@ -42,12 +56,10 @@ impl OtherManagers {
     /// then.
     ///
     /// # Errors
-    /// A sentence that says what has changed.
+    /// A sentence that names the managers that are back.
     pub async fn check_again(&self, credentials: Credentials) -> Result<(), String> {
-        let now = ask_all(&Links::new(Dialler::new(credentials)), &self.managers).await;
-        let names = self.managers.iter().map(|(peer, host)| format!("{host} ({})", peer.addr));
-        let named_answers: Vec<_> = names.zip(self.answers.iter().zip(&now)).collect();
-        find_change(&self.own, &named_answers).map_or(Ok(()), Err)
+        let responses = ask_all(&Links::new(Dialler::new(credentials)), &self.managers).await;
+        find_obstacle(&self.own, &responses).map_or(Ok(()), Err)
     }
 
     pub fn peers(&self) -> impl Iterator<Item = &ManagerPeer> {
@@ -55,56 +67,49 @@ impl OtherManagers {
     }
 }
 
-async fn ask_all(links: &Links, managers: &[(ManagerPeer, String)]) -> Vec<Option<v1::SurveyResponse>> {
-    futures::future::join_all(
-        managers.iter().map(|(peer, _)| survey_manager(links, peer, v1::SurveyRequest::default())),
-    )
-    .await
+/// Managers that do not respond in time are left out.
+async fn ask_all(links: &Links, managers: &[(ManagerPeer, String)]) -> Vec<Response> {
+    let calls = managers.iter().map(|(peer, host)| async move {
+        let response = survey_manager(links, peer, v1::SurveyRequest::default()).await?;
+        Some((format!("{host} ({})", peer.addr), response))
+    });
+    futures::future::join_all(calls).await.into_iter().flatten().collect()
 }
 
-/// The reason why this manager must not continue alone, given the names and responses of the other managers.
-fn find_obstacle(own: &v1::SurveyResponse, named_answers: &[(String, Answer<'_>)]) -> Option<String> {
-    if let Some(names) = names_where(named_answers, |answer| answer.going_alone) {
+/// The reason why this manager must not continue alone, with the next step. `None` only if no manager has responded.
+fn find_obstacle(own: &v1::SurveyResponse, responses: &[Response]) -> Option<String> {
+    let is_later = |other: &v1::SurveyResponse| {
+        lineage_of(own).relation_to(&lineage_of(other)) == LineageRelation::Later
+    };
+    if let Some(names) = names_where(responses, is_later) {
+        return Some(format!("{names} has already continued alone; this manager follows it"));
+    }
+    if let Some(names) = names_where(responses, |other| other.leads) {
+        return Some(format!("the managers have a quorum, led by {names}; run `swarmctl doctor` there"));
+    }
+    if let Some(names) = names_where(responses, |other| other.going_alone) {
         return Some(format!(
             "`--force-new-cluster` is already running on {names}; one manager continues, and the others follow it"
         ));
     }
-    let names = names_where(named_answers, |answer| knows_more(answer, own))?;
+    if let Some(names) = names_where(responses, |other| knows_more(other, own)) {
+        return Some(format!(
+            "another reachable manager has newer state than this one: {names}; if the quorum is permanently lost, run \
+             `--force-new-cluster` there, or stop swarmd there to continue from here anyway"
+        ));
+    }
+    let names = names_where(responses, |_| true)?;
     Some(format!(
-        "another reachable manager has newer state than this one: {names}; run `--force-new-cluster` there, or stop \
-         swarmd there to continue from here anyway"
+        "other managers still respond, and have no newer state: {names}; if the quorum is permanently lost, stop swarmd \
+         there until `--force-new-cluster` has succeeded here"
     ))
 }
 
 /// The names of the managers whose response matches, separated by commas. `None` if there are none.
-fn names_where(
-    named_answers: &[(String, Answer<'_>)],
-    predicate: impl Fn(&v1::SurveyResponse) -> bool,
-) -> Option<String> {
-    let found = named_answers.iter().filter(|(_, answer)| answer.as_ref().is_some_and(&predicate));
+fn names_where(responses: &[Response], predicate: impl Fn(&v1::SurveyResponse) -> bool) -> Option<String> {
+    let found = responses.iter().filter(|(_, response)| predicate(response));
     let names: Vec<&str> = found.map(|(name, _)| name.as_str()).collect();
     (!names.is_empty()).then(|| names.join(", "))
-}
-
-/// A manager's response. `None`: it gave none.
-type Answer<'a> = &'a Option<v1::SurveyResponse>;
-
-/// The first change between the first and the second responses of the other managers that prevents the recovery.
-fn find_change(
-    own: &v1::SurveyResponse,
-    named_answers: &[(String, (Answer<'_>, Answer<'_>))],
-) -> Option<String> {
-    named_answers.iter().find_map(|(name, (before, now))| match (before, now) {
-        (Some(_), None) => Some(format!(
-            "{name} has stopped responding and may itself be continuing alone; try again when it responds or is certainly down"
-        )),
-        (_, Some(now)) if lineage_of(own).relation_to(&lineage_of(now)) == LineageRelation::Later => {
-            Some(format!("{name} has already continued alone; this manager follows it"))
-        }
-        (_, Some(now)) if now.leads => Some(format!("the managers have a quorum again, led by {name}")),
-        (_, Some(now)) if now.going_alone => Some(format!("`--force-new-cluster` is also running on {name}; try again")),
-        _ => None,
-    })
 }
 
 #[cfg(test)]
@@ -115,39 +120,20 @@ mod tests {
         v1::SurveyResponse { epoch, last_log_index, ..v1::SurveyResponse::default() }
     }
 
-    fn reason(
-        own: &v1::SurveyResponse,
-        first: Option<v1::SurveyResponse>,
-        now: Option<v1::SurveyResponse>,
-    ) -> String {
-        find_change(own, &[("h2".to_owned(), (&first, &now))]).unwrap_or_default()
-    }
-
     #[test]
-    fn manager_that_knows_more_or_recovers_too_prevents_recovery() {
+    fn any_manager_that_responds_prevents_recovery() {
         let own = survey(0, 5);
-        let reason =
-            |answer| find_obstacle(&own, &[("h2 (192.0.2.2:2377)".to_owned(), &answer)]).unwrap_or_default();
-        assert_eq!((reason(None), reason(Some(survey(0, 5)))), Default::default());
-        assert!(reason(Some(survey(0, 6))).contains("newer state than this one: h2 (192.0.2.2:2377)"));
-        assert!(
-            reason(Some(v1::SurveyResponse { going_alone: true, ..survey(0, 1) })).contains("running on h2")
-        );
-    }
-
-    #[test]
-    fn changes_between_the_two_surveys_are_found() {
-        let (own, same) = (survey(0, 5), Some(survey(0, 5)));
-        assert_eq!(reason(&own, None, None), "");
-        assert_eq!(reason(&own, same.clone(), same.clone()), "");
-        assert_eq!(reason(&own, None, same.clone()), "");
-        assert!(reason(&own, same.clone(), None).contains("stopped responding"));
-        assert!(reason(&own, same, Some(survey(1, 6))).contains("continued alone"));
-        assert!(
-            reason(&own, None, Some(v1::SurveyResponse { leads: true, ..survey(0, 9) }))
-                .contains("quorum again")
-        );
-        let too = Some(v1::SurveyResponse { going_alone: true, ..survey(0, 5) });
-        assert!(reason(&own, None, too).contains("also running on h2"));
+        assert_eq!(find_obstacle(&own, &[]), None);
+        for (response, expected) in [
+            (survey(0, 4), "still respond, and have no newer state: h2;"),
+            (survey(0, 5), "still respond, and have no newer state: h2;"),
+            (survey(0, 6), "newer state than this one: h2;"),
+            (survey(1, 6), "h2 has already continued alone"),
+            (v1::SurveyResponse { leads: true, ..survey(0, 9) }, "a quorum, led by h2;"),
+            (v1::SurveyResponse { going_alone: true, ..survey(0, 1) }, "already running on h2;"),
+        ] {
+            let obstacle = find_obstacle(&own, &[("h2".to_owned(), response)]).unwrap();
+            assert!(obstacle.contains(expected), "{obstacle}");
+        }
     }
 }

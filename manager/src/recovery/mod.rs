@@ -4,6 +4,7 @@
 //! Each recovery or restore begins a new epoch. `peers/epochs` tells the former managers about it.
 
 mod alone;
+mod quorum_watch;
 mod recover;
 mod restore;
 mod single_manager;
