@@ -23,9 +23,9 @@ close_pipes() {
 
 # Cgroups outlive the namespaces. One stays busy until the kernel has reaped its last process.
 remove_cgroups() {
-  local group try
+  local group
   for group in "/sys/fs/cgroup/$cgroup" /sys/fs/cgroup/*/"$cgroup"; do
-    for try in $(seq 50); do
+    for _ in $(seq 50); do
       [ -d "$group" ] || break
       find "$group" -depth -type d -delete || sleep 0.1
     done
@@ -70,7 +70,7 @@ prepare() {
 # hold N SETUP: makes the namespaces of a host and runs SETUP in them. They end when the pipe to their first process
 # closes.
 hold() {
-  local n=$1 ready=$dir/ready$1 try parent fd
+  local n=$1 ready=$dir/ready$1 parent fd
   mkfifo "$dir/pipe$n"
   exec {fd}<>"$dir/pipe$n"
   (
@@ -81,7 +81,7 @@ hold() {
   ) &
   parent=$!
   pipe[n]=$fd
-  for try in $(seq 200); do [ -e "$ready" ] && break; sleep 0.02; done
+  for _ in $(seq 200); do [ -e "$ready" ] && break; sleep 0.02; done
   [ -e "$ready" ] || die "cannot create the namespaces of host$n"
   holder[n]=$(tr -d ' ' <"/proc/$parent/task/$parent/children")
 }
@@ -117,16 +117,15 @@ at() {
 }
 
 start_daemon() {
-  local n=$1 try
+  local n=$1
   printf '\033[1mhost%s#\033[0m swarmd &\n' "$n"
   enter "$n" swarmd >"$dir/host$n.log" 2>&1 &
-  for try in $(seq 250); do inside "$n" swarmctl info >/dev/null 2>&1 && return 0; sleep 0.02; done
+  for _ in $(seq 250); do inside "$n" swarmctl info >/dev/null 2>&1 && return 0; sleep 0.02; done
   die "the daemon on host$n does not respond"
 }
 
 wait_until_ready() {
-  local try
-  for try in $(seq 500); do
+  for _ in $(seq 500); do
     [ "$(inside 1 swarmctl node ls | grep -c ' Ready ')" -eq "$hosts" ] && return 0
     sleep 0.02
   done
@@ -152,7 +151,7 @@ engine() {
 
 # Starts an engine with the demo's image on each host, or sets no_stack.
 start_engines() {
-  local n path try
+  local n path
   command -v dockerd >/dev/null && command -v docker >/dev/null || { no_stack="Docker Engine is not installed"; return; }
   command -v busybox >/dev/null || deploy/packages.sh busybox-static
   [[ $(busybox --list) == *httpd* ]] || { no_stack="this busybox has no httpd"; return; }
@@ -169,7 +168,7 @@ start_engines() {
       >"$dir/dockerd$n.log" 2>&1 &
   done
   for n in $(seq "$hosts"); do
-    for try in $(seq 150); do engine "$n" version >/dev/null 2>&1 && break; sleep 0.2; done
+    for _ in $(seq 150); do engine "$n" version >/dev/null 2>&1 && break; sleep 0.2; done
     engine "$n" import "$dir/image.tar" hello:demo >/dev/null 2>&1 ||
       { no_stack="dockerd does not work in host$n: $(tail -n 1 "$dir/dockerd$n.log")"; return; }
   done

@@ -9,13 +9,13 @@ COMMANDS = CHECKS / "commands.rs"
 TESTS = Path("tests/e2e")
 
 
-def code(file):
+def code(file: Path) -> str:
     """Without comments and without the tests of the file itself."""
     text = file.read_text().split("#[cfg(test)]\nmod tests")[0]
     return re.sub(r"^\s*//.*$", "", text, flags=re.M)
 
 
-def main():
+def main() -> None:
     commands = re.findall(r"^pub fn (\w+)", code(COMMANDS), re.M)
     if len(commands) < 20:
         sys.exit(f"found only {len(commands)} commands in {COMMANDS}: does this script still read the right place?")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 # How many places are named for each step of a circle.
 SHOWN = 5
+Imports = dict[str, dict[str, list[str]]]
 
 # Comments, strings and characters: they may contain anything.
 TEXT = re.compile(r"""//[^\n]*|/\*.*?\*/|r(#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.[^'\n]*|[^\\'\n])'""", re.S)
@@ -22,11 +23,11 @@ INLINE_MODULE = re.compile(r"\bmod\s+(\w+)\s*\{")
 PATH = re.compile(r"(?<![\w:])(?:self\s*::\s*)?(crate|super(?:\s*::\s*super)*)\s*::\s*")
 
 
-def blank(match):
+def blank(match: re.Match[str]) -> str:
     return "\n" * match[0].count("\n")
 
 
-def end_of_item(code, at):
+def end_of_item(code: str, at: int) -> int:
     """The end of the item that begins here: its closing brace, or its semicolon."""
     depth = 0
     for at in range(at, len(code)):
@@ -36,12 +37,12 @@ def end_of_item(code, at):
     return len(code)
 
 
-def directory_of(file):
+def directory_of(file: Path) -> Path:
     """Where the modules that a file declares are."""
     return file.parent if file.stem in ("mod", "lib", "main") else file.with_suffix("")
 
 
-def without_tests(file):
+def without_tests(file: Path) -> tuple[str, set[Path]]:
     """The code of a file without its tests, and the files that contain only tests."""
     source = file.read_text()
     code, test_files = TEXT.sub(blank, source), set()
@@ -55,10 +56,10 @@ def without_tests(file):
     return VISIBILITY.sub(blank, code), test_files
 
 
-def first_names(code, at):
+def first_names(code: str, at: int) -> list[str]:
     """The names that follow a path: one, or those of a group in braces."""
     if code[at] != "{":
-        return [re.match(r"\w*", code[at:])[0]]
+        return re.split(r"\W", code[at:], maxsplit=1)[:1]
     group = code[at + 1:end_of_item(code, at) - 1]
     while nested := re.search(r"\{[^{}]*\}", group):
         group = group[:nested.start()] + group[nested.end():]
@@ -71,7 +72,7 @@ def inline_modules(code: str) -> list[tuple[str, range]]:
     return [(m[1], range(m.end(), end_of_item(code, m.start()))) for m in INLINE_MODULE.finditer(code)]
 
 
-def module_of(src, file, code, at):
+def module_of(src: Path, file: Path, code: str, at: int) -> list[str]:
     """The path of the module that contains this place."""
     names = list(file.relative_to(src).with_suffix("").parts)
     if names[-1] in ("mod", "lib", "main"):
@@ -79,20 +80,20 @@ def module_of(src, file, code, at):
     return names + [name for name, extent in inline_modules(code) if at in extent]
 
 
-def imports(src):
+def imports(src: Path) -> Imports:
     """For each top-level module, the others that it imports, with the places."""
-    files = {file: without_tests(file) for file in sorted(src.rglob("*.rs"))}
-    tests = set().union(*(test_files for _, test_files in files.values()))
-    files = {file: code for file, (code, _) in files.items() if not tests & {file, *file.parents}}
+    parsed = {file: without_tests(file) for file in sorted(src.rglob("*.rs"))}
+    tests = {file for _, test_files in parsed.values() for file in test_files}
+    files = {file: code for file, (code, _) in parsed.items() if not tests & {file, *file.parents}}
     top = {file.relative_to(src).parts[0].removesuffix(".rs") for file in files}
     root = "lib" if "lib" in top else "main"
     # What the root passes on belongs to the module that it comes from, anything else to the root itself.
-    owner = {}
+    owner: dict[str, str] = {}
     for module, names in re.findall(r"\buse\s+(?:crate\s*::\s*)?(\w+)\s*::([^;]+);", files[src / f"{root}.rs"]):
         if module in top:
             owner |= dict.fromkeys(re.findall(r"\w+", names), module)
     owner |= {module: module for module in top}
-    found = defaultdict(lambda: defaultdict(list))
+    found: Imports = defaultdict(lambda: defaultdict(list))
     for file, code in files.items():
         own = file.relative_to(src).parts[0].removesuffix(".rs")
         names = []
@@ -110,9 +111,9 @@ def imports(src):
     return found
 
 
-def circle(found):
+def circle(found: Imports) -> list[str]:
     """The shortest circle, as a list of modules. Empty if there is none."""
-    shortest = []
+    shortest: list[str] = []
     for start in sorted(found):
         ways, seen = [[start]], set()
         for way in ways:
@@ -125,7 +126,7 @@ def circle(found):
     return shortest
 
 
-def check(src):
+def check(src: Path) -> list[str]:
     """Describes the shortest circle. Empty if there is none."""
     found = imports(src)
     way = circle(found)
@@ -137,14 +138,14 @@ def check(src):
     return steps
 
 
-def plant(src, files):
+def plant(src: Path, files: dict[str, str]) -> list[str]:
     for name, code in files.items():
         (src / name).parent.mkdir(parents=True, exist_ok=True)
         (src / name).write_text(code)
     return check(src)
 
 
-def prove():
+def prove() -> None:
     """Checks this script on a small crate: without a circle, with one only in tests, and with a real one."""
     with tempfile.TemporaryDirectory() as directory:
         src = Path(directory)
@@ -161,14 +162,14 @@ def prove():
             assert plant(src, {"below.rs": tests + use}), f"layers: the circle made by `{use}` was not found"
 
 
-def crates():
+def crates() -> list[Path]:
     """The `src` of every crate that has one."""
     manifests = (path for depth in (1, 2, 3) for path in Path().glob("*/" * depth + "Cargo.toml"))
     sources = (manifest.parent / "src" for manifest in manifests if manifest.parts[0] != "target")
     return sorted(src for src in sources if (src / "lib.rs").exists() or (src / "main.rs").exists())
 
 
-def main():
+def main() -> bool:
     os.chdir(Path(__file__).resolve().parents[1])
     prove()
     wrong, all_crates = False, crates()

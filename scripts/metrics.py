@@ -8,14 +8,14 @@ MANUAL = Path("docs/guides/operations.md")
 USERS = [MANUAL, Path("docs/guides/monitoring.md"), Path("docs/guides/security.md"), *Path("deploy/monitoring").iterdir()]
 
 
-def exported():
+def exported() -> set[str]:
     """The names in the code, without those in its tests."""
     files = Path("daemon/src/metrics").glob("*.rs")
     code = "".join(file.read_text().split("#[cfg(test)]")[0] for file in files)
     return set(re.findall(r'"(swarmd_[a-z_]+)"', code))
 
 
-def main():
+def main() -> None:
     known = exported()
     if len(known) < 30:
         sys.exit(f"found only {len(known)} metrics in the code: does this script still read the right place?")

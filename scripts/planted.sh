@@ -5,7 +5,7 @@
 #   planted.sh NAME…      these
 #   planted.sh --check    only checks that each patch still applies
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit
 patches=$PWD/tests/planted
 place=$PWD/target/planted
 source=$place/source
@@ -79,6 +79,7 @@ if [ "${1:-}" = --check ]; then
   check
   exit
 fi
+# shellcheck disable=SC2046 # one argument per name
 [ $# -gt 0 ] || set -- $(basename -a -s .patch "$patches"/*.patch)
 export CARGO_TARGET_DIR=$place/build
 missed=0
