@@ -13,7 +13,7 @@ const ROUNDS: usize = 5;
 pub fn rows(_: &Rig) -> Result<Vec<Row>> {
     let [three, fifty] =
         [(3, 1, 3_000.0), (50, 5, 10_000.0)].map(|(hosts, lost, goal)| -> Result<Vec<Row>> {
-            let world = World::new(&Setup::hosts(hosts).beside_another())?;
+            let world = World::new(&Setup::hosts(hosts).quick_elections())?;
             interrupt::register_world(&world);
             let measured = measure(&world, lost);
             interrupt::unregister_world(&world);

@@ -26,7 +26,8 @@ pub struct Rig {
 
 impl Rig {
     pub fn new() -> Result<Self> {
-        let world = World::new(&Setup::named(&["h1", "h2", "h3", "v1", "v2", "e1", "e2", "e3"]).alone())?;
+        let world =
+            World::new(&Setup::named(&["h1", "h2", "h3", "v1", "v2", "e1", "e2", "e3"]).quick_elections())?;
         interrupt::register_world(&world);
         Ok(Self { engines: OnceCell::new(), world, formed: Cell::new(false), swarm_formed: Cell::new(false) })
     }

@@ -25,7 +25,7 @@ const TABLE: &str = "bridge cut";
 fn isolated_host_is_reachable_soon_after_it_returns() {
     let seed = number("CHAOS_SEED").unwrap_or(SEED);
     let rounds = number("CUT_OFF_ROUNDS").unwrap_or(ROUNDS);
-    scenario(Setup::hosts(3).alone(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         play(w, seed, rounds).map_err(|e| anyhow!("{e:#}\nreproduce: make chaos SEED={seed} ROUNDS={rounds}"))
     });
 }

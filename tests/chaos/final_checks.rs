@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 use swarm_proto::v1;
-use swarm_tests::{Host, World, within};
+use swarm_tests::{Host, within};
 use tokio::runtime::Runtime;
 
 /// I19: the cluster must work normally within this time.
@@ -198,17 +198,6 @@ fn check_unique<K: Hash + Ord + Debug>(what: &str, pairs: impl Iterator<Item = (
             bail!("{other} and {id} have the same {what}: {key:?}");
         }
         held.insert(key, id);
-    }
-    Ok(())
-}
-
-/// Checks that no daemon panicked (I20).
-pub fn check_no_panics(world: &World) -> Result<()> {
-    for host in world.hosts() {
-        let log = host.log();
-        if let Some(line) = log.lines().find(|line| line.contains("panicked at")) {
-            bail!("{} panicked (I20): {line}", host.name);
-        }
     }
     Ok(())
 }

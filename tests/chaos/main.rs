@@ -21,7 +21,7 @@ mod work;
 
 use std::str::FromStr;
 
-/// The seed and duration in `make test`.
+/// The seed and duration in `make test-full`.
 const SEED: u64 = 1;
 const SECONDS: usize = 20;
 

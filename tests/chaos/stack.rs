@@ -56,7 +56,7 @@ const FAULTS: [Fault; 6] = [
 #[test]
 fn stack_under_faults_has_each_task_once() {
     let (seed, seconds) = (number("CHAOS_SEED").unwrap_or(1), number("CHAOS_SECONDS").unwrap_or(20));
-    swarm_tests::scenario(Setup::hosts(HOSTS).alone(), |world| {
+    swarm_tests::scenario(Setup::hosts(HOSTS).quick_elections().never_retried(), |world| {
         play(world, seed, Duration::from_secs(seconds))
             .map_err(|e| anyhow!("{e:#}\nreproduce: make chaos SEED={seed} SECONDS={seconds}"))
     });

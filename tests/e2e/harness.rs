@@ -28,3 +28,12 @@ fn processes_on_a_host_end_with_the_test() {
         w.host(1).sh("pgrep -f 'sleep 1000'")?.ok().map(drop)
     });
 }
+
+#[test]
+#[should_panic(expected = "h1: thread 'main' panicked at main.rs:1:1: on purpose")]
+fn panic_in_a_daemons_log_fails_a_test_that_passed() {
+    scenario(Setup::hosts(1), |w| {
+        let log = "started\nthread 'main' panicked at main.rs:1:1:\non purpose\n";
+        Ok(std::fs::write(w.dir().join("h1/swarmd.log"), log)?)
+    });
+}

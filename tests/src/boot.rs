@@ -3,11 +3,10 @@
 use crate::control_group::ControlGroup;
 use crate::host::{Host, binary};
 use crate::poll::eventually;
-use crate::run::{Output, run};
+use crate::run::{COMMAND_LIMIT, Output, run};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 const SHIPPED_UNITS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd");
 /// Targets that a unit depends on by default. They are empty here.
@@ -92,7 +91,7 @@ impl Host {
             .env("UNITS", units)
             .env("LOG", log)
             .env("GROUP", &group.0);
-        run(boot, Duration::from_secs(10))?.ok()?;
+        run(boot, COMMAND_LIMIT)?.ok()?;
         self.space.enter("systemd")?;
         eventually("systemd is ready", || self.systemctl("is-active basic.target")?.ok()).map(drop)
     }
@@ -113,7 +112,8 @@ impl Host {
             for name in ["swarmd.service", "swarmd-standby.service"] {
                 let unit = fs::read_to_string(format!("{SHIPPED_UNITS}/{name}")).context(name)?;
                 ensure!(unit.contains("\nExecStart=/usr/local/bin/swarmd "), "{name} starts something else");
-                fs::write(units.join(name), unit.replace("/usr/local/bin/swarmd", &binary("swarmd")?))?;
+                let daemon = format!("{} {}", binary("swarmd")?, self.default_flag.unwrap_or_default());
+                fs::write(units.join(name), unit.replace("/usr/local/bin/swarmd", &daemon))?;
             }
         }
         let log = self.log_path();

@@ -1,11 +1,11 @@
 //! Counts packets on the wire or in a network namespace, with nftables counters.
 
+use crate::poll::DEFAULT_LIMIT;
 use crate::run::run;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
@@ -74,5 +74,5 @@ impl Drop for Counter {
 pub fn nft(net: &Path, rules: &str) -> Result<String> {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net={}", net.display())).arg("nft").arg(rules);
-    run(command, Duration::from_secs(10))?.ok()
+    run(command, DEFAULT_LIMIT)?.ok()
 }

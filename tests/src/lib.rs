@@ -22,7 +22,6 @@ pub mod run;
 pub mod sandbox;
 pub mod service;
 pub mod shim;
-mod slots;
 pub mod space;
 pub mod stream;
 pub mod traffic;

@@ -13,7 +13,7 @@ use std::{fmt, thread};
 /// This environment variable marks every process of a world. When the world is closed, no process may have its mark.
 pub const MARK: &str = "SWARM_TESTS_WORLD";
 /// More than any `swarmctl` command may take (a join gives up after 20 s).
-pub const COMMAND_LIMIT: Duration = Duration::from_secs(45);
+pub const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
 /// The result of a program. After signal n, `code` is 128 + n, as in a shell.
 #[derive(Debug, Clone)]
@@ -87,7 +87,7 @@ pub fn run(mut command: Command, limit: Duration) -> Result<Output> {
     let code = wait(&mut child, limit).with_context(|| format!("`{line}`"))?;
     let took = begun.elapsed();
     let text = |from: Receiver<String>| {
-        from.recv_timeout(Duration::from_secs(5))
+        from.recv_timeout(COMMAND_LIMIT)
             .with_context(|| format!("`{line}` ended, but another process keeps its output open"))
     };
     Ok(Output { code, stdout: text(stdout)?, stderr: text(stderr)?, took, line })

@@ -1,6 +1,7 @@
 //! Simulates slow disks, failing disks and wrong clocks. A small C library is loaded into each daemon and reads its
 //! settings from a file.
 
+use crate::poll::DEFAULT_LIMIT;
 use crate::{Host, World, run};
 use anyhow::{Context, Result, ensure};
 use std::fs::{self, File};
@@ -21,7 +22,7 @@ pub fn build(dir: &Path) -> Result<PathBuf> {
     fs::write(&source, SOURCE)?;
     let mut command = Command::new("cc");
     command.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");
-    run::run(command, Duration::from_secs(30))?.ok().context("building the library shim.so")?;
+    run::run(command, DEFAULT_LIMIT)?.ok().context("building the library shim.so")?;
     Ok(library)
 }
 

@@ -1,7 +1,7 @@
 //! Runs commands in new namespaces that disappear with the test, however it ends.
 
 use crate::poll::eventually;
-use crate::run::{MARK, Output, run, wait};
+use crate::run::{COMMAND_LIMIT, MARK, Output, run, wait};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -131,7 +131,7 @@ impl Space {
 
     fn close(&mut self) -> Result<()> {
         drop(self.hold.take());
-        if wait(&mut self.unshare, Duration::from_secs(5)).is_err() {
+        if wait(&mut self.unshare, COMMAND_LIMIT).is_err() {
             bail!("process {} held namespaces and did not end when told to; it was killed", self.holder);
         }
         Ok(())

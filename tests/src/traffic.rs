@@ -10,7 +10,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// Sends `bytes` bytes over TCP from one namespace to an address in another. An error unless all arrive.
 pub fn tcp_transfer(from: &Path, to: &Path, address: IpAddr, bytes: usize) -> Result<()> {

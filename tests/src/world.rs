@@ -2,16 +2,14 @@
 //! the machine does not see it.
 
 use crate::boot::System;
+use crate::eventually;
 use crate::host::Host;
 pub use crate::host::OUTSIDE;
-use crate::run::MARK;
-use crate::slots::{ALL_SLOTS, Slot};
+use crate::run::{COMMAND_LIMIT, MARK};
 use crate::space::Space;
-use crate::within;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 use tempfile::TempDir;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -19,20 +17,26 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 /// A second address for servers outside.
 pub const SECOND_OUTSIDE: &str = "10.88.0.252";
 
+/// A stall on a busy machine must not start an election.
+const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=2s";
+/// `scripts/run_tests.py` repeats only those failed tests that print this line.
+const MAY_BE_RETRIED: &str = "--- this failure may be retried";
+
 /// The properties of a new world.
 pub struct Setup {
     names: Vec<String>,
     mtu: u32,
     ipv6: bool,
-    slots: usize,
     system: Option<System>,
+    has_quick_elections: bool,
+    may_be_retried: bool,
 }
 
 impl Setup {
     /// `n` hosts called h1, h2, …
     pub fn hosts(n: usize) -> Self {
         let names = (1..=n).map(|i| format!("h{i}")).collect();
-        Self { names, mtu: 1500, ipv6: false, slots: 1, system: None }
+        Self { names, mtu: 1500, ipv6: false, system: None, has_quick_elections: false, may_be_retried: true }
     }
 
     pub fn named(names: &[&str]) -> Self {
@@ -59,24 +63,24 @@ impl Setup {
         Self { system: Some(System::Packages), ..self }
     }
 
-    /// Runs no other world at the same time. For measurements.
-    pub fn alone(self) -> Self {
-        Self { slots: ALL_SLOTS, ..self }
+    /// Keeps the daemon's default election timeout, for tests of failover. A busy machine can then cause an election at any time.
+    pub fn quick_elections(self) -> Self {
+        Self { has_quick_elections: true, ..self }
     }
 
-    /// Takes no slot, so that the world can run beside one that was made with [`Self::alone`].
-    pub fn beside_another(self) -> Self {
-        Self { slots: 0, ..self }
+    /// Makes the first failure final. For tests that find lost writes, leaked secrets or broken invariants, which may not
+    /// show in a second run.
+    pub fn never_retried(self) -> Self {
+        Self { may_be_retried: false, ..self }
     }
 }
 
 pub struct World {
-    // Fields are dropped in this order: hosts before their wire, the wire before its files, the slot last.
+    // Fields are dropped in this order: hosts before their wire, the wire before its files.
     hosts: Vec<Host>,
     pub wire: Space,
     dir: TempDir,
     mark: String,
-    _slot: Slot,
 }
 
 /// Starts a daemon on each host, runs `init` on the first, and joins the others with these roles.
@@ -93,13 +97,13 @@ pub fn start_cluster(hosts: &[Host], roles: &[&str]) -> Result<()> {
 
 impl World {
     pub fn new(setup: &Setup) -> Result<Self> {
-        let slot = Slot::take(setup.slots);
         let mark = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::Builder::new().prefix("swarm-world-").tempdir()?;
         let wire = Space::new(&mark, &wire_script(setup))?;
-        let mut world = Self { hosts: Vec::new(), wire, dir, mark, _slot: slot };
+        let mut world = Self { hosts: Vec::new(), wire, dir, mark };
         for (i, name) in setup.names.iter().enumerate() {
             let mut host = Host::new(i + 1, name, world.dir.path(), &world.mark)?;
+            host.default_flag = (!setup.has_quick_elections).then_some(LONG_ELECTION_TIMEOUT);
             world.connect_to_wire(&host, setup)?;
             if let Some(system) = setup.system {
                 host.boot(system)?;
@@ -119,7 +123,7 @@ impl World {
         );
         let mut command = std::process::Command::new("nsenter");
         command.arg(format!("--net={}", self.wire.net().display())).args(["sh", "-c", &script]);
-        crate::run::run(command, Duration::from_secs(10))?.ok()?;
+        crate::run::run(command, COMMAND_LIMIT)?.ok()?;
         let v6 = if setup.ipv6 { format!("ip addr add fd88::{i}/64 dev eth0 nodad;") } else { String::new() };
         let script = format!(
             "set -e; ip link set eth0 up; ip addr add {}/24 dev eth0; {v6} ip route add default via {OUTSIDE}",
@@ -155,7 +159,7 @@ impl World {
 
     /// Waits until `nodes` nodes are ready and no manager is unreachable.
     pub fn wait_until_ready(&self, nodes: usize) -> Result<()> {
-        crate::eventually("all nodes are ready", || {
+        eventually("all nodes are ready", || {
             let rows = self.host(1).nodes()?;
             ensure!(rows.len() == nodes, "{} nodes, expected {nodes}", rows.len());
             match rows.iter().find(|n| n.status != "Ready" || n.manager.starts_with("Unreachable")) {
@@ -168,7 +172,7 @@ impl World {
     /// The host whose manager is the leader, according to the first host that knows one.
     pub fn leader(&self) -> Result<&Host> {
         let said = |host: &Host| host.nodes().ok()?.into_iter().find(|node| node.manager == "Leader");
-        crate::eventually("somebody leads", || {
+        eventually("somebody leads", || {
             let leader = self.hosts.iter().filter(|host| host.daemon_pid().is_ok()).find_map(said);
             let leader = leader.context("nobody knows a leader")?;
             self.hosts
@@ -195,23 +199,32 @@ impl World {
             ensure!(!dir.exists(), "{} is still there", dir.display());
             Ok(())
         };
-        within(Duration::from_secs(10), "nothing is left of this world", left).map(drop)
+        eventually("nothing is left of this world", left)
     }
 }
 
-/// Runs a scenario in a new world. If it fails, the end of each daemon's log is printed. Nothing is left behind.
+/// Runs a scenario in a new world. It also fails if `swarmd` or `swarmctl` panicked (I20), or if something is left behind. After
+/// a failure, the end of each daemon's log is printed.
 #[allow(clippy::panic, reason = "this is how a test fails")]
 pub fn scenario(setup: Setup, play: impl FnOnce(&World) -> Result<()>) {
     let world = World::new(&setup).unwrap_or_else(|e| panic!("cannot set the world up: {e:#}"));
     let played = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| play(&world)));
-    if !matches!(played, Ok(Ok(()))) {
+    let panics: Vec<String> = world.hosts.iter().filter_map(Host::first_panic).collect();
+    if !matches!(played, Ok(Ok(()))) || !panics.is_empty() {
         world.print_logs();
     }
     let closed = world.close();
-    match played {
-        Ok(Ok(())) => closed.unwrap_or_else(|e| panic!("{e:#}")),
-        Ok(Err(e)) => panic!("{e:#}"),
-        Err(cause) => std::panic::resume_unwind(cause),
+    let result = played.unwrap_or_else(|cause| std::panic::resume_unwind(cause)).and(closed);
+    assert!(
+        panics.is_empty(),
+        "a binary panicked (I20):\n{}\nresult of the test: {result:?}",
+        panics.join("\n")
+    );
+    if let Err(error) = result {
+        if setup.may_be_retried {
+            eprintln!("{MAY_BE_RETRIED}");
+        }
+        panic!("{error:#}");
     }
 }
 
