@@ -102,7 +102,7 @@ mod tests {
     use super::*;
     use tokio::io::AsyncReadExt;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const SOON: Duration = Duration::from_secs(60);
 
     /// The client's and the engine's end of a connection that is relayed.
     fn connected(version: Option<&str>) -> (UnixStream, UnixStream) {

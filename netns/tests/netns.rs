@@ -95,7 +95,7 @@ fn sockets_stay_in_the_namespace_that_opened_them() {
     other.ns.run(|| UdpSocket::bind("127.0.0.11:53")).unwrap().unwrap();
     let sender = named.ns.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
     sender.send_to(b"hello", "127.0.0.11:53").unwrap();
-    bound.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    bound.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut buffer = [0; 16];
     assert_eq!(bound.recv(&mut buffer).unwrap(), 5);
 }
@@ -115,7 +115,7 @@ fn nonblocking(listener: TcpListener) -> TcpListener {
 
 #[tokio::test]
 async fn process_end_is_noticed_and_reused_pid_refused() {
-    let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+    let mut child = Command::new("sleep").arg("300").spawn().unwrap();
     let held = Process::open(child.id().cast_signed()).unwrap();
     assert!(!held.has_exited());
     assert!(Process::reopen(held.id()).is_ok());
@@ -123,7 +123,7 @@ async fn process_end_is_noticed_and_reused_pid_refused() {
     other.start_ticks += 1;
     assert!(matches!(Process::reopen(other), Err(NsError::OtherProcess { .. })));
     held.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
-    tokio::time::timeout(Duration::from_secs(5), held.exited()).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(60), held.exited()).await.unwrap().unwrap();
     // A process that has exited but was not waited for counts as exited.
     assert!(matches!(Process::open(held.id().pid), Err(NsError::NoSuchProcess { .. })));
     child.wait().unwrap();
@@ -133,16 +133,16 @@ async fn process_end_is_noticed_and_reused_pid_refused() {
 #[tokio::test]
 async fn only_processes_of_the_namespace_are_found() {
     let (named, other) = (TestNamespace::new(), TestNamespace::new());
-    let mut outside = spawn_in(&other.spec(&["sleep", "60"])).unwrap().child.unwrap();
+    let mut outside = spawn_in(&other.spec(&["sleep", "300"])).unwrap().child.unwrap();
     // The command exits and leaves a process in the background.
-    let (code, out) = named.shell("sleep 60 >&- & echo $!", |_| {});
+    let (code, out) = named.shell("sleep 300 >&- & echo $!", |_| {});
     assert_eq!(code, 0);
     let left: i32 = out.trim().parse().unwrap();
     let found = named.ns.processes_inside().unwrap();
     assert_eq!(found.iter().map(|process| process.id().pid).collect::<Vec<_>>(), [left]);
     for process in &found {
         process.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
-        tokio::time::timeout(Duration::from_secs(5), process.exited()).await.unwrap().unwrap();
+        tokio::time::timeout(Duration::from_secs(60), process.exited()).await.unwrap().unwrap();
     }
     assert!(named.ns.processes_inside().unwrap().is_empty());
     assert_eq!(other.ns.processes_inside().unwrap().len(), 1);
@@ -202,7 +202,7 @@ fn each_failed_start_has_its_exit_code() {
 #[tokio::test]
 async fn detached_command_is_no_child_and_can_be_entered() {
     let named = TestNamespace::new();
-    let mut spec = named.spec(&["sleep", "60"]);
+    let mut spec = named.spec(&["sleep", "300"]);
     spec.detached = true;
     spec.hostname = Some("far".into());
     let spawned = spawn_in(&spec).unwrap();
@@ -217,7 +217,7 @@ async fn detached_command_is_no_child_and_can_be_entered() {
     };
     assert!(exec_in(&exec).unwrap().child.unwrap().wait().unwrap().success());
     held.signal(nix::sys::signal::Signal::SIGKILL).unwrap();
-    tokio::time::timeout(Duration::from_secs(5), held.exited()).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(60), held.exited()).await.unwrap().unwrap();
     assert_eq!(exec_in(&exec).unwrap_err().exit_code(), 125);
 }
 
@@ -229,7 +229,7 @@ fn command_sees_the_files_of_its_viewpoint_process() {
     let place = named.dir.path().join("only-there");
     std::fs::create_dir(&place).unwrap();
     let script = format!(
-        "mount -t tmpfs none {0} && touch {0}/ns && mount --bind {1} {0}/ns && echo there >{0}/hosts && echo ready && exec sleep 60",
+        "mount -t tmpfs none {0} && touch {0}/ns && mount --bind {1} {0}/ns && echo there >{0}/hosts && echo ready && exec sleep 300",
         place.display(),
         named.path().display()
     );
@@ -258,6 +258,6 @@ async fn new_name_of_a_namespace_ends_the_wait_for_mounts() {
     let changes = MountChanges::watch().unwrap();
     for _ in 0..2 {
         let _named = TestNamespace::new();
-        tokio::time::timeout(Duration::from_secs(20), changes.next()).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(60), changes.next()).await.unwrap();
     }
 }

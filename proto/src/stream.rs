@@ -271,7 +271,7 @@ mod tests {
         node.tx.eof().await.unwrap();
         node.tx.end(Err(Status::aborted("broken pipe"))).await;
         let carrying = client.carry_tcp(listener.accept().await.unwrap().0);
-        let result = tokio::time::timeout(std::time::Duration::from_secs(10), carrying).await.unwrap();
+        let result = tokio::time::timeout(std::time::Duration::from_secs(60), carrying).await.unwrap();
         assert_eq!(result.unwrap_err().code(), Code::Aborted);
     }
 

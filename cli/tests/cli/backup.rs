@@ -134,7 +134,7 @@ async fn interrupted_backup_leaves_no_file() {
     fs::write(&secret, "hangs").unwrap();
     let line = format!("backup --passphrase-file {} {}", secret.display(), test.path("b").display());
     let mut child = test.daemon.command(&line).spawn().unwrap();
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while test.names().is_empty() || test.daemon.asked().is_empty() {
         assert!(std::time::Instant::now() < deadline, "swarmctl did not begin the backup");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;

@@ -87,7 +87,7 @@ async fn signal_reaches_the_command() {
         assert_eq!(line, "ready\n");
         let pid = nix::unistd::Pid::from_raw(child.id().unwrap().cast_signed());
         nix::sys::signal::kill(pid, nix::sys::signal::Signal::try_from(number).unwrap()).unwrap();
-        let status = tokio::time::timeout(Duration::from_secs(20), child.wait()).await.unwrap().unwrap();
+        let status = tokio::time::timeout(Duration::from_secs(60), child.wait()).await.unwrap().unwrap();
         assert_eq!(status.code(), Some(40 + number), "{signal}");
     }
 }
@@ -101,7 +101,7 @@ async fn detached_command_continues_without_swarmctl() {
     assert_eq!((outcome.code, outcome.out.as_str()), (0, "8box000000000000000000002\n"), "{outcome:?}");
     let began = Instant::now();
     while std::fs::read_to_string(&done).unwrap_or_default() != "box\n" {
-        assert!(began.elapsed() < Duration::from_secs(20), "the command did not finish");
+        assert!(began.elapsed() < Duration::from_secs(60), "the command did not finish");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout};
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(60);
 const EPOCH_MS: u64 = 1_790_000_000_000;
 const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 

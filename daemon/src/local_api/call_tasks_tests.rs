@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tonic::Code;
 
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(60);
 const NOT_YET: Duration = Duration::from_millis(20);
 /// Each call reports two events: that it has begun, and how it ended.
 const EVENTS: usize = 2;

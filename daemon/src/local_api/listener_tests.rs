@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{Instant, timeout};
 
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = Duration::from_secs(60);
 
 /// A listening socket in its own directory, and the stream of connections it accepts.
 fn open(limits: ConnectionLimits) -> (TempDir, PathBuf, impl Stream<Item = LocalConnection> + Unpin) {

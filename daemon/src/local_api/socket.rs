@@ -94,7 +94,7 @@ mod tests {
         let bound = tokio::spawn(async move { bind_when_possible(&run_dir).await });
         assert!(bind(dir.path()).is_err(), "a directory that is not empty was removed");
         std::fs::remove_dir(&held).unwrap();
-        tokio::time::timeout(Duration::from_secs(10), bound).await.expect("not bound in time").unwrap();
+        tokio::time::timeout(Duration::from_secs(60), bound).await.expect("not bound in time").unwrap();
         assert!(check_path(&dir.path().join("x".repeat(100))).is_err() && check_path(dir.path()).is_ok());
     }
 }

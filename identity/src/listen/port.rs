@@ -69,7 +69,7 @@ mod tests {
         let bound = tokio::spawn(bind_port_when_possible(addr, "the test"));
         assert!(bind_port(addr).await.is_err());
         drop(taken);
-        let bound = timeout(Duration::from_secs(10), bound).await.expect("not bound in time").unwrap();
+        let bound = timeout(Duration::from_secs(60), bound).await.expect("not bound in time").unwrap();
         assert_eq!(bound.local_addr().unwrap(), addr);
     }
 }

@@ -43,7 +43,7 @@ async fn work_that_waits_for_its_caller_stops_nobody() {
     assert!(!waits_for_turn.load(Ordering::Relaxed), "it waits for its caller");
     let second = AtomicBool::default();
     let sent = turns.run(&second, async { answer.send("done") });
-    assert_eq!(timeout(Duration::from_secs(5), sent).await, Ok(Ok(())));
+    assert_eq!(timeout(Duration::from_secs(60), sent).await, Ok(Ok(())));
     assert_eq!(first.await.unwrap(), Ok("done"));
 }
 

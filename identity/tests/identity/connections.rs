@@ -126,7 +126,7 @@ async fn port_is_closed_when_serving_ends() {
     let serving = tokio::spawn(serve(listener, served, CancellationToken::new()));
     drop(tokio::net::TcpStream::connect(addr).await.expect("listening"));
     serving.abort();
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(5);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     while tokio::net::TcpStream::connect(addr).await.is_ok() {
         assert!(tokio::time::Instant::now() < deadline, "the port still accepts connections");
         tokio::task::yield_now().await;

@@ -1,7 +1,7 @@
 //! Clients that exceed limits of HTTP/2 or gRPC, or send random data. The server must either close their
 //! connection or continue to answer on it.
 
-use crate::hostile::{client_as, connect, is_closed_tls};
+use crate::hostile::{client_as, connect, is_closed_tls, patient_limits};
 use crate::raw_http2::{PENDING, PROMPT, RawClient};
 use crate::support::{Cluster, Manager, eventually, who_am_i};
 use http::HeaderMap;
@@ -14,7 +14,7 @@ use swarm_proto::v1::ca_client::CaClient;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = Duration::from_secs(60);
 /// Longest time for another client's call during a flood, on a busy machine.
 const HONEST: Duration = Duration::from_secs(2);
 const FLOOD: usize = 20_000;
@@ -164,7 +164,7 @@ async fn oversized_headers_are_refused() {
 #[tokio::test]
 async fn random_bytes_instead_of_http2_end_the_connection() {
     let cluster = Cluster::new();
-    let manager = Manager::of(&cluster).await;
+    let manager = Manager::start(cluster.credentials(Role::Manager), patient_limits()).await;
     for _ in 0..20 {
         let mut stream =
             connect(&manager, &client_as(&cluster, &cluster.subject(Role::Worker))).await.expect("connected");

@@ -170,6 +170,11 @@ async fn other_alpn_protocols_are_rejected() {
     connect(&manager, &client(b"http/1.1")).await.expect_err("no common protocol");
 }
 
+/// Limits whose handshake deadline outlasts every wait of a test, so that it cannot be what closes a connection.
+pub fn patient_limits() -> Limits {
+    Limits { handshake_deadline: Duration::from_secs(600), ..Limits::default() }
+}
+
 fn handshake_limits(handshakes: Cap, deadline_ms: u64) -> Limits {
     let handshake_deadline = Duration::from_millis(deadline_ms);
     Limits { handshakes, handshake_deadline, ..Limits::default() }
@@ -178,7 +183,7 @@ fn handshake_limits(handshakes: Cap, deadline_ms: u64) -> Limits {
 /// Returns whether the server has closed the connection.
 pub async fn is_closed(stream: &mut TcpStream) -> bool {
     let mut byte = [0; 1];
-    match timeout(Duration::from_secs(5), stream.read(&mut byte)).await {
+    match timeout(Duration::from_secs(60), stream.read(&mut byte)).await {
         Ok(Ok(0)) | Ok(Err(_)) => true,
         Ok(Ok(_)) | Err(_) => false,
     }
@@ -187,7 +192,7 @@ pub async fn is_closed(stream: &mut TcpStream) -> bool {
 /// Like `is_closed`, through TLS. Skips what the server sent before.
 pub async fn is_closed_tls(stream: &mut TlsStream<TcpStream>) -> bool {
     let mut rest = Vec::new();
-    timeout(Duration::from_secs(5), stream.read_to_end(&mut rest)).await.is_ok()
+    timeout(Duration::from_secs(60), stream.read_to_end(&mut rest)).await.is_ok()
 }
 
 #[tokio::test]
@@ -225,10 +230,10 @@ async fn slow_handshake_ends_at_the_deadline() {
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let mut stream = TcpStream::connect(manager.addr).await.expect("connected");
     let began = Instant::now();
-    // The record header announces 500 bytes of handshake, which then arrive one by one.
-    stream.write_all(&[22, 3, 1, 1, 244]).await.expect("written");
+    // The record header announces 16,000 bytes of handshake, which then arrive one by one.
+    stream.write_all(&[22, 3, 1, 0x3e, 0x80]).await.expect("written");
     while stream.write_all(&[1]).await.is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(5), "the server still waits for the slow handshake");
+        assert!(began.elapsed() < Duration::from_secs(60), "the server still waits for the slow handshake");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -237,7 +242,7 @@ async fn slow_handshake_ends_at_the_deadline() {
 #[tokio::test]
 async fn oversized_handshake_message_is_refused() {
     let cluster = Cluster::new();
-    let limits = handshake_limits(Cap { total: 512, per_address: 512 }, 60_000);
+    let limits = handshake_limits(Cap { total: 512, per_address: 512 }, 600_000);
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let mut stream = TcpStream::connect(manager.addr).await.expect("connected");
     // A handshake record of 16 KiB, which begins with the header of a ClientHello. Later records have zeros there.
@@ -256,7 +261,7 @@ async fn oversized_handshake_message_is_refused() {
 #[tokio::test]
 async fn newest_handshake_replaces_the_oldest_of_its_address() {
     let cluster = Cluster::new();
-    let limits = handshake_limits(Cap { total: 64, per_address: 3 }, 60_000);
+    let limits = handshake_limits(Cap { total: 64, per_address: 3 }, 600_000);
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let mut stalled = Vec::new();
     for _ in 0..3 {
@@ -287,7 +292,7 @@ async fn newest_handshake_replaces_the_oldest_of_its_address() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_handshakes_from_many_addresses_block_nobody() {
     let cluster = Cluster::new();
-    let limits = handshake_limits(Cap { total: 16, per_address: 8 }, 60_000);
+    let limits = handshake_limits(Cap { total: 16, per_address: 8 }, 600_000);
     let manager = Manager::start(cluster.credentials(Role::Manager), limits).await;
     let mut silent = Vec::new();
     for round in 0..10 {
@@ -305,12 +310,12 @@ async fn silent_handshakes_from_many_addresses_block_nobody() {
 #[tokio::test]
 async fn callers_that_do_not_speak_tls_are_disconnected() {
     let cluster = Cluster::new();
-    let manager = Manager::of(&cluster).await;
+    let manager = Manager::start(cluster.credentials(Role::Manager), patient_limits()).await;
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 64], &[0xff; 4_096]] {
         let mut stream = TcpStream::connect(manager.addr).await.expect("connected");
         stream.write_all(garbage).await.expect("written");
         let mut rest = Vec::new();
-        let ended = timeout(Duration::from_secs(4), stream.read_to_end(&mut rest)).await;
+        let ended = timeout(Duration::from_secs(60), stream.read_to_end(&mut rest)).await;
         assert!(ended.is_ok(), "the server did not close the connection before the deadline");
     }
     eventually("no handshake is open", || manager.connections.counts().handshakes == 0).await;

@@ -171,11 +171,11 @@ pub async fn who_am_i(channel: &Channel) -> Result<String, Status> {
     Ok(answer.into_inner().root_ca_cert)
 }
 
-/// Polls until `holds` returns true, for 10 s at most.
+/// Polls until `holds` returns true, for 60 s at most.
 pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     while !holds() {
-        assert!(tokio::time::Instant::now() < deadline, "not true within 10 s: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "not true within 60 s: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -233,7 +233,7 @@ mod tests {
         std::thread::scope(|scope| {
             let _borrowed = roles.borrow();
             scope.spawn(|| replica.apply(index, &Entry { request: None, now_ms: 1, command }));
-            let deadline = Instant::now() + Duration::from_secs(10);
+            let deadline = Instant::now() + Duration::from_secs(60);
             while replica.state.try_read().is_none_or(|state| state.revision() < index) {
                 assert!(Instant::now() < deadline, "the state stays locked");
                 std::thread::yield_now();

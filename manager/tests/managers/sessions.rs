@@ -104,7 +104,7 @@ impl Session {
     }
 
     pub async fn next(&mut self) -> Result<Option<Message>, Status> {
-        let next = timeout(Duration::from_secs(10), self.from_manager.message());
+        let next = timeout(Duration::from_secs(60), self.from_manager.message());
         let next = next.await.expect("the manager must send a message in time")?;
         self.heard += &format!("{next:?}");
         Ok(next.and_then(|message| message.message))
@@ -327,7 +327,7 @@ async fn node_removed_while_it_registers_keeps_no_session() {
         let (opened, removed) = tokio::join!(Session::open(&worker, &host, &[]), removal);
         removed.unwrap();
         if let Ok(session) = opened {
-            let end = timeout(Duration::from_secs(10), session.end()).await;
+            let end = timeout(Duration::from_secs(60), session.end()).await;
             assert_eq!(end.expect("the session of a removed node must end").code(), Code::PermissionDenied);
         }
     }

@@ -18,7 +18,7 @@ fn a_foreign_vxlan_with_our_vni_is_reported_and_kept() {
     assert!(must(&world.hosts[0].ns, "ip -br link").contains("foreign"));
     // The packets of the foreign device still arrive, although they have the VNI of a network that this host should have.
     let before = net::received(&world.hosts[0].ns, "foreign");
-    must(&world.hosts[1].ns, "ping -c 3 -i 0.01 -W 1 10.9.9.1");
+    must(&world.hosts[1].ns, "ping -c 3 -i 0.01 -W 60 10.9.9.1");
     assert!(net::received(&world.hosts[0].ns, "foreign") >= before + 3);
     let last_error = || world.hosts[0].reconciler.counters().last_error;
     assert!(
@@ -50,7 +50,7 @@ fn an_interface_name_in_use_fails_only_that_sandbox() {
     let error = of_a.unwrap_err().to_string();
     assert!(error.contains("eth0") && error.contains("--ifname"), "{error}");
     of_b.unwrap();
-    must(&world.in_sandbox(0, b), "ping -c 1 -W 1 10.0.1.3");
+    must(&world.in_sandbox(0, b), "ping -c 1 -W 60 10.0.1.3");
     assert!(
         must(&world.in_sandbox(0, a), "ip -d link show eth0").contains("bridge"),
         "the existing interface must be kept"
@@ -69,7 +69,7 @@ fn a_missing_sandbox_does_not_block_others() {
     world.attach(0, network, b, &["10.0.1.3/24"]);
     let desired = world.desired(0);
     world.hosts[0].block_on(|r| async move { r.submit(desired).wait_for(b).await }).unwrap();
-    must(&world.in_sandbox(0, b), "ping -c 1 -W 1 10.0.1.3");
+    must(&world.in_sandbox(0, b), "ping -c 1 -W 60 10.0.1.3");
 }
 
 #[test]

@@ -134,7 +134,7 @@ fn encrypted_networks_send_encrypted_or_nothing() {
     assert!(!pair.ping(), "nothing may be sent before the encryption task has a target");
     (0..2).for_each(|host| pair.set_peers(host, BTreeMap::new()));
     assert!(!pair.ping(), "nothing may be sent to a node that is no peer");
-    must(&pair.a, "ping -c 1 -W 1 10.0.2.3");
+    must(&pair.a, "ping -c 1 -W 60 10.0.2.3");
     assert_eq!(
         pair.world.packet_counts(),
         [0, 0, 2],
@@ -144,7 +144,7 @@ fn encrypted_networks_send_encrypted_or_nothing() {
     assert!(pair.ping());
     let [esp, clear, _] = pair.world.packet_counts();
     assert!(esp >= 6 && clear == 0, "{esp} ESP packets, {clear} unencrypted ones");
-    must(&pair.a, "ping -c 1 -W 1 -M do -s 1388 10.0.1.3");
+    must(&pair.a, "ping -c 1 -W 60 -M do -s 1388 10.0.1.3");
 
     // The keys are rotated ten times. The hosts take turns in getting the new secrets first.
     let (newest, a) = (pair.newest, pair.a.clone());

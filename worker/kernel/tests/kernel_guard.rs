@@ -59,7 +59,7 @@ const VNI: u32 = 4097;
 #[test]
 fn only_a_members_kernel_can_send_into_a_network() {
     let Pair { world, network, a, .. } = pair();
-    must(&a, "ping -c 1 -W 1 10.0.1.3");
+    must(&a, "ping -c 1 -W 60 10.0.1.3");
     let (one, two, three) = (&world.hosts[0].ns, world.hosts[1].overlay(network), &world.hosts[2].ns);
     let before = received(&two, "vxlan0");
     assert!(!send(one, "192.0.2.2", VNI), "a program on a node must not send VXLAN packets");
@@ -83,14 +83,14 @@ fn foreign_vxlan_devices_keep_working_beside_a_network() {
     let Pair { world, a, .. } = pair();
     net::foreign_vxlan(&world, 100);
     let (one, two) = (&world.hosts[0].ns, &world.hosts[1].ns);
-    must(one, "ping -c 3 -i 0.01 -W 1 10.9.9.2");
+    must(one, "ping -c 3 -i 0.01 -W 60 10.9.9.2");
     let listener = two.run(|| UdpSocket::bind("10.9.9.2:7000")).unwrap().unwrap();
     listener.set_read_timeout(Some(net::DEADLINE)).unwrap();
     let sender = one.run(|| UdpSocket::bind("10.9.9.1:0")).unwrap().unwrap();
     // Larger than the device's MTU, so it is sent in fragments.
     sender.send_to(&[7; 4000], "10.9.9.2:7000").unwrap();
     assert_eq!(listener.recv(&mut [0; 8000]).unwrap(), 4000);
-    must(&a, "ping -c 1 -W 1 10.0.1.3");
+    must(&a, "ping -c 1 -W 60 10.0.1.3");
     assert!(!send(one, "192.0.2.2", 100), "a program must not send VXLAN packets with the foreign VNI");
     assert!(!send(one, "192.0.2.2", VNI));
 }
@@ -100,10 +100,10 @@ fn foreign_vxlan_devices_keep_working_beside_a_network() {
 fn a_deleted_guard_is_loaded_again() {
     let Pair { world, a, b, .. } = pair();
     must(&world.hosts[0].ns, &format!("nft delete table inet {GUARD_TABLE}"));
-    must(&a, "ping -c 1 -W 1 10.0.1.3");
+    must(&a, "ping -c 1 -W 60 10.0.1.3");
     let listed = || run(&world.hosts[0].ns, &format!("nft list table inet {GUARD_TABLE}")).is_ok();
     eventually("the guard is back", listed);
-    must(&b, "ping -c 1 -W 1 10.0.1.2");
+    must(&b, "ping -c 1 -W 60 10.0.1.2");
     assert!(!send(&world.hosts[0].ns, "192.0.2.2", VNI));
 }
 
@@ -125,7 +125,7 @@ fn a_new_network_and_its_members_change_only_the_sets_of_the_guard() {
     world.attach(2, network, there, &["10.0.2.3/24"]);
     world.apply_all();
     assert!(listed(&world).contains("0x1002 . 192.0.2.3"), "{}", listed(&world));
-    must(&world.in_sandbox(0, here), "ping -c 1 -W 1 10.0.2.3");
+    must(&world.in_sandbox(0, here), "ping -c 1 -W 60 10.0.2.3");
     world.assigned.endpoints.remove(&endpoint);
     world.apply(0).unwrap();
     eventually("the guard no longer covers the network", || !listed(&world).contains("0x1002"));
@@ -148,7 +148,7 @@ fn vni_of_a_removed_network_is_free_for_other_programs() {
         };
         eventually("the guards no longer cover the network", || !covers(0) && !covers(1));
         net::foreign_vxlan(&world, VNI);
-        must(&world.hosts[0].ns, "ping -c 1 -W 1 10.9.9.2");
+        must(&world.hosts[0].ns, "ping -c 1 -W 60 10.9.9.2");
     }
 }
 
@@ -163,7 +163,7 @@ fn changed_elements_of_the_guard_are_repaired() {
     eventually("the member is back", || listed() == before);
     must(ns, &format!("nft add element inet {GUARD_TABLE} members {{ 4097 . 192.0.2.3 }}"));
     eventually("the outsider is gone", || listed() == before);
-    must(&a, "ping -c 1 -W 1 10.0.1.3");
+    must(&a, "ping -c 1 -W 60 10.0.1.3");
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn a_local_bridge_connects_sandboxes_without_vxlan() {
     network.attach(&mut world.hosts[0], a);
     let there = network.attach(&mut world.hosts[0], b);
     network.apply(&world.hosts[0]).unwrap();
-    must(&world.in_sandbox(0, a), &format!("ping -n -c 1 -W 1 {there}"));
+    must(&world.in_sandbox(0, a), &format!("ping -n -c 1 -W 60 {there}"));
     let steps = |host: &Host| host.block_on(|reconciler| async move { reconciler.counters().steps });
     let before = steps(&world.hosts[0]);
     network.apply(&world.hosts[0]).unwrap();
@@ -113,8 +113,8 @@ fn macvlan_interfaces_are_repaired_and_removed() {
     near.apply(&world.hosts[0]).unwrap();
     far.apply(&world.hosts[1]).unwrap();
     let inside = world.in_sandbox(0, sandboxes[0]);
-    must(&world.hosts[1].ns, &format!("ping -n -c 1 -W 1 {here}"));
-    must(&inside, &format!("ping -n -c 1 -W 1 {there}"));
+    must(&world.hosts[1].ns, &format!("ping -n -c 1 -W 60 {here}"));
+    must(&inside, &format!("ping -n -c 1 -W 60 {there}"));
     assert!(
         must(&inside, "ip -d link show eth0").contains("mtu 1400"),
         "the interface must have its parent's MTU"
@@ -127,7 +127,7 @@ fn macvlan_interfaces_are_repaired_and_removed() {
     world.hosts[0].sandboxes[0].interfaces.clear();
     near.apply(&world.hosts[0]).unwrap();
     assert!(run(&inside, "ip link show eth0").is_err(), "an interface is left over");
-    must(&world.hosts[0].ns, "ping -n -c 1 -W 1 192.0.2.2");
+    must(&world.hosts[0].ns, "ping -n -c 1 -W 60 192.0.2.2");
 }
 
 #[test]

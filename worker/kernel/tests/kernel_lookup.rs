@@ -34,7 +34,7 @@ fn missing_neighbours_are_silent() {
     let world = World::new(2, 1500);
     let ns = &world.hosts[0].ns;
     let silent = |last: u8| ns.run(|| is_silent(IpAddr::from([192, 0, 2, last]))).unwrap().unwrap();
-    must(ns, "ping -n -c 1 -W 1 192.0.2.2");
+    must(ns, "ping -n -c 1 -W 60 192.0.2.2");
     run(ns, "ping -n -c 1 -W 1 192.0.2.77").unwrap_err();
     assert_eq!((silent(2), silent(77), silent(78)), (false, true, false));
     let up = |name: &str| ns.run(|| mtu_if_up(name)).unwrap().unwrap().is_some();
@@ -79,7 +79,7 @@ fn permanent_neighbour_entry_is_wrong_only_if_another_mac_answers() {
     let ns = &world.hosts[0].ns;
     let flow = VxlanFlow { from: [192, 0, 2, 1].into(), to: [192, 0, 2, 2].into(), port: 4789 };
     let wrong = || ns.run(|| wrong_neighbour(&flow)).unwrap().unwrap();
-    must(ns, "ping -n -c 1 -W 1 192.0.2.2");
+    must(ns, "ping -n -c 1 -W 60 192.0.2.2");
     assert_eq!(wrong(), None);
     must(ns, "ip neigh replace 192.0.2.2 lladdr 02:00:00:00:00:99 dev eth0 nud permanent");
     let found = wrong().unwrap();

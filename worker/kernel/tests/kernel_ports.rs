@@ -33,9 +33,18 @@ fn serve(ns: &NetNs, port: u16) {
 
 /// Connects and returns the address that the server sees.
 fn call(ns: &NetNs, to: &str) -> Result<IpAddr, std::io::Error> {
+    call_within(ns, to, net::DEADLINE)
+}
+
+/// For calls that must fail: their packets may be dropped without an error.
+fn call_briefly(ns: &NetNs, to: &str) -> Result<IpAddr, std::io::Error> {
+    call_within(ns, to, Duration::from_millis(500))
+}
+
+fn call_within(ns: &NetNs, to: &str, limit: Duration) -> Result<IpAddr, std::io::Error> {
     let to: SocketAddr = to.parse().unwrap();
-    let mut stream = ns.run(|| TcpStream::connect_timeout(&to, Duration::from_millis(500))).unwrap()?;
-    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
+    let mut stream = ns.run(|| TcpStream::connect_timeout(&to, limit)).unwrap()?;
+    stream.set_read_timeout(Some(limit * 2))?;
     let mut seen = String::new();
     stream.read_to_string(&mut seen)?;
     Ok(seen.parse().unwrap())
@@ -85,7 +94,7 @@ fn only_the_published_port_is_opened() {
         for (from, who) in [(&a, "a neighbour"), (&other, "another host")] {
             for port in [80, 81] {
                 assert!(
-                    call(from, &format!("{inside}:{port}")).is_err(),
+                    call_briefly(from, &format!("{inside}:{port}")).is_err(),
                     "{who} reaches port {port} of the sandbox directly"
                 );
             }
@@ -118,7 +127,7 @@ fn neighbor_does_not_reach_a_port_at_the_loopback_address() {
     must(&neighbor, "sysctl -qw net.ipv4.conf.all.route_localnet=1");
     must(&neighbor, "ip route add 127.0.0.1/32 via 192.0.2.1");
     assert!(call(&host, "127.0.0.1:8080").is_ok());
-    assert!(call(&neighbor, "127.0.0.1:8080").is_err());
+    assert!(call_briefly(&neighbor, "127.0.0.1:8080").is_err());
 }
 
 #[test]
@@ -169,7 +178,7 @@ fn datagrams_from_one_port_follow_changes_of_published_ports() {
             }
         })
     };
-    let (briefly, long) = (1, 100);
+    let (briefly, long) = (1, 600);
     assert_eq!(ask(briefly), None, "nothing is published yet");
     let first = publish(&mut world, 0);
     assert_eq!(ask(briefly), None, "connection tracking remembers that there was no target");

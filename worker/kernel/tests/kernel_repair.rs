@@ -153,7 +153,7 @@ fn sandboxes_get_out_although_new_interfaces_do_not_forward() {
     must(&world.hosts[0].ns, "sysctl -qw net.ipv4.ip_forward=1");
     must(&world.hosts[0].ns, "sysctl -qw net.ipv4.conf.default.forwarding=0");
     world.apply(0).unwrap();
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 192.0.2.2");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 192.0.2.2");
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn sandboxes_follow_the_underlay_mtu() {
         if underlay <= 1500 {
             // The IPv4 and ICMP headers have 28 bytes.
             let size = inner - 28;
-            must(&pair.world.in_sandbox(0, pair.a), &format!("ping -c 1 -W 1 -M do -s {size} 10.0.1.3"));
+            must(&pair.world.in_sandbox(0, pair.a), &format!("ping -c 1 -W 60 -M do -s {size} 10.0.1.3"));
         }
     }
 }
@@ -264,7 +264,7 @@ fn interface_with_ipv6_disabled_keeps_ipv4_and_is_left_alone() {
     world.attach(0, second, a, &["10.0.2.2/24", "fd00:2::2/64"]);
     world.apply_all();
     assert_eq!(world.hosts[0].reconciler.counters().failures, 0);
-    must(&inside, "ping -c 1 -W 2 10.0.1.3");
+    must(&inside, "ping -c 1 -W 60 10.0.1.3");
 
     // After a restart, the first pass reads the kernel.
     let steps_after_restart = |world: &mut World| {
@@ -275,5 +275,5 @@ fn interface_with_ipv6_disabled_keeps_ipv4_and_is_left_alone() {
     assert_eq!(steps_after_restart(&mut world), 0);
     must(&inside, "sysctl -qw net.ipv6.conf.eth0.disable_ipv6=0");
     assert!(steps_after_restart(&mut world) > 0);
-    must(&inside, "ping -c 1 -W 2 fd00:1::3");
+    must(&inside, "ping -c 1 -W 60 fd00:1::3");
 }

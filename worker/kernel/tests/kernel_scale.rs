@@ -66,7 +66,7 @@ fn a_hundred_concurrent_attaches_all_succeed() {
     eprintln!("100 attaches: {:?}", started.elapsed());
     let first = world.hosts[0].sandboxes[0].id;
     let inside = world.in_sandbox(0, first);
-    must(&inside, "ping -c 1 -W 1 10.1.1.101");
+    must(&inside, "ping -c 1 -W 60 10.1.1.101");
     let sandboxes = world.hosts[0].sandboxes.iter().map(|s| s.id).collect::<Vec<_>>();
     let addresses: std::collections::BTreeSet<String> =
         sandboxes.iter().map(|id| must(&world.in_sandbox(0, *id), "ip -4 -br address show gw0")).collect();

@@ -74,7 +74,7 @@ fn gateway_works_in_a_user_namespace_and_a_restart_keeps_its_rules() {
         world.attach(0, network, a, &["10.0.1.2/24"]);
         world.apply(0).unwrap();
         let (host, inside) = (world.hosts[0].ns.clone(), world.in_sandbox(0, a));
-        must(&inside, "ping -c 1 -W 1 192.0.2.2");
+        must(&inside, "ping -c 1 -W 60 192.0.2.2");
         let (server, client) = (udp_socket(&host, "0.0.0.0:7000"), udp_socket(&inside, "0.0.0.0:0"));
         for called in ["192.0.2.1:7000", "172.18.0.1:7000", "192.0.2.1:7000"] {
             assert_answered_from_called_address(&client, &server, called);

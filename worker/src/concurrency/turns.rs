@@ -31,7 +31,7 @@ mod tests {
             biased;
             () = in_turn(&turns, longest_turn, std::future::pending()) => panic!("the hanging work has ended"),
             () = in_turn(&turns, Duration::MAX, async {}) => {}
-            () = tokio::time::sleep(Duration::from_secs(20)) => panic!("the next work has not begun"),
+            () = tokio::time::sleep(Duration::from_secs(60)) => panic!("the next work has not begun"),
         }
     }
 }

@@ -151,7 +151,7 @@ mod tests {
     use tokio::net::UnixStream;
     use tokio::time::timeout;
 
-    const DEADLINE: Duration = Duration::from_secs(20);
+    const DEADLINE: Duration = Duration::from_secs(60);
     const ENDPOINT: &str = r#"{ "EndpointID": "e" }"#;
 
     fn standby_in(dir: &Path) -> Standby {

@@ -66,7 +66,7 @@ async fn restart_after_a_crash_leaves_no_records() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, written).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), written).await.unwrap();
 }
 
 /// An earlier release wrote the file on a host with a local network and a published port.

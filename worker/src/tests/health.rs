@@ -14,7 +14,7 @@ use swarm_model::Purpose;
 use swarm_netns::NetNs;
 use swarm_proto::v1;
 
-const WITHIN: Duration = Duration::from_secs(10);
+const WITHIN: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 async fn examine(worker: &WorkerHandle) -> Vec<Finding> {

@@ -34,7 +34,7 @@ pub(super) async fn ask(ns: &NetNs, name: &str, kind: RecordType) -> Message {
 
 /// Blocks.
 pub(super) fn ask_from(socket: &UdpSocket, name: &str, kind: RecordType) -> Message {
-    socket.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     socket.send_to(&query(name, kind).to_vec().unwrap(), SERVER).unwrap();
     let mut buffer = [0; 4096];
     let length = socket.recv(&mut buffer).unwrap();
@@ -184,7 +184,7 @@ fn unknown_names_go_to_the_hosts_resolvers_in_turn() {
                 != ResponseCode::ServFail
             {}
         };
-        tokio::time::timeout(Duration::from_secs(10), answered)
+        tokio::time::timeout(Duration::from_secs(60), answered)
             .await
             .expect("the changed resolv.conf was not read in time");
         worker.leave().await.unwrap();

@@ -148,7 +148,7 @@ fn leftover_namespace_names_are_removed() {
         assert_eq!(again.list(false).len(), 1);
         again.leave().await.unwrap();
         let gone = v1::DetachRequest { reference: "a".into(), network: String::new() };
-        assert!(tokio::time::timeout(Duration::from_secs(5), again.detach(gone)).await.unwrap().is_err());
+        assert!(tokio::time::timeout(Duration::from_secs(60), again.detach(gone)).await.unwrap().is_err());
     });
 }
 

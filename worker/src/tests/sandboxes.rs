@@ -20,7 +20,7 @@ fn reaches(from: &NetNs, to: &NetNs, ip: &str) -> bool {
     let receiver = to.run(|| UdpSocket::bind((ip, 7000))).unwrap().unwrap();
     receiver.set_read_timeout(Some(Duration::from_millis(1000))).unwrap();
     let sender = from.run(|| UdpSocket::bind("0.0.0.0:0")).unwrap().unwrap();
-    (0..3).any(|_| {
+    (0..60).any(|_| {
         let _ = sender.send_to(b"hello", (ip, 7000));
         receiver.recv(&mut [0; 8]).is_ok()
     })

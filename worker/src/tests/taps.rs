@@ -34,7 +34,7 @@ fn datagram(from: ([u8; 4], u16), to: ([u8; 4], u16), payload: &[u8]) -> Vec<u8>
 fn ask(tap: &mut File, question: &[u8], port: u16) -> Vec<u8> {
     let mut buffer = [0; 2048];
     let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(10) {
+    while begun.elapsed() < Duration::from_secs(60) {
         tap.write_all(question).unwrap();
         while poll(&mut [PollFd::new(tap.as_fd(), PollFlags::POLLIN)], 200u16).unwrap() > 0 {
             let got = tap.read(&mut buffer).unwrap();

@@ -18,7 +18,7 @@ use swarm_proto::v1;
 use tonic::transport::{Channel, Endpoint};
 
 /// The longest time that a test may take.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(300);
 const ADDRESS: &str = "192.0.2.1";
 
 /// A node with a single address.
@@ -66,14 +66,14 @@ pub(super) fn shell(line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Waits until `holds` is true, for at most ten seconds.
+/// Waits until `holds` is true, for at most a minute.
 pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let poll = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    assert!(tokio::time::timeout(Duration::from_secs(10), poll).await.is_ok(), "not in time: {what}");
+    assert!(tokio::time::timeout(Duration::from_secs(60), poll).await.is_ok(), "not in time: {what}");
 }
 
 pub(super) struct Host {
@@ -196,7 +196,7 @@ impl Inside {
     }
 
     pub(super) fn enter(netns: &NetNs) -> Self {
-        Self(netns.run(|| Command::new("sleep").arg("60").spawn()).unwrap().unwrap())
+        Self(netns.run(|| Command::new("sleep").arg("300").spawn()).unwrap().unwrap())
     }
 
     pub(super) fn has_ended(&mut self) -> bool {

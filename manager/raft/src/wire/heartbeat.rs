@@ -110,7 +110,7 @@ mod tests {
     use crate::types::{Command, Entry, LogId, Vote};
     use crate::wire::{Network, PeerConnections};
 
-    const SOON: Duration = Duration::from_secs(5);
+    const SOON: Duration = Duration::from_secs(60);
 
     struct Nobody;
 

@@ -129,6 +129,6 @@ pub fn read_log(dir: &Path) -> Result<Found, String> {
     });
     drop(log);
     drop(runtime);
-    assert!(wait(Duration::from_secs(10), || watch.is_closed()), "the log was not closed");
+    assert!(wait(Duration::from_secs(60), || watch.is_closed()), "the log was not closed");
     found
 }

@@ -65,6 +65,7 @@ impl Dial for Nobody {
 async fn start(dir: &Path) -> Result<(RaftNode, Counter), String> {
     let counter = Counter::default();
     let config = RaftConfig {
+        timing: swarm_raft::Timing { request_ms: 60_000, ..swarm_raft::Timing::default() },
         snapshot_settings: SnapshotSettings { interval: 60, keep: 0, log_entries: None }.fixed(),
         ..RaftConfig::new(ID, dir.to_owned(), StoreKey::new(KEY))
     };
@@ -95,12 +96,12 @@ async fn recovered(dir: &Path) -> Result<(u64, u64), String> {
     let (node, counter) = start(dir).await?;
     let mut status = node.watch_status();
     let leads = status.wait_for(|status| status.role == Role::Leader);
-    tokio::time::timeout(Duration::from_secs(20), leads)
+    tokio::time::timeout(Duration::from_secs(60), leads)
         .await
         .map_err(|_| "the manager never leads")?
         .map_err(|e| e.to_string())?;
     let index = node.read_index().await.map_err(|e| e.to_string())?;
-    node.wait_applied(index, Duration::from_secs(20)).await.map_err(|e| e.to_string())?;
+    node.wait_applied(index, Duration::from_secs(60)).await.map_err(|e| e.to_string())?;
     node.shutdown().await;
     let state = *counter.0.lock();
     Ok(state)

@@ -106,7 +106,7 @@ impl WriterProcess {
         let stat = format!("/proc/{pid}/stat");
         let stopped =
             || std::fs::read_to_string(&stat).is_ok_and(|s| s.contains(") T ") || s.contains(") Z "));
-        assert!(wait(Duration::from_secs(10), stopped), "the child did not stop");
+        assert!(wait(Duration::from_secs(60), stopped), "the child did not stop");
         // Its last lines may still be in the pipe. Wait until no more arrive for a while.
         let (mut last_count, mut last_change) = (usize::MAX, Instant::now());
         wait(Duration::from_secs(10), || {
@@ -138,7 +138,7 @@ impl WriterProcess {
     /// Waits until the child has ended. Returns its exit status and all lines that it has printed.
     pub fn end(&mut self) -> (ExitStatus, Vec<String>) {
         let status = self.process.wait().unwrap();
-        assert!(wait(Duration::from_secs(10), || self.reader.is_finished()));
+        assert!(wait(Duration::from_secs(60), || self.reader.is_finished()));
         (status, self.lines.lock().clone())
     }
 }

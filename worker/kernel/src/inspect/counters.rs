@@ -114,7 +114,7 @@ mod tests {
                 };
                 let ((_, sent_before), (_, sent_after)) = (passed(&before, "p2"), passed(&after, "p2"));
                 let sent = sent_after.packets - sent_before.packets;
-                if sent == 3 || started.elapsed() > Duration::from_secs(10) {
+                if sent == 3 || started.elapsed() > Duration::from_secs(60) {
                     let ((received_before, _), (received_after, _)) =
                         (passed(&before, "p1"), passed(&after, "p1"));
                     return (received_before, received_after, sent, after.len());

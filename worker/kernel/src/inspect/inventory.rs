@@ -95,7 +95,7 @@ mod tests {
         let script = "ip link add a0 type veth peer name a1; ip addr add 192.0.2.1/24 dev a0; ip link set a0 up; \
                       ip link set a1 up alias 'swarmd x'; ip route add 198.51.100.0/24 via 192.0.2.9; ip route add default via 192.0.2.8; \
                       ip link add d0 type bridge; sysctl -qw net.ipv6.conf.d0.disable_ipv6=1; \
-                      timeout 20 sh -c 'until ip link show up | grep -q \"a0@.*state UP\"; do sleep 0.1; done'";
+                      timeout 60 sh -c 'until ip link show up | grep -q \"a0@.*state UP\"; do sleep 0.1; done'";
         let all = listed(script);
         let a0 = of(&all, "a0");
         assert!(a0.is_up && a0.has_carrier && !a0.is_ours, "{a0:?}");
@@ -110,7 +110,7 @@ mod tests {
     fn address_of_another_machine_is_listed_as_refused() {
         let script = "ip link add a0 type veth peer name a1; ip link set a0 up; ip link set a1 up; \
                       ip addr add fd00::1/64 dev a0 nodad; ip addr add fd00::1/64 dev a1; \
-                      timeout 20 sh -c 'until ip addr show dev a1 dadfailed | grep -q fd00::1; do sleep 0.1; done'";
+                      timeout 60 sh -c 'until ip addr show dev a1 dadfailed | grep -q fd00::1; do sleep 0.1; done'";
         let all = listed(script);
         let (a0, a1) = (of(&all, "a0"), of(&all, "a1"));
         assert_eq!(

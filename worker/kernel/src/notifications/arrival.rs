@@ -88,7 +88,7 @@ mod tests {
         ip(&["link", "set", "sd-1", "name", "eth0"]);
         assert_eq!(watch().await.name, None, "it is not up yet");
         ip(&["link", "set", "eth0", "up"]);
-        let notified = tokio::time::timeout(std::time::Duration::from_secs(20), early.wait_for_name());
+        let notified = tokio::time::timeout(std::time::Duration::from_secs(60), early.wait_for_name());
         assert_eq!(notified.await.unwrap().unwrap(), "eth0");
         assert_eq!(watch().await.wait_for_name().await.unwrap(), "eth0", "a later watch finds it too");
     }

@@ -56,9 +56,9 @@ impl Exposed {
 #[test]
 fn exposed_port_has_the_networks_mtu_and_checks_senders() {
     let exposed = exposed();
-    must(&exposed.inside, "ping -c 1 -W 1 -M do -s 1422 10.0.1.4");
+    must(&exposed.inside, "ping -c 1 -W 60 -M do -s 1422 10.0.1.4");
     assert!(run(&exposed.inside, "ping -c 1 -W 1 -M do -s 1423 10.0.1.4").is_err());
-    must(&exposed.neighbour, "ping -c 1 -W 1 10.0.1.2");
+    must(&exposed.neighbour, "ping -c 1 -W 60 10.0.1.2");
     assert_forged_frames_are_dropped(&exposed.inside, &exposed.neighbour);
     assert_eq!(exposed.world.hosts[0].reconciler.counters().repairs, 0);
 }

@@ -35,7 +35,7 @@ fn ping_others(three: &Three) -> [u64; 3] {
     };
     let before = counts();
     for address in ["10.0.1.3", "10.0.1.4", "fd00:1::3", "fd00:1::4"] {
-        must(&three.inside[0], &format!("ping -c 2 -i 0.01 -W 1 {address}"));
+        must(&three.inside[0], &format!("ping -c 2 -i 0.01 -W 60 {address}"));
     }
     let after = counts();
     std::array::from_fn(|way| after[way] - before[way])

@@ -12,7 +12,7 @@ use swarm_netns::NetNs;
 const TCP_TARGET: u16 = 80;
 const UDP_TARGET: u16 = 81;
 /// How long a packet may take to arrive, and how long the test waits for one that must not.
-const ARRIVES: Duration = Duration::from_secs(5);
+const ARRIVES: Duration = Duration::from_secs(60);
 const IS_DROPPED: Duration = Duration::from_millis(50);
 
 struct Member {
@@ -110,7 +110,7 @@ fn only_routers_reach_endpoints_and_only_at_target_ports() {
                 assert!(!router.delivers(&service, TCP_TARGET, bytes, IS_DROPPED));
             }
             assert!(!router.connects(&service, UDP_TARGET, IS_DROPPED));
-            must(&router.ns, "ping -c 1 -W 5 10.0.0.2");
+            must(&router.ns, "ping -c 1 -W 60 10.0.0.2");
             // An ICMP error from the router arrives.
             let socket = service.ns.run(|| UdpSocket::bind(service.at(0))).unwrap().unwrap();
             socket.set_read_timeout(Some(ARRIVES)).unwrap();

@@ -69,7 +69,7 @@ fn ports_that_are_deleted_together_take_no_others_with_them() {
     world.apply_all();
     assert_eq!(on_bridges(), [2, 2]);
     must(&host, "ip link show theirs");
-    must(&world.in_sandbox(0, world.hosts[0].sandboxes[0].id), "ping -c 1 -W 1 10.0.1.3");
+    must(&world.in_sandbox(0, world.hosts[0].sandboxes[0].id), "ping -c 1 -W 60 10.0.1.3");
 }
 
 /// The number of networks with a namespace on the first host, without the one that checks the data path.

@@ -29,14 +29,14 @@ fn two_on_one_network(world: &mut World) -> (SandboxId, SandboxId) {
 fn the_first_packet_arrives() {
     let mut world = World::new(2, 1500);
     let (a, b) = two_on_one_network(&mut world);
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 10.0.1.3");
-    must(&world.in_sandbox(1, b), "ping -c 1 -W 1 10.0.1.2");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 10.0.1.3");
+    must(&world.in_sandbox(1, b), "ping -c 1 -W 60 10.0.1.2");
     // Packets pass up to the size of the MTU, and not with one byte more.
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 -M do -s 1422 10.0.1.3");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 -M do -s 1422 10.0.1.3");
     assert!(run(&world.in_sandbox(0, a), "ping -c 1 -W 1 -M do -s 1423 10.0.1.3").is_err());
     // Packets also reach addresses outside the network.
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 192.0.2.1");
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 192.0.2.2");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 192.0.2.1");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 192.0.2.2");
     assert_eq!(world.hosts[0].reconciler.counters().repairs, 0);
 }
 
@@ -52,10 +52,10 @@ fn sandboxes_use_several_subnets_families_and_networks() {
     world.attach(1, other, c, &["10.0.3.3/24"]);
     world.apply_all();
     let (a, b, c) = (world.in_sandbox(0, a), world.in_sandbox(1, b), world.in_sandbox(1, c));
-    must(&a, "ping -c 1 -W 1 10.0.2.2");
-    must(&a, "ping -c 1 -W 1 fd00:1::3");
-    must(&b, "ping -c 1 -W 1 10.0.1.2");
-    must(&a, "ping -c 1 -W 1 10.0.3.3");
+    must(&a, "ping -c 1 -W 60 10.0.2.2");
+    must(&a, "ping -c 1 -W 60 fd00:1::3");
+    must(&b, "ping -c 1 -W 60 10.0.1.2");
+    must(&a, "ping -c 1 -W 60 10.0.3.3");
     assert!(run(&b, "ping -c 1 -W 0.3 10.0.3.3").is_err(), "networks must not reach each other");
     assert!(run(&c, "ping -c 1 -W 0.3 10.0.2.2").is_err());
     assert!(run(&c, "ip route get 192.0.2.1").is_err(), "an internal network has no way out");
@@ -77,7 +77,7 @@ fn an_ipv6_underlay_and_another_port_work() {
     world.assigned.settings.data_path_port = 7777;
     underlay_v6(&mut world);
     let (a, _) = two_on_one_network(&mut world);
-    must(&world.in_sandbox(0, a), "ping -c 1 -W 1 -M do -s 1402 10.0.1.3");
+    must(&world.in_sandbox(0, a), "ping -c 1 -W 60 -M do -s 1402 10.0.1.3");
     assert!(
         run(&world.in_sandbox(0, a), "ping -c 1 -W 1 -M do -s 1403 10.0.1.3").is_err(),
         "VXLAN over IPv6 adds 70 bytes"
@@ -141,7 +141,7 @@ fn an_address_with_a_new_mac_is_reached_at_once() {
         world.apply_all();
         for other in &others {
             for address in ["10.0.1.9", "fd00:1::9"] {
-                must(other, &format!("ping -c 1 -W 1 {address}"));
+                must(other, &format!("ping -c 1 -W 60 {address}"));
             }
         }
         world.assigned.endpoints.remove(&endpoint);

@@ -28,8 +28,8 @@ fn sandboxes_cannot_forge_their_address() {
 
 /// `a` has 10.0.1.2 and fd00:1::2, `b` the next ones.
 pub fn assert_forged_frames_are_dropped(a: &NetNs, b: &NetNs) {
-    must(a, "ping -c 1 -W 1 10.0.1.3");
-    must(a, "ping -c 1 -W 1 fd00:1::3");
+    must(a, "ping -c 1 -W 60 10.0.1.3");
+    must(a, "ping -c 1 -W 60 fd00:1::3");
     let frames = [
         // Description, whether it arrives, source MAC, EtherType, payload.
         ("own IP", true, "0242 0a00 0102", "0800", ip4([10, 0, 1, 2])),
@@ -99,7 +99,7 @@ fn sandboxes_cannot_reach_each_other_over_the_gateway() {
     let address = must(&b, "ip -4 -br address show gw0");
     let address = address.split_whitespace().nth(2).and_then(|a| a.split('/').next()).unwrap().to_owned();
     assert!(run(&a, &format!("ping -c 1 -W 0.3 -I gw0 {address}")).is_err());
-    must(&a, "ping -c 1 -W 1 172.18.0.1");
+    must(&a, "ping -c 1 -W 60 172.18.0.1");
     // The host itself can reach the sandbox.
-    must(&world.hosts[0].ns, &format!("ping -c 1 -W 1 {address}"));
+    must(&world.hosts[0].ns, &format!("ping -c 1 -W 60 {address}"));
 }

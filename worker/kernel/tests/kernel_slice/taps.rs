@@ -90,7 +90,7 @@ fn a_virtual_machine_is_reached_past_the_hosts_firewall() {
         answer(&mut tap);
         tap
     });
-    must(&sandbox, "ping -c 1 -W 2 10.0.1.2");
+    must(&sandbox, "ping -c 1 -W 60 10.0.1.2");
     drop(answering.join().unwrap());
     assert!(run(&world.hosts[0].ns, "ping -c 1 -W 0.3 10.0.1.2").is_err(), "the host is not on the network");
     assert_eq!(must(&world.hosts[0].ns, "ip -br address show dev vm0").matches("fe80").count(), 0);

@@ -35,7 +35,7 @@ fn data_path_packets_are_not_tracked() {
         let (a, _) = two_on_one_network(&mut world);
         let (host, inside) = (&world.hosts[0].ns, world.in_sandbox(0, a));
         watch_tracking(host, port);
-        must(&inside, "ping -c 3 -i 0.01 -W 1 10.0.1.3");
+        must(&inside, "ping -c 3 -i 0.01 -W 60 10.0.1.3");
         assert_eq!(tracking(host, "prerouting"), [3, 0], "port {port}, arriving");
         assert_eq!(tracking(host, "output"), [3, 0], "port {port}, leaving");
         // Packets that a sandbox itself sends to this port of another host are masqueraded like everything else.

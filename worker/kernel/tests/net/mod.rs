@@ -18,7 +18,7 @@ use swarm_overlay::{Desired, HostFacts, LocalSandbox, PortName, SandboxKind};
 use tempfile::TempDir;
 
 /// The longest wait in these tests.
-pub const DEADLINE: Duration = Duration::from_secs(10);
+pub const DEADLINE: Duration = Duration::from_secs(60);
 
 pub struct World {
     pub hosts: Vec<Host>,
@@ -362,7 +362,7 @@ impl Host {
         if let Some(runtime) = self.runtime.take() {
             let reconciler = self.reconciler.clone();
             runtime.block_on(reconciler.shutdown());
-            runtime.shutdown_timeout(DEADLINE);
+            runtime.shutdown_timeout(Duration::from_secs(10));
         }
     }
 

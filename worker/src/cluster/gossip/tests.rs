@@ -94,6 +94,8 @@ async fn members(count: usize, deaf: usize) -> Vec<TestMember> {
     all
 }
 
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
+
 async fn within(most: Duration, what: &str, holds: impl Fn() -> bool) {
     let until = Instant::now() + most;
     while !holds() {
@@ -133,7 +135,7 @@ async fn member_reached_only_by_streams_is_not_declared_dead() {
 async fn node_is_heard_again_after_a_copy_of_it_has_gossiped() {
     let members = members(2, 0).await;
     let all_met = || members.iter().all(|member| member.liveness.node_liveness().len() == 1);
-    within(Duration::from_secs(9), "the two members have not heard of each other in time", all_met).await;
+    within(WAIT_LIMIT, "the two members have not heard of each other in time", all_met).await;
     let said = Message {
         kind: Kind::Gossip,
         run: 100,
@@ -145,10 +147,7 @@ async fn node_is_heard_again_after_a_copy_of_it_has_gossiped() {
     let frame = Outbox::new(number(0), 100).seal(&mut ring, number(1), &said.encode()).unwrap();
     let copy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     copy.send_to(&frame, members[1].addr).await.unwrap();
-    within(Duration::from_secs(9), "the node did not begin a later run in time", || {
-        members[0].run_file.exists()
-    })
-    .await;
+    within(WAIT_LIMIT, "the node did not begin a later run in time", || members[0].run_file.exists()).await;
     // Forget the answers from before.
     members[1].liveness.retain(|_| false);
     let answers = || {
@@ -158,17 +157,15 @@ async fn node_is_heard_again_after_a_copy_of_it_has_gossiped() {
             .get(&members[0].node())
             .is_some_and(|said| said.round_trip.is_some())
     };
-    within(Duration::from_secs(9), "the node's answers are still ignored", answers).await;
+    within(WAIT_LIMIT, "the node's answers are still ignored", answers).await;
 }
 
 /// True if a stream that sends these bytes gets a byte before it is closed.
-async fn gets_answer(to: SocketAddr, bytes: &[u8]) -> bool {
+async fn gets_answer(to: SocketAddr, bytes: &[u8], limit: Duration) -> bool {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut buffer = [0; 1];
-    let read = timeout(Duration::from_secs(8), stream.read(&mut buffer))
-        .await
-        .expect("the stream was not closed in time");
+    let read = timeout(limit, stream.read(&mut buffer)).await.expect("the stream was not closed in time");
     read.is_ok_and(|length| length > 0)
 }
 
@@ -178,10 +175,19 @@ fn with_length(frame: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn stream_of_an_unauthenticated_client_gets_no_byte() {
+    check_unauthenticated_streams(WAIT_LIMIT).await;
+}
+
+#[tokio::test]
+async fn stream_of_an_unauthenticated_client_is_closed_in_time() {
+    check_unauthenticated_streams(Duration::from_secs(8)).await;
+}
+
+async fn check_unauthenticated_streams(limit: Duration) {
     let members = members(2, 0).await;
     let to = members[1].addr;
     let all_met = || members.iter().all(|member| member.liveness.node_liveness().len() == 1);
-    within(Duration::from_secs(9), "the two members have not heard of each other in time", all_met).await;
+    within(WAIT_LIMIT, "the two members have not heard of each other in time", all_met).await;
     let ring = |secret| KeyRing::new(vec![GossipKey { generation: 1, secret: Zeroizing::new([secret; 32]) }]);
     // The cluster's secret is made of sevens. A message of kind 11 is a digest, with which a stream must begin; kind 9 is gossip.
     let wrong_key = Outbox::new(number(0), 2).seal(&mut ring(8), number(1), &[11; 19]).unwrap();
@@ -189,17 +195,20 @@ async fn stream_of_an_unauthenticated_client_gets_no_byte() {
     let no_digest = Outbox::new(number(0), 2).seal(&mut ring(7), number(1), &[9, 0, 0]).unwrap();
     let before = members[1].liveness.frames_dropped();
     for frame in [&wrong_key, &no_member, &no_digest] {
-        assert!(!gets_answer(to, &with_length(frame)).await);
+        assert!(!gets_answer(to, &with_length(frame), limit).await);
     }
     assert_eq!(
         members[1].liveness.frames_dropped(),
         before + 2,
         "the first two frames must be dropped; the third one can be decrypted"
     );
-    assert!(!gets_answer(to, &[]).await, "a stream that sends nothing was answered");
-    assert!(!gets_answer(to, &u32::MAX.to_be_bytes()).await, "a length that no frame can have was answered");
+    assert!(!gets_answer(to, &[], limit).await, "a stream that sends nothing was answered");
+    assert!(
+        !gets_answer(to, &u32::MAX.to_be_bytes(), limit).await,
+        "a length that no frame can have was answered"
+    );
     let long = u32::try_from(MAX_DATAGRAM + 1).unwrap().to_be_bytes();
-    assert!(!gets_answer(to, &long).await, "a first frame that is too long was answered");
+    assert!(!gets_answer(to, &long, limit).await, "a first frame that is too long was answered");
 }
 
 /// Otherwise unauthenticated clients at many addresses could use up all connections and keep members out.
@@ -219,7 +228,7 @@ async fn silent_connections_are_closed_for_newer_ones() {
     let ring = |secret| KeyRing::new(vec![GossipKey { generation: 1, secret: Zeroizing::new([secret; 32]) }]);
     // The key is wrong, so the frame counts as dropped once it has been read.
     let frame = Outbox::new(number(0), 2).seal(&mut ring(8), number(1), &[11; 19]).unwrap();
-    assert!(!gets_answer(to, &with_length(&frame)).await);
+    assert!(!gets_answer(to, &with_length(&frame), WAIT_LIMIT).await);
     assert_eq!(
         members[1].liveness.frames_dropped(),
         before + 1,
@@ -240,7 +249,7 @@ async fn silent_connections_do_not_keep_out_a_member_at_their_address() {
     let ring = |secret| KeyRing::new(vec![GossipKey { generation: 1, secret: Zeroizing::new([secret; 32]) }]);
     // The key is wrong, so the frame counts as dropped once it has been read.
     let frame = Outbox::new(number(0), 2).seal(&mut ring(8), number(1), &[11; 19]).unwrap();
-    assert!(!gets_answer(to, &with_length(&frame)).await);
+    assert!(!gets_answer(to, &with_length(&frame), WAIT_LIMIT).await);
     assert_eq!(members[1].liveness.frames_dropped(), before + 1, "the newest connection was not read");
 }
 
@@ -250,6 +259,6 @@ async fn size_of_packets_that_a_caller_announces_is_noted() {
     let member = members(1, 0).await.remove(0);
     drop(TcpStream::connect(member.addr).await.unwrap());
     let announced = member.liveness.contacts.announced();
-    let callers = timeout(Duration::from_secs(10), announced).await.unwrap();
+    let callers = timeout(WAIT_LIMIT, announced).await.unwrap();
     assert!(callers.iter().all(|(caller, payload)| caller.is_loopback() && *payload > 1500), "{callers:?}");
 }

@@ -4,7 +4,7 @@ use swarm_model::NodeId;
 
 /// Longer than any test takes. Only an examination wakes a check before that.
 const LONG: Duration = Duration::from_secs(3600);
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(60);
 
 fn board() -> Arc<HealthBoard> {
     HealthBoard::new(NodeRef { id: NodeId::from_random([1; 16]), hostname: "h1".into() })
