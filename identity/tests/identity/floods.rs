@@ -123,6 +123,16 @@ async fn deeply_nested_protobuf_is_refused() {
     assert_eq!(raw.message(PROMPT, &[]).await.expect("answered"), OK);
 }
 
+/// Pseudo-random bytes that are the same in every run.
+fn seeded_noise(seed: usize, length: usize) -> Vec<u8> {
+    let mut state = seed as u64;
+    let next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 56) as u8
+    };
+    std::iter::repeat_with(next).take(length).collect()
+}
+
 #[tokio::test]
 async fn random_messages_do_not_end_the_connection() {
     let cluster = Cluster::new();
@@ -133,8 +143,7 @@ async fn random_messages_do_not_end_the_connection() {
         if round % 50 == 49 {
             raw = RawClient::unauthenticated(&manager).await;
         }
-        let noise: Vec<u8> = (0..16).flat_map(|_| swarm_identity::random::bytes::<16>()).collect();
-        let noise = noise[..round % 256].to_vec();
+        let noise = seeded_noise(round, round % 256);
         // The same bytes are sent twice: as a message in a valid frame, and without a frame, so that the
         // server reads the frame's header from them.
         timeout(LONG, raw.message(PROMPT, &noise)).await.expect("in time").expect("a status");
@@ -165,10 +174,10 @@ async fn oversized_headers_are_refused() {
 async fn random_bytes_instead_of_http2_end_the_connection() {
     let cluster = Cluster::new();
     let manager = Manager::start(cluster.credentials(Role::Manager), patient_limits()).await;
-    for _ in 0..20 {
+    for round in 0..20 {
         let mut stream =
             connect(&manager, &client_as(&cluster, &cluster.subject(Role::Worker))).await.expect("connected");
-        let noise = swarm_identity::random::bytes::<512>();
+        let noise = seeded_noise(round, 512);
         stream.write_all(&noise).await.expect("written");
         assert!(is_closed_tls(&mut stream).await);
     }
