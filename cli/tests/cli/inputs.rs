@@ -43,7 +43,16 @@ async fn unlock_key_is_found_in_its_instructions() {
 }
 
 #[tokio::test]
+async fn directories_devices_and_large_files_are_rejected() {
+    check_unreadable_inputs(Duration::from_secs(60)).await;
+}
+
+#[tokio::test]
 async fn directories_devices_and_large_files_are_rejected_at_once() {
+    check_unreadable_inputs(Duration::from_secs(10)).await;
+}
+
+async fn check_unreadable_inputs(limit: Duration) {
     let daemon = Daemon::manager();
     let path = |name: &str| daemon.dir.path().join(name);
     File::create(path("large")).unwrap().set_len(100 << 20).unwrap();
@@ -61,7 +70,7 @@ async fn directories_devices_and_large_files_are_rejected_at_once() {
             assert!(outcome.code == 1 && outcome.err.contains(said), "{line}: {outcome:?}");
         }
     }
-    assert!(began.elapsed() < Duration::from_secs(10), "it took {:?}", began.elapsed());
+    assert!(began.elapsed() < limit, "it took {:?}", began.elapsed());
     assert_eq!(daemon.asked(), Vec::<String>::new());
 }
 

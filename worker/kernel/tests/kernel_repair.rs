@@ -3,7 +3,7 @@
 
 mod net;
 
-use net::{World, eventually, must, run};
+use net::{DEADLINE, World, eventually, must, run};
 use std::time::{Duration, Instant};
 use swarm_model::{NetworkId, SandboxId};
 
@@ -13,6 +13,7 @@ struct Pair {
     world: World,
     network: NetworkId,
     a: SandboxId,
+    repair_limit: Duration,
 }
 
 /// Two hosts with one sandbox each, on a network with IPv4 and IPv6.
@@ -23,7 +24,7 @@ fn pair() -> Pair {
     world.attach(0, network, a, &["10.0.1.2/24", "fd00:1::2/64"]);
     world.attach(1, network, b, &["10.0.1.3/24", "fd00:1::3/64"]);
     world.apply_all();
-    Pair { world, network, a }
+    Pair { world, network, a, repair_limit: DEADLINE }
 }
 
 impl Pair {
@@ -43,13 +44,22 @@ impl Pair {
         let before = self.repairs();
         damage(self);
         let took = eventually(what, || self.repairs() > before && self.reaches());
-        assert!(took < REPAIR, "{what}: repaired only after {took:?}");
+        assert!(took < self.repair_limit, "{what}: repaired only after {took:?}");
     }
 }
 
 #[test]
 fn manual_changes_are_repaired() {
-    let pair = pair();
+    check_manual_changes(DEADLINE);
+}
+
+#[test]
+fn manual_changes_are_repaired_in_time() {
+    check_manual_changes(REPAIR);
+}
+
+fn check_manual_changes(repair_limit: Duration) {
+    let pair = Pair { repair_limit, ..pair() };
     assert!(pair.reaches(), "the first packets must pass");
     let overlay = || pair.world.hosts[0].overlay(pair.network);
     let host = || pair.world.hosts[0].ns.clone();
@@ -123,7 +133,16 @@ fn manual_changes_are_repaired() {
 /// The module br_netfilter passes bridged packets to the IP firewall of each namespace. Docker loads it, perhaps after swarmd has started.
 #[test]
 fn overlay_frames_bypass_the_ip_firewall() {
-    let pair = pair();
+    check_firewall_bypass(DEADLINE);
+}
+
+#[test]
+fn firewall_bypass_is_repaired_in_time() {
+    check_firewall_bypass(REPAIR);
+}
+
+fn check_firewall_bypass(repair_limit: Duration) {
+    let pair = Pair { repair_limit, ..pair() };
     let overlay = pair.world.hosts[0].overlay(pair.network);
     let reaches_firewall = || {
         let setting = must(&overlay, "sysctl -n net.bridge.bridge-nf-call-iptables");
@@ -157,8 +176,17 @@ fn sandboxes_get_out_although_new_interfaces_do_not_forward() {
 }
 
 #[test]
+fn notifications_before_a_new_target_are_not_lost() {
+    check_notifications_before_a_target(DEADLINE, DEADLINE);
+}
+
+#[test]
 fn notifications_neither_delay_a_new_target_nor_get_lost() {
-    let mut pair = pair();
+    check_notifications_before_a_target(Duration::from_millis(10), REPAIR);
+}
+
+fn check_notifications_before_a_target(apply_limit: Duration, repair_limit: Duration) {
+    let mut pair = Pair { repair_limit, ..pair() };
     let b = pair.world.hosts[1].sandboxes[0].id;
     let overlay = pair.world.hosts[0].overlay(pair.network);
     let took = (10..15).map(|number| {
@@ -169,7 +197,7 @@ fn notifications_neither_delay_a_new_target_nor_get_lost() {
         begun.elapsed()
     });
     let fastest = took.min().unwrap();
-    assert!(fastest < Duration::from_millis(10), "{fastest:?}");
+    assert!(fastest < apply_limit, "{fastest:?}");
     pair.world.endpoint(1, pair.network, b, &["10.0.1.20/24"]);
     pair.assert_repaired("damage right before a new target", |p| {
         must(&overlay, "bridge fdb delete 02:42:0a:00:01:03 dev vxlan0 self");
@@ -179,7 +207,16 @@ fn notifications_neither_delay_a_new_target_nor_get_lost() {
 
 #[test]
 fn a_second_pass_and_a_restart_change_nothing() {
-    let mut pair = pair();
+    check_second_pass_and_restart(DEADLINE);
+}
+
+#[test]
+fn damage_after_a_restart_is_repaired_in_time() {
+    check_second_pass_and_restart(REPAIR);
+}
+
+fn check_second_pass_and_restart(repair_limit: Duration) {
+    let mut pair = Pair { repair_limit, ..pair() };
     let steps = pair.world.hosts[0].reconciler.counters().steps;
     assert!(steps > 0);
     pair.world.apply(0).unwrap();
@@ -206,7 +243,16 @@ fn a_second_pass_and_a_restart_change_nothing() {
 /// Earlier releases left the route to an address's own subnet to the kernel.
 #[test]
 fn routes_added_by_the_kernel_are_replaced_by_ours() {
-    let mut pair = pair();
+    check_kernel_routes(DEADLINE);
+}
+
+#[test]
+fn flushed_routes_are_repaired_in_time() {
+    check_kernel_routes(REPAIR);
+}
+
+fn check_kernel_routes(repair_limit: Duration) {
+    let mut pair = Pair { repair_limit, ..pair() };
     pair.world.hosts[0].block_on(|r| async move { r.shutdown().await });
     let inside = pair.world.in_sandbox(0, pair.a);
     for command in [

@@ -36,6 +36,15 @@ async fn silent_manager() -> (TcpListener, String) {
 
 #[test]
 fn request_goes_to_another_manager_if_one_is_silent() {
+    check_silent_manager(Duration::from_secs(60));
+}
+
+#[test]
+fn request_goes_to_another_manager_in_time() {
+    check_silent_manager(Duration::from_secs(2));
+}
+
+fn check_silent_manager(limit: Duration) {
     on_a_host(|host| async move {
         let manager = MockManager::start().await;
         manager.add_network(1, "net", |_| {});
@@ -45,7 +54,7 @@ fn request_goes_to_another_manager_if_one_is_silent() {
         manager.table.lock().unanswered_creates = 1;
         let begun = Instant::now();
         worker.attach(attach("a", &path, "net")).await.unwrap();
-        assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < limit, "{:?}", begun.elapsed());
         assert_eq!(manager.endpoints().len(), 1);
         worker.leave().await.unwrap();
     });
@@ -68,7 +77,16 @@ fn request_to_the_only_manager_is_not_repeated() {
 }
 
 #[test]
+fn missing_leader_is_reported() {
+    check_missing_leader(Duration::from_secs(60));
+}
+
+#[test]
 fn missing_leader_is_reported_in_time() {
+    check_missing_leader(Duration::from_secs(5));
+}
+
+fn check_missing_leader(limit: Duration) {
     on_a_host(|host| async move {
         let manager = MockManager::start().await;
         manager.add_network(1, "net", |_| {});
@@ -84,7 +102,7 @@ fn missing_leader_is_reported_in_time() {
         let (path, _ns) = host.make_netns("a");
         let begun = Instant::now();
         let error = worker.attach(attach("a", &path, "net")).await.unwrap_err();
-        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < limit, "{:?}", begun.elapsed());
         assert_eq!(error.to_string(), "the cluster has no leader: h2 and h3 do not answer");
         manager.table.lock().failures.clear();
         worker.leave().await.unwrap();

@@ -64,6 +64,15 @@ fn manager_of_former_epoch_is_left_for_one_of_the_later() {
 
 #[test]
 fn lost_manager_is_replaced_and_own_manager_is_preferred() {
+    check_lost_manager(std::time::Duration::from_secs(60));
+}
+
+#[test]
+fn lost_manager_is_replaced_in_time() {
+    check_lost_manager(std::time::Duration::from_secs(3));
+}
+
+fn check_lost_manager(limit: std::time::Duration) {
     on_a_host(|host| async move {
         let first = MockManager::start().await;
         let second = MockManager::with_table(first.table.clone()).await;
@@ -75,7 +84,7 @@ fn lost_manager_is_replaced_and_own_manager_is_preferred() {
         lost.kill();
         let began = std::time::Instant::now();
         until("a session with another manager", || left.sessions() + third.sessions() == 1).await;
-        assert!(began.elapsed() < std::time::Duration::from_secs(3), "{:?}", began.elapsed());
+        assert!(began.elapsed() < limit, "{:?}", began.elapsed());
         left.kill();
         until("a session with the third manager", || third.sessions() == 1).await;
         let own = MockManager::with_table(first.table.clone()).await;
