@@ -110,7 +110,7 @@ async fn detached_command_continues_without_swarmctl() {
 async fn exec_enters_the_namespaces_of_the_command() {
     let daemon = daemon();
     let mut first = daemon
-        .command("run -- sh -c 'hostname elsewhere; echo $$; sleep 30'")
+        .command("run -- sh -c 'hostname elsewhere; echo $$; exec sleep 300'")
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
