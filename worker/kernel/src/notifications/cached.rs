@@ -37,6 +37,7 @@ impl<T: Clone> CachedReading<T> {
 mod tests {
     use super::*;
     use std::process::Command;
+    use std::time::{Duration, Instant};
     use swarm_netns::NetNs;
 
     #[test]
@@ -64,7 +65,13 @@ mod tests {
             for change in changes {
                 let before = count();
                 assert!(Command::new("ip").args(change.split(' ')).status().unwrap().success(), "{change}");
-                assert!(count() > before, "{change}");
+                // The kernel announces a `nodad` address from a work queue, possibly after `ip` has exited.
+                let limit = Duration::from_secs(if change.ends_with("nodad") { 60 } else { 0 });
+                let begun = Instant::now();
+                while count() == before {
+                    assert!(begun.elapsed() < limit, "{change}");
+                    std::thread::yield_now();
+                }
             }
         };
         NetNs::unnamed().unwrap().run(story).unwrap();
