@@ -1,6 +1,4 @@
 //! End-to-end tests: run real daemons in namespaces and drive them with `swarmctl` alone. They need root.
-//!
-//! A number at the beginning of a test's name (S…, B… or F…) refers to the list of scenarios in tests/README.md.
 #![cfg(test)]
 
 mod addresses;
