@@ -54,10 +54,9 @@ fn second_daemon_on_the_same_directories_is_refused() {
         let state = h1.state_dir().display().to_string();
         let second = h1.swarmd(&["--state-dir", &state, "--run-dir", "/run/second"])?;
         second.refused_naming(&[code::FAILED], &[&state])?;
-        let other = h1.sh("mktemp -d")?.ok()?;
+        let other = h1.sh(&format!("mktemp -d -p {}", w.dir().display()))?.ok()?;
         let third = h1.swarmd(&["--state-dir", &other, "--run-dir", "/run/swarmd"])?;
         third.refused_naming(&[code::FAILED], &["/run/swarmd"])?;
-        h1.sh(&format!("rm -rf {other}"))?.ok()?;
         ensure!(h1.nodes()?.len() == 1, "the first daemon does not list its node any more");
         h1.ctl("network create x")?.ok().map(drop)
     });

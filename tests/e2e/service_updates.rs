@@ -49,15 +49,14 @@ fn update_loses_no_request() {
         all_run(h1, "api", 3)?;
         let ask = "touch asking; while [ -e asking ]; do timeout 3 wget -qO- http://127.0.0.1:8080/release || echo LOST; \
                    sleep 0.02; done > answers 2>&1 & echo";
-        h3.sh(ask)?.ok()?;
+        let in_dir = |script: &str| h3.sh(&format!("cd {} || exit; {script}", w.dir().display()))?.ok();
+        in_dir(ask)?;
         let proxy = container_of(h3, "proxy", "")?;
         let in_proxy = |script: &str| h3.sh(&format!("docker exec {proxy} sh -c '{script}'"))?.ok();
         in_proxy(PROXY)?;
         let events = Watch::start(w, h1, "--format {{.Action}}/{{.ID}}/{{.Name}}")?;
         swarm(h1, "docker service update -q --env-add RELEASE=2 api")?.ok()?;
-        for answers in
-            [h3.sh("sleep 1; rm asking; cat answers")?.ok()?, in_proxy("rm /asking; cat /answers")?]
-        {
+        for answers in [in_dir("sleep 1; rm asking; cat answers")?, in_proxy("rm /asking; cat /answers")?] {
             let count = |wanted: &str| answers.lines().filter(|answer| *answer == wanted).count();
             ensure!(count("1") > 10 && count("2") > 10, "{} and {}", count("1"), count("2"));
             ensure!(
@@ -141,7 +140,10 @@ fn changed_config_reaches_the_containers_and_a_rollback_takes_it_back() {
              deploy: {{update_config: {{monitor: 1s}}}}\nconfigs: {{motd: {{file: ./motd}}}}\n"
         );
         let deploy = |text: &str| {
-            let files = format!("printf '{text}' > motd; printf 'version: \"3.8\"\n{stack}' > stack.yml");
+            let dir = w.dir().display();
+            let files = format!(
+                "cd {dir} || exit; printf '{text}' > motd; printf 'version: \"3.8\"\n{stack}' > stack.yml"
+            );
             swarm(h1, &format!("{files}; docker stack deploy --resolve-image never -c stack.yml shop"))?.ok()
         };
         let shows = |text: &str| {

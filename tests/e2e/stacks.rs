@@ -114,7 +114,7 @@ fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
         )?;
         std::fs::write(w.dir().join("config.json"), r#"{"credsStore": "test"}"#)?;
         let with_login = format!(
-            "chmod +x {}; export DOCKER_CONFIG={1} PATH={1}:$PATH; swarmctl {deploy} --with-registry-auth && cat asked",
+            "cd {1} || exit; chmod +x {0}; export DOCKER_CONFIG={1} PATH={1}:$PATH; swarmctl {deploy} --with-registry-auth && cat asked",
             helper.display(),
             w.dir().display()
         );

@@ -145,7 +145,7 @@ fn firewalld_lets_the_named_nodes_through_only() {
         let (h1, h2) = (w.host(1), w.host(2));
         own_directory(h2, "firewalld")?;
         let start = "mkdir -p /run/dbus && dbus-daemon --system --fork --nopidfile; \
-                     (setsid firewalld --nofork --nopid </dev/null >/dev/null 2>&1 &)";
+                     (setsid firewalld --nofork --nopid --log-file /run/firewalld.log </dev/null >/dev/null 2>&1 &)";
         h2.sh(start)?.ok()?;
         eventually("firewalld runs", || h2.sh("firewall-cmd --state")?.ok())?;
         h2.sh("firewall-cmd --add-port=7946/udp --add-port=7946/tcp")?.ok()?;
