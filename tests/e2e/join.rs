@@ -2,7 +2,10 @@
 
 use crate::code;
 use crate::init::join_line;
+use crate::support::with_server;
 use anyhow::{Result, ensure};
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Host, Setup, World, eventually, scenario, view};
@@ -167,8 +170,8 @@ fn join_at_an_address_without_a_manager_is_refused() {
         let listener = swarm_tests::space::Space::in_net(&w.wire.net(), || {
             Ok(std::net::TcpListener::bind("10.88.0.253:2377")?)
         })?;
-        std::thread::scope(|scope| {
-            scope.spawn(move || answer_without_tls(&listener));
+        let respond_without_tls = |stream: &mut TcpStream| stream.write_all(b"220 mail.example ESMTP\r\n");
+        with_server(&listener, respond_without_tls, || {
             for address in ["10.88.0.253:2377", &closed] {
                 let out = h2.ctl(&format!("join --token {token} {address}"))?;
                 out.refused_naming(&[code::FAILED, code::UNAVAILABLE], &[address])?;
@@ -178,14 +181,6 @@ fn join_at_an_address_without_a_manager_is_refused() {
             Ok(())
         })
     });
-}
-
-/// Answers each connection with a greeting that is not TLS, until no more connections come.
-fn answer_without_tls(listener: &std::net::TcpListener) {
-    use std::io::Write;
-    while let Ok((mut stream, _)) = swarm_tests::traffic::accept(listener) {
-        let _ = stream.write_all(b"220 mail.example ESMTP\r\n");
-    }
 }
 
 #[test]

@@ -81,6 +81,7 @@ mod stack_plans;
 mod stack_tasks;
 mod stacks;
 mod subnets;
+mod support;
 mod tokens;
 mod top;
 mod trace;

@@ -2,6 +2,7 @@
 
 use crate::code;
 use crate::services::{form, swarm};
+use crate::support::with_server;
 use anyhow::{Result, ensure};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +10,6 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::fix::run_as_operator;
 use swarm_tests::space::Space;
-use swarm_tests::traffic::accept;
 use swarm_tests::{Host, Setup, eventually, scenario};
 
 fn containers(host: &Host) -> Result<String> {
@@ -234,13 +234,7 @@ fn stack_of_a_docker_swarm_moves_here() {
     });
 }
 
-/// Answers like a registry that has one image. `build`: changes its digest.
-fn serve_registry(listener: &TcpListener, build: &AtomicU8) {
-    while let Ok((mut stream, _)) = accept(listener) {
-        let _ = answer(&mut stream, &format!("sha256:{:064x}", build.load(Relaxed)));
-    }
-}
-
+/// Responds like a registry that has one image.
 fn answer(stream: &mut TcpStream, digest: &str) -> std::io::Result<()> {
     let (mut lines, mut first) = (BufReader::new(stream.try_clone()?), String::new());
     lines.read_line(&mut first)?;
@@ -274,8 +268,9 @@ fn all_nodes_run_the_image_that_a_tag_meant_when_it_was_deployed() {
             let format = "{{.Spec.TaskTemplate.ContainerSpec.Image}}";
             swarm(h1, &format!("docker service inspect --format {format} shop_web"))?.ok()
         };
-        std::thread::scope(|scope| {
-            scope.spawn(|| serve_registry(&listener, &build));
+        let respond =
+            |stream: &mut TcpStream| answer(stream, &format!("sha256:{:064x}", build.load(Relaxed)));
+        with_server(&listener, respond, || {
             deploy("")?;
             let first = image()?;
             ensure!(first == format!("127.0.0.1:5000/web:1@sha256:{:064x}", 1), "{first}");
