@@ -42,7 +42,7 @@ fn change_address(host: &Host, last: u8) -> Result<String> {
 
 /// Waits until `asked` reaches the node at `ip` and shows it with the same ids as `before`.
 fn wait_until_found_at(asked: &Host, name: &str, ip: &str, before: &NodeIdentity) -> Result<()> {
-    within(Duration::from_secs(40), &format!("{name} is found at {ip}"), || {
+    eventually(&format!("{name} is found at {ip}"), || {
         let now = inspect_node(asked, name)?;
         ensure!(
             (&now.id, now.raft_id) == (&before.id, before.raft_id),
@@ -57,7 +57,6 @@ fn wait_until_found_at(asked: &Host, name: &str, ip: &str, before: &NodeIdentity
         ensure!(addresses.contains(&format!("{name} {ip}")), "{addresses}");
         Ok(())
     })
-    .map(drop)
 }
 
 #[test]
@@ -265,7 +264,7 @@ fn rejoin_moves_nodes_to_a_restored_cluster() {
         wait_until_found_at(h5, "h4", "10.88.0.4", &before)?;
         h3.start()?;
         h3.ctl("rejoin 10.88.0.5")?.ok()?;
-        within(Duration::from_secs(40), "the former manager is a worker there", || {
+        eventually("the former manager is a worker there", || {
             ensure!(view::text(&h3.info()?, "role").as_deref() == Some("worker"));
             let row = h5.nodes()?.into_iter().find(|n| n.hostname == "h3").context("not listed")?;
             ensure!(row.status == "Ready" && row.manager.is_empty(), "{row:?}");
@@ -355,7 +354,7 @@ fn worker_with_an_unusable_address_is_refused() {
                 .refused_naming(&code::BAD_INPUT, &["--advertise-addr", slip, "nothing was changed"])?;
         }
         ensure!(view::text(&h2.info()?, "node_addr").as_deref() == Some("10.88.0.2"));
-        a.pings(&b.ip()?.to_string())
+        all_ping(&[&a, &b])
     });
 }
 

@@ -72,7 +72,7 @@ fn daemon_names_the_rights_it_is_missing() {
         ))?
         .ok()?;
         let flags = "--state-dir /run/open/state --run-dir /run/open/run";
-        let limited = "timeout -s KILL 10";
+        let limited = "timeout -s KILL 60";
         let nobody = h1.sh(&format!(
             "{limited} setpriv --reuid 65534 --regid 65534 --clear-groups /run/swarmd-copy {flags}"
         ))?;

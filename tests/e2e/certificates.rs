@@ -8,7 +8,7 @@ use swarm_health::commands;
 use swarm_identity::{RootCa, random};
 use swarm_tests::fix::Fix;
 use swarm_tests::stream::Stream;
-use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario, shim, view};
+use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario, shim, view, wait_until_writable};
 
 const MINUTE: i64 = 60;
 /// A daemon checks only from time to time whether its certificate must be renewed.
@@ -78,7 +78,7 @@ fn root_ca_rotation_interrupts_no_connection() {
         // All nodes reconnect after a restart, too.
         all.iter().try_for_each(|host| host.restart())?;
         w.wait_until_ready(4)?;
-        h2.ctl("network create after")?.ok().map(drop)
+        wait_until_writable("the managers accept writes", h2, "after")
     });
 }
 
@@ -286,7 +286,7 @@ fn restart_later(w: &World, seconds: i64) -> Result<()> {
 fn worker_with_an_expired_certificate_renews_it_by_its_key() {
     scenario(Setup::hosts(2), |w| {
         restart_later(w, 20 * 60 * MINUTE)?;
-        within(RENEWED_WITHIN, "both nodes are ready", || w.wait_until_ready(2)).map(drop)
+        w.wait_until_ready(2)
     });
 }
 

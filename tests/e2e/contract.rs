@@ -1,6 +1,7 @@
 //! Tests documented behaviour that no numbered scenario covers.
 
 use crate::code;
+use crate::support::{ping_name_once, ping_once};
 use anyhow::ensure;
 use swarm_tests::capture::Counter;
 use swarm_tests::dns::{DnsAnswer, Upstream};
@@ -159,7 +160,7 @@ fn sandbox_reaches_the_outside_unless_its_network_is_internal() {
         let (free, kept) = (h1.run("free", "--network open")?, h1.run("kept", "--network closed")?);
         let masqueraded = Counter::at_input(&w.wire.net(), "ip saddr 10.88.0.1 icmp type echo-request")?;
         let bare = Counter::at_input(&w.wire.net(), "ip saddr 172.16.0.0/12")?;
-        free.pings(OUTSIDE)?;
+        ping_once(&free, OUTSIDE)?;
         ensure!(
             masqueraded.packets()? > 0 && bare.packets()? == 0,
             "packets to the outside do not have the host's address"
@@ -189,8 +190,8 @@ fn sandboxes_on_different_networks_are_isolated() {
             from.sh(&format!("ping -n -c 1 -W 1 {}", b1.ip()?))?.fails()?;
             ensure!(from.resolve("b1")?.is_empty(), "{} resolves a name of another network", from.name);
         }
-        b1.pings_name("both")?;
-        r1.pings_name("both")?;
+        eventually("b1 reaches the sandbox on both networks", || b1.pings_name("both"))?;
+        eventually("r1 reaches the sandbox on both networks", || r1.pings_name("both"))?;
         let (on_red, on_blue) = (both.ip_on("eth0")?, both.ip_on("eth1")?);
         ensure!(
             r1.resolve("both")? == [on_red.to_string()],
@@ -217,8 +218,8 @@ fn first_ping_after_a_name_resolves_is_answered() {
                 ensure!(near.resolve(&name)? == [far.ip()?.to_string()]);
                 Ok(())
             })?;
-            near.pings_name(&name)?;
-            far.pings_name("near")?;
+            ping_name_once(&near, &name)?;
+            ping_name_once(&far, "near")?;
             far.remove()?;
         }
         Ok(())

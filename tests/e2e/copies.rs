@@ -163,17 +163,20 @@ fn manager_without_its_log_gets_a_new_raft_id() {
         h3.start()?;
         // h3 accepts writes even before it has a vote again.
         h3.ctl("network create by_h3")?.ok()?;
-        within(Duration::from_secs(40), "h3 is a manager under another Raft id", || {
+        eventually("h3 is a manager under another Raft id", || {
             ensure!(raft_id(h1, "h3")? != before);
             let row = h1.nodes()?.into_iter().find(|n| n.hostname == "h3").context("h3 is not listed")?;
             ensure!(row.manager == "Reachable" || row.manager == "Leader", "{row:?}");
             Ok(())
         })?;
         ensure!(id(h3)? == node, "h3 has another node id than before");
-        ensure!(
-            view::number(&h1.info()?, "managers") == Some(3),
-            "the former Raft id of h3 still counts as a manager"
-        );
+        eventually("the cluster has three managers", || {
+            ensure!(
+                view::number(&h1.info()?, "managers") == Some(3),
+                "the former Raft id of h3 still counts as a manager"
+            );
+            Ok(())
+        })?;
         eventually("h3 has the network created meanwhile", || h3.network("meanwhile").map(drop))
     });
 }

@@ -1,5 +1,6 @@
 //! Tests daemons that are killed, daemons that share a machine, and attached namespaces that disappear.
 
+use crate::support::ping_once;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -124,7 +125,7 @@ fn two_daemons_on_one_machine_do_not_interfere() {
             eventually("a pings b", || a.pings_name("b"))?;
             ensure!(h1.ctl("ps -q")?.ok()?.lines().count() == 1 && ctl("ps -q")?.ok()?.lines().count() == 1);
             ctl("leave --force")?.ok()?;
-            a.pings(OUTSIDE_BOTH_HOSTS)
+            ping_once(&a, OUTSIDE_BOTH_HOSTS)
         })();
         second.kill()?;
         second.wait()?;

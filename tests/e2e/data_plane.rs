@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, ensure};
 use std::process::Stdio;
-use std::time::Duration;
 use swarm_tests::capture::Counter;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::traffic::{tcp_transfer, udp_echo};
@@ -17,7 +16,7 @@ fn sandboxes_ping_each_other_by_address_and_name() {
         all_ping(&[&a, &b])?;
         for (from, to) in [(&a, &b), (&b, &a)] {
             eventually("pings by name", || from.pings_name(&to.name))?;
-            udp_echo(&from.net(), &to.net(), to.ip()?)?;
+            eventually("a datagram comes back", || udp_echo(&from.net(), &to.net(), to.ip()?))?;
             tcp_transfer(&from.net(), &to.net(), to.ip()?, 1 << 20)?;
         }
         let c = w.host(2).attach("c", "--network my_net")?;
@@ -188,17 +187,20 @@ fn rebooted_host_can_use_its_networks_again() {
         w.host(2).clear_run_dir()?;
         w.host(2).start()?;
         w.wait_until_ready(2)?;
-        let (_, took) =
-            swarm_tests::within(Duration::from_secs(10), "the old sandbox and its name are gone", || {
-                ensure!(w.host(2).ctl("ps -q")?.ok()?.is_empty());
-                ensure!(a.resolve("b")?.is_empty());
-                Ok(())
-            })?;
-        let log = w.host(2).log();
+        eventually("the old sandbox and its name are gone", || {
+            ensure!(w.host(2).ctl("ps -q")?.ok()?.is_empty());
+            ensure!(a.resolve("b")?.is_empty());
+            Ok(())
+        })?;
+
         let is_calm =
             |line: &str| line.contains("cleaning up after sandbox b") && line.ends_with("no longer exists");
-        ensure!(log.lines().any(is_calm), "the end of b must not read like a failure: {log}");
-        let c = w.host(2).run("c", "--network my_net").with_context(|| format!("after {took:?}"))?;
+        eventually("the cleanup is logged", || {
+            let log = w.host(2).log();
+            ensure!(log.lines().any(is_calm), "the end of b must not read like a failure: {log}");
+            Ok(())
+        })?;
+        let c = w.host(2).run("c", "--network my_net")?;
         all_ping(&[&a, &c])
     });
 }

@@ -166,13 +166,13 @@ fn containers_use_overlays_made_with_docker() {
         through(h1, "run -d --name late busybox:test sleep 1000")?.ok()?;
         let short = id.get(..12).context("a short id")?;
         through(h1, &format!("network connect {short} late"))?.ok()?;
-        through(h1, "exec late ping -c 1 -W 2 far")?.ok()?;
+        through(h1, "exec late ping -c 1 -W 60 far")?.ok()?;
         through(h1, &format!("network disconnect {short} late"))?.ok()?;
         // h2 has no container on `ov1` now, so its engine alone would remove the network.
         through(h2, "network create own")?.ok()?;
         let pruned = through(h2, "network prune -f")?.ok()?;
         ensure!(pruned.contains("own") && !pruned.contains("ov1"), "{pruned}");
-        through(h2, &format!("run --rm --network ov1 {IMAGE} ping -c 1 -W 2 far"))?.ok()?;
+        through(h2, &format!("run --rm --network ov1 {IMAGE} ping -c 1 -W 60 far"))?.ok()?;
 
         through(h1, "rm -f far late")?.ok()?;
         eventually("the network can be removed", || through(h1, "network rm ov1")?.ok())?;

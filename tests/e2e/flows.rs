@@ -4,14 +4,13 @@ use anyhow::{Result, ensure};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::service::{Call, Service, tally};
 use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Setup, eventually, scenario};
 
 const PORT: u16 = 80;
-/// A caller's kernel repeats the first packet after 1, 3 and 7 s.
-const NEXT_ATTEMPTS: Duration = Duration::from_secs(15);
 /// How many connections begin when the host fails. Each chooses the failed endpoint with a probability of one half.
 const CALLERS: usize = 6;
 
@@ -44,12 +43,12 @@ fn connections_begun_while_a_host_fails_reach_another() {
         }
         let mut open = Vec::new();
         while !open.iter().any(|call: &Call| call.reply.name == "web2") {
-            open.push(Call::begin(&ways[0].0, ways[0].1)?);
+            open.push(Call::begin_within(&ways[0].0, ways[0].1, DEFAULT_LIMIT)?);
         }
 
         w.host(2).sh("ip link set eth0 down")?.ok()?;
         let call =
-            |(from, to): &(std::path::PathBuf, SocketAddr)| Call::begin_within(from, *to, NEXT_ATTEMPTS);
+            |(from, to): &(std::path::PathBuf, SocketAddr)| Call::begin_within(from, *to, DEFAULT_LIMIT);
         let replies = std::thread::scope(|scope| {
             let all = ways.iter().flat_map(|way| std::iter::repeat_n(way, CALLERS));
             let calls: Vec<_> = all.map(|way| (way.1, scope.spawn(move || call(way)))).collect();

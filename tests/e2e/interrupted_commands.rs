@@ -2,8 +2,8 @@
 
 use crate::code;
 use anyhow::{Result, bail, ensure};
-use std::time::Duration;
 use swarm_tests::host::binary;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::run::{Output, run};
 use swarm_tests::{Host, Setup, eventually, scenario};
 
@@ -12,7 +12,7 @@ fn run_interrupted(host: &Host, after_ms: u64, words: &str) -> Result<Output> {
     let mut command = host.space.command("timeout");
     let after = format!("{}.{:03}", after_ms / 1_000, after_ms % 1_000);
     command.args(["-s", "INT", &after, &binary("swarmctl")?]).args(words.split_whitespace());
-    run(command, Duration::from_secs(45))
+    run(command, DEFAULT_LIMIT)
 }
 
 /// Starts this many sandboxes at once.

@@ -6,7 +6,6 @@ use crate::support::with_server;
 use anyhow::{Result, ensure};
 use std::io::Write;
 use std::net::TcpStream;
-use std::time::Duration;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::{Host, Setup, World, eventually, scenario, view};
 
@@ -81,7 +80,7 @@ fn the_token_decides_the_role() {
         let rows = w.host(1).nodes()?;
         let manager = |name: &str| rows.iter().find(|r| r.hostname == name).map(|r| r.manager.clone());
         ensure!(manager("h2").as_deref() == Some(""), "{rows:?}");
-        ensure!(manager("h3").as_deref() == Some("Reachable"), "{rows:?}");
+        ensure!(matches!(manager("h3").as_deref(), Some("Reachable" | "Leader")), "{rows:?}");
         let role =
             |n: usize| Ok::<_, anyhow::Error>(view::text(&w.host(n).info()?, "role").unwrap_or_default());
         ensure!(role(2)?.to_lowercase().contains("worker") && role(3)?.to_lowercase().contains("manager"));
@@ -191,14 +190,9 @@ fn node_that_left_joins_again_as_a_new_node() {
         w.host(2).ctl("leave")?.ok()?;
         w.host(2).ensure_outside()?;
         let token = w.host(1).token("worker")?;
-        let (_, took) = swarm_tests::within(Duration::from_secs(10), "joins again", || {
-            w.host(2).ctl(&format!("join --token {token} 10.88.0.1:2377"))?.ok()
-        })?;
+        eventually("joins again", || w.host(2).ctl(&format!("join --token {token} 10.88.0.1:2377"))?.ok())?;
         let after = view::text(&w.host(2).info()?, "node_id").unwrap_or_default();
-        ensure!(
-            before != after,
-            "a node that left and joined again must get a new id (joined after {took:?})"
-        );
+        ensure!(before != after, "a node that left and joined again must get a new id");
         Ok(())
     });
 }

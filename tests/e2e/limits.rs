@@ -7,6 +7,7 @@ use std::fs;
 use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::space::Space;
 use swarm_tests::{Host, Setup, create_network, eventually, run, scenario, view, wait_until_writable};
 
@@ -83,7 +84,7 @@ fn one_of_several_competing_requests_succeeds() {
                     asked.push(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
                 }
                 let codes: Result<Vec<i32>> =
-                    asked.iter_mut().map(|child| run::wait(child, Duration::from_secs(30))).collect();
+                    asked.iter_mut().map(|child| run::wait(child, DEFAULT_LIMIT)).collect();
                 let mut codes = codes?;
                 codes.sort_unstable();
                 ensure!(codes == [0, code::FAILED, code::FAILED], "{words:?}: {codes:?}");

@@ -1,6 +1,7 @@
 //! Tests networks that belong to one host, and how sandboxes reach the outside in spite of other programs' firewall rules.
 
 use crate::code;
+use crate::support::ping_once;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 use swarm_tests::sandbox::all_ping;
@@ -150,16 +151,16 @@ fn macvlan_sandboxes_are_on_the_network_of_the_host() {
         let (a, b) = (w.host(1).run("a", "--network lan")?, w.host(2).run("b", "--network lan")?);
         let near = w.host(1).attach("near", "--network lan")?;
         all_ping(&[&a, &b, &near])?;
-        a.pings(OUTSIDE)?;
+        ping_once(&a, OUTSIDE)?;
         ensure!(
             a.sh("ip route show default")?.ok()?.contains(OUTSIDE),
             "the default route does not lead to the gateway of the parent's network"
         );
         // The kernel passes nothing between a macvlan interface and its parent.
         cannot_reach(&a, &w.host(1).ip)?;
-        a.pings(&w.host(2).ip)?;
+        ping_once(&a, &w.host(2).ip)?;
         w.host(1).kill()?;
-        a.pings(&b.ip()?.to_string())?;
+        ping_once(&a, &b.ip()?.to_string())?;
         w.host(1).start()?;
         w.wait_until_ready(2)?;
         ensure!(view::number(&w.host(1).info()?, "repairs").unwrap_or(0) == 0);
@@ -183,7 +184,7 @@ fn macvlan_sandboxes_are_on_the_network_of_the_host() {
         let run = w.host(1).ctl("run --network alone -- true")?;
         run.refused_naming(&[code::RUN_FAILED], &["passthru", "eth0"])?;
         ensure!(w.host(1).ctl("ps -aq")?.ok()?.lines().count() == 2, "the refused sandbox is listed");
-        a.pings(&b.ip()?.to_string())
+        ping_once(&a, &b.ip()?.to_string())
     });
 }
 

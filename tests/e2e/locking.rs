@@ -7,7 +7,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use swarm_tests::run::{Output, run};
-use swarm_tests::{Host, Setup, World, eventually, sandbox, scenario, view};
+use swarm_tests::{Host, Setup, World, eventually, sandbox, scenario, view, wait_until_writable};
 
 /// Returns the unlock key from the output of `update`, `init` or `unlock-key`, which have it on a line of its own.
 fn key_in(said: &str) -> Result<String> {
@@ -99,14 +99,14 @@ fn locked_manager_refuses_commands_until_unlocked() {
         try_key(h1, "SWMKEY-1-short")?.refused_naming(&[code::REFUSED], &["not an unlock key"])?;
         ensure_locked(h1)?;
         unlock(h1, &key)?;
-        eventually("h1 accepts writes again", || create_network(h1, "again"))?;
+        wait_until_writable("h1 accepts writes again", h1, "again")?;
         w.wait_until_ready(2)?;
         sandbox::all_ping(&[&a, &b])?;
         ensure!(h1.ctl("unlock-key -q")?.ok()? == key);
         h1.ctl("update --autolock=false")?.ok()?;
         h1.ctl("unlock-key")?.refused_naming(&[code::FAILED], &["not locked"])?;
         h1.restart()?;
-        eventually("h1 accepts writes without a key", || create_network(h1, "open"))
+        wait_until_writable("h1 accepts writes without a key", h1, "open")
     });
 }
 
@@ -128,7 +128,7 @@ fn manager_that_was_down_locks_after_catching_up() {
         ensure_locked(h3)?;
         create_network(h1, "without_h3")?;
         unlock(h3, &key)?;
-        eventually("h3 accepts writes again", || create_network(h3, "with_h3"))
+        wait_until_writable("h3 accepts writes again", h3, "with_h3")
     });
 }
 
@@ -154,7 +154,7 @@ fn manager_down_during_rotation_needs_the_old_key_once() {
         h3.restart()?;
         unlock(h3, &new)?;
         eventually("h3 lists the nodes", || h3.ctl("node ls")?.ok())?;
-        create_network(h3, "together")
+        wait_until_writable("h3 accepts writes", h3, "together")
     });
 }
 
@@ -376,7 +376,7 @@ fn promoted_node_locks_and_demoted_node_does_not() {
         h2.restart()?;
         ensure_locked(h2)?;
         unlock(h2, &key)?;
-        eventually("h2 accepts writes", || create_network(h2, "by_h2"))?;
+        wait_until_writable("h2 accepts writes", h2, "by_h2")?;
         h1.ctl("node demote h2")?.ok()?;
         eventually("h2 is a worker", || {
             let role = view::text(&h2.info()?, "role");

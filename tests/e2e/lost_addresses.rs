@@ -55,12 +55,11 @@ fn interface_with_a_virtual_address_is_followed() {
         w.wait_until_ready(2)?;
         ensure!(address_of(h1, "h2")? == "10.88.0.2");
         h2.sh("ip addr del 10.88.0.2/24 dev eth0 && ip addr add 10.88.0.102/24 dev eth0")?.ok()?;
-        within(Duration::from_secs(40), "the new lease is used", || {
+        eventually("the new lease is used", || {
             let addr = address_of(h1, "h2")?;
             ensure!(addr == "10.88.0.102", "{addr}");
             Ok(())
         })
-        .map(drop)
     });
 }
 

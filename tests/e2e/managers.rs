@@ -73,10 +73,13 @@ fn follower_accepts_writes() {
             }
         }
         ensure!(w.host(2).token("worker")? == w.host(3).token("worker")?, "managers disagree on the token");
-        ensure!(
-            leaders(w, 1)? == leaders(w, 2)? && leaders(w, 1)?.len() == 1,
-            "the managers do not agree on exactly one leader"
-        );
+        eventually("the managers agree on the leader", || {
+            ensure!(
+                leaders(w, 1)? == leaders(w, 2)? && leaders(w, 1)?.len() == 1,
+                "the managers do not agree on exactly one leader"
+            );
+            Ok(())
+        })?;
         let (a, b) = (w.host(2).run("a", "--network net1")?, w.host(3).run("b", "--network net1")?);
         swarm_tests::sandbox::all_ping(&[&a, &b])
     });

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use std::time::Duration;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::traffic::tcp_transfer;
 use swarm_tests::{Sandbox, Setup, World, eventually, scenario, within};
 
@@ -13,9 +14,10 @@ const VXLAN_OVERHEAD: u32 = 50;
 /// Checks that packets of `mtu` bytes arrive, that larger ones do not, and that a TCP connection works.
 fn carries_exactly(from: &Sandbox<'_>, to: &Sandbox<'_>, mtu: u32) -> Result<()> {
     let address = to.ip()?;
-    let ping = |size: u32| from.sh(&format!("ping -n -M do -c 1 -W 1 -s {size} {address}"));
-    ping(mtu - PING_HEADERS)?.ok()?;
-    ping(mtu - PING_HEADERS + 1)?.fails()?;
+    let ping =
+        |size: u32, seconds: u64| from.sh(&format!("ping -n -M do -c 1 -W {seconds} -s {size} {address}"));
+    ping(mtu - PING_HEADERS, DEFAULT_LIMIT.as_secs())?.ok()?;
+    ping(mtu - PING_HEADERS + 1, 1)?.fails()?;
     tcp_transfer(&from.net(), &to.net(), address, 1 << 16)
 }
 

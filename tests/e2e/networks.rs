@@ -1,6 +1,7 @@
 //! Tests networks, references to them, and attaching to them.
 
 use crate::code;
+use crate::support::ping_once;
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 use swarm_tests::sandbox::all_ping;
@@ -302,7 +303,7 @@ fn attach_by_pid_uses_the_chosen_addresses() {
         let pid = h1.sleep_in_new_network()?;
         let flags = format!("--pid {pid} --ip 10.82.0.9 --mac 02:00:00:00:00:99 --alias nine");
         h1.ctl(&format!("attach --network my_net --name x {flags}"))?.ok()?;
-        a.pings("10.82.0.9")?;
+        ping_once(&a, "10.82.0.9")?;
         ensure!(a.resolve("nine")? == ["10.82.0.9"]);
         let mac = h1.sh(&format!("nsenter -t {pid} -n ip -o link show dev eth0"))?.ok()?;
         ensure!(mac.contains("02:00:00:00:00:99"), "{mac}");

@@ -71,6 +71,12 @@ fn users_can_do_what_their_role_allows() {
         ctl_as_user(h3, "/run/nothing", 1, "node ls")?.fails()?;
         h3.sh(&format!("chmod 644 {viewer}"))?.ok()?;
         ctl_as_user(h3, &viewer, 1, "node ls")?.refused(&[code::REFUSED])?;
+        check_audit_logs(w)
+    });
+}
+
+fn check_audit_logs(w: &World) -> Result<()> {
+    let said = eventually("the audit logs have every request", || {
         let said = read_audit_log(w.host(1))? + &read_audit_log(w.host(2))?;
         for (who, what, result) in [
             ("user vera", "network x", "refused"),
@@ -81,9 +87,10 @@ fn users_can_do_what_their_role_allows() {
             let told = |line: &str| line.contains(who) && line.contains(what) && line.contains(result);
             ensure!(said.lines().any(told), "not in the log: {who} {what} {result}\n{said}");
         }
-        ensure!(!said.contains("SWMTKN") && !said.contains("PRIVATE KEY"));
-        Ok(())
-    });
+        Ok(said)
+    })?;
+    ensure!(!said.contains("SWMTKN") && !said.contains("PRIVATE KEY"));
+    Ok(())
 }
 
 /// Every host has this log, also a worker.

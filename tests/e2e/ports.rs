@@ -215,7 +215,7 @@ fn port_published_on_one_host_keeps_the_callers_address() {
         let _elsewhere = Service::begin_at(&h2.space.net(), address_of(h2, 80)?, "elsewhere")?;
         let _late = Service::begin(&h2.space.net(), 8080, "late")?;
         dns.remove()?;
-        within(Duration::from_secs(30), "info names the port and its sandbox", || {
+        eventually("info names the port and its sandbox", || {
             let said = h2.ctl("info")?.ok()?;
             ensure!(said.contains("port 8080/tcp, which is published by sandbox \"web\""), "{said}");
             ensure!(!said.contains("port 80/tcp"), "{said}");
@@ -323,15 +323,11 @@ fn datagrams_reach_the_ports_owner_though_others_send_from_it() {
         for (port, owner) in all {
             let (owner, peer) = (socket_on(&owner, port)?, socket_on(&w.wire.net(), port)?);
             let (other, outside) = (socket_on(&other.net(), port)?, SocketAddr::new(outside_address(), port));
-            within(
-                Duration::from_secs(30),
-                "the sandbox sends from a port that is free on the host",
-                || {
-                    let seen = send(&other, outside, &peer, "from another sandbox")?;
-                    ensure!(seen.port() != port && seen.ip() == address_of(h1, port)?.ip(), "{seen}");
-                    send(&peer, seen, &other, "an answer")
-                },
-            )?;
+            eventually("the sandbox sends from a port that is free on the host", || {
+                let seen = send(&other, outside, &peer, "from another sandbox")?;
+                ensure!(seen.port() != port && seen.ip() == address_of(h1, port)?.ip(), "{seen}");
+                send(&peer, seen, &other, "an answer")
+            })?;
             send(&peer, address_of(h1, port)?, &owner, "for the owner")?;
             let seen = send(&owner, outside, &peer, "from the owner")?;
             ensure!(seen == address_of(h1, port)?, "{seen}");

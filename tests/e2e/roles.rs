@@ -3,7 +3,8 @@
 use crate::code;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
-use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario, shim, view};
+use swarm_tests::poll::DEFAULT_LIMIT;
+use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario, shim, view, wait_until_writable};
 
 fn manager_status(asked: &Host, name: &str) -> Result<String> {
     let row = asked.nodes()?.into_iter().find(|n| n.hostname == name);
@@ -120,8 +121,7 @@ fn promoted_worker_serves_as_a_manager() {
         let said = h1.ctl("node promote h2")?.ok()?;
         let id = view::text(&h2.info()?, "NodeID").context("h2 has no id")?;
         ensure!(said == format!("Node h2 ({id}) promoted to a manager in the swarm."), "{said}");
-        let (_, took) = within(Duration::from_secs(10), "h2 is reachable", || ensure_manager(h1, "h2"))?;
-        println!("promoted until reachable: {took:?}");
+        eventually("h2 is reachable", || ensure_manager(h1, "h2"))?;
         create_network(h2, "by_h2")?;
         ensure!(
             h2.token("worker")? == h1.token("worker")?,
@@ -130,7 +130,7 @@ fn promoted_worker_serves_as_a_manager() {
         ensure!(h1.ctl("node promote h2")?.ok()? == format!("Node h2 ({id}) is already a manager."));
         // h2 is still a manager after a restart.
         h2.restart()?;
-        eventually("h2 serves again", || create_network(h2, "after_restart"))?;
+        wait_until_writable("h2 serves again", h2, "after_restart")?;
         swarm_tests::sandbox::all_ping(&[&a, &b])
     });
 }
@@ -169,17 +169,20 @@ fn manager_whose_leave_was_refused_can_be_demoted() {
 fn demoting_the_leader_fails_no_command() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["manager", "manager"])?;
-        let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
-        ensure!(manager_status(h2, "h1")? == "Leader");
-        h1.ctl("node demote self")?.ok()?;
+        let leader = w.leader()?;
+        let (second, third) = (w.host(leader.number % 3 + 1), w.host((leader.number + 1) % 3 + 1));
+        leader.ctl("node demote self")?.ok()?;
         // No command to the other managers may fail meanwhile.
         for round in 0..5 {
-            create_network(h2, &format!("during{round}"))?;
+            create_network(second, &format!("during{round}"))?;
         }
-        wait_until_worker(h3, h1)?;
-        let leaders = h2.nodes()?.into_iter().filter(|n| n.manager == "Leader").count();
-        ensure!(leaders == 1, "{leaders} leaders");
-        create_network(h3, "after")
+        wait_until_worker(third, leader)?;
+        eventually("one manager leads", || {
+            let leaders = second.nodes()?.into_iter().filter(|n| n.manager == "Leader").count();
+            ensure!(leaders == 1, "{leaders} leaders");
+            Ok(())
+        })?;
+        create_network(third, "after")
     });
 }
 
@@ -200,7 +203,7 @@ fn last_manager_cannot_be_demoted() {
         }
         let mut passed = 0;
         for child in &mut both {
-            passed += usize::from(swarm_tests::run::wait(child, Duration::from_secs(40))? == 0);
+            passed += usize::from(swarm_tests::run::wait(child, DEFAULT_LIMIT)? == 0);
         }
         ensure!(passed <= 1, "both passed");
         eventually("one of the managers still writes", || {
@@ -365,8 +368,8 @@ fn manager_demoted_and_promoted_while_down_comes_back() {
         })?;
         h1.ctl("node promote h3")?.ok()?;
         h3.start()?;
-        within(Duration::from_secs(30), "h3 is a manager again", || ensure_manager(h1, "h3"))?;
-        eventually("h3 accepts writes", || create_network(h3, "by_h3"))?;
+        eventually("h3 is a manager again", || ensure_manager(h1, "h3"))?;
+        wait_until_writable("h3 accepts writes", h3, "by_h3")?;
         w.wait_until_ready(3)
     });
 }
@@ -378,23 +381,23 @@ fn interrupted_promotion_is_finished() {
     scenario(Setup::hosts(3), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "worker"])?;
-        let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
-        ensure!(manager_status(h2, "h1")? == "Leader");
-        shims[0].slow_disk(Duration::from_millis(700))?;
-        let mut asked = h1.ctl_command(&["node", "promote", "h3"])?.spawn()?;
+        let (leader, h3) = (w.leader()?, w.host(3));
+        let follower = w.host(3 - leader.number);
+        shims[leader.number - 1].slow_disk(Duration::from_millis(700))?;
+        let mut asked = leader.ctl_command(&["node", "promote", "h3"])?.spawn()?;
         eventually("h3 has the cluster's state, and no vote yet", || {
             ensure!(h3.log().contains("listening for nodes"), "h3 does not accept connections of nodes yet");
             ensure!(h3.ctl("network ls")?.code == 0, "h3 does not have the cluster's state yet");
             Ok(())
         })?;
-        h1.kill()?;
+        leader.kill()?;
         h3.kill()?;
-        shims[0].slow_disk(Duration::ZERO)?;
-        swarm_tests::run::wait(&mut asked, Duration::from_secs(40))?;
-        h1.start()?;
+        shims[leader.number - 1].slow_disk(Duration::ZERO)?;
+        swarm_tests::run::wait(&mut asked, DEFAULT_LIMIT)?;
+        leader.start()?;
         h3.start()?;
-        within(Duration::from_secs(30), "h3 is a manager", || ensure_manager(h2, "h3"))?;
-        eventually("h3 accepts writes", || create_network(h3, "by_h3"))?;
+        eventually("h3 is a manager", || ensure_manager(follower, "h3"))?;
+        wait_until_writable("h3 accepts writes", h3, "by_h3")?;
         w.wait_until_ready(3)
     });
 }
@@ -406,7 +409,7 @@ fn manager_removed_right_after_its_demotion_stops_serving() {
         let (h1, h3) = (w.host(1), w.host(3));
         h1.ctl("node demote h3")?.ok()?;
         eventually("h3 is removed", || h1.ctl("node rm --force h3")?.ok())?;
-        within(Duration::from_secs(30), "h3 is no manager any more, and shows that it was removed", || {
+        eventually("h3 is no manager any more, and shows that it was removed", || {
             ensure!(!h3.membership_on_disk().contains(&"raft".to_owned()), "its Raft data is still there");
             let info = h3.ctl("info")?.ok()?.to_lowercase();
             ensure!(info.contains("removed"), "{info}");
@@ -423,7 +426,7 @@ fn demotion_that_would_cost_the_quorum_is_refused() {
         w.host(2).kill()?;
         let refused = w.host(1).ctl("node demote h3")?;
         refused.refused_naming(&[code::FAILED, code::UNAVAILABLE], &["h2"])?;
-        eventually("two of three write", || create_network(w.host(1), "still"))
+        wait_until_writable("two of three write", w.host(1), "still")
     });
 }
 

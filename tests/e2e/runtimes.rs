@@ -2,6 +2,7 @@
 
 mod podman_networks;
 
+use crate::support::ping_name_once;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
@@ -47,8 +48,8 @@ fn cni_containers_on_two_hosts_ping_each_other_by_name() {
             );
             ensure!(result["dns"]["nameservers"] == json!(["127.0.0.11"]), "{result}");
         }
-        w.host(1).ctl("exec one -- ping -c 1 -W 2 two")?.ok()?;
-        w.host(2).ctl("exec two -- ping -c 1 -W 2 one")?.ok()?;
+        eventually("one pings two", || w.host(1).ctl("exec one -- ping -c 1 -W 2 two")?.ok())?;
+        eventually("two pings one", || w.host(2).ctl("exec two -- ping -c 1 -W 2 one")?.ok())?;
         // If a runtime deletes the namespace without calling DEL, the daemon releases the endpoint by itself.
         w.host(2).sh("ip netns delete two")?.ok()?;
         eventually("the endpoint is gone", || {
@@ -192,7 +193,7 @@ fn chained_bandwidth_plugin_limits_both_directions() {
         are_limited()?;
         h1.stop()?;
         h1.start()?;
-        h1.ctl("exec one -- ping -c 1 -W 2 two")?.ok()?;
+        h1.ctl("exec one -- ping -c 1 -W 60 two")?.ok()?;
         are_limited()?;
         list.del_all(&limited)?;
         let left = h1.sh("ip -br link")?.ok()?;
@@ -381,8 +382,8 @@ fn netavark_plugin_creates_sets_up_and_tears_down() {
             "{status}"
         );
         let sandbox = h1.run("plain", "--network my_net")?;
-        sandbox.pings_name("testctr")?;
-        sandbox.pings_name("752947ff91f9")?;
+        ping_name_once(&sandbox, "testctr")?;
+        ping_name_once(&sandbox, "752947ff91f9")?;
         ensure!(
             h1.ctl("ps")?.ok()?.contains("0.0.0.0:8080->80/tcp"),
             "`ps` does not show the published port"

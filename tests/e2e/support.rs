@@ -5,7 +5,8 @@ use std::net::{TcpListener, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use swarm_tests::poll::pause;
+use swarm_tests::Sandbox;
+use swarm_tests::poll::{DEFAULT_LIMIT, pause};
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
@@ -31,4 +32,14 @@ pub fn with_server(
         is_over.store(true, Relaxed);
         result.unwrap_or_else(|panic| resume_unwind(panic))
     })
+}
+
+/// Sends one ping. The reply may be late, but it must not be lost.
+pub fn ping_once(from: &Sandbox<'_>, address: &str) -> Result<()> {
+    from.sh(&format!("ping -n -c 1 -W {} {address}", DEFAULT_LIMIT.as_secs()))?.ok().map(drop)
+}
+
+/// Like [`ping_once`], with a name that the sandbox's own resolver looks up.
+pub fn ping_name_once(from: &Sandbox<'_>, name: &str) -> Result<()> {
+    from.exec(&format!("ping -n -c 1 -W {} {name}", DEFAULT_LIMIT.as_secs()))?.ok().map(drop)
 }

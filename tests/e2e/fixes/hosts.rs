@@ -1,6 +1,7 @@
 //! Addresses, interfaces, routes, settings and disks of a host.
 
 use super::with_sandboxes;
+use crate::support::ping_once;
 use anyhow::{Result, ensure};
 use std::net::IpAddr;
 use swarm_health::commands;
@@ -118,7 +119,7 @@ fn chain_that_drops_packets_of_sandboxes_lets_them_pass() {
             .ok()?;
         Fix::new("firewall-drops", commands::let_sandboxes_pass("inet own", "pass"))
             .clears_finding(h1, h1)?;
-        sandboxes[0].pings(OUTSIDE)?;
+        ping_once(&sandboxes[0], OUTSIDE)?;
         // Machines outside still cannot begin connections to sandboxes.
         let address = sandboxes[0].ip_on("gw0")?;
         w.wire.sh(&format!("ip route replace {address}/32 via 10.88.0.1"))?.ok()?;
