@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::{Host, Setup, World, create_network, eventually, scenario, view, wait_until_writable};
 
 const NETWORKS: usize = 100;
@@ -226,50 +227,57 @@ fn check_restored_cluster_works(w: &World, before: &BTreeMap<String, Value>) -> 
 
 #[test]
 fn restore_of_a_bad_backup_changes_nothing() {
-    scenario(Setup::hosts(3), |w| {
-        w.form_first(2, &["worker"])?;
-        let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
-        h3.start()?;
-        backup(h2, w, "")?.refused_naming(&[code::UNAVAILABLE], &["not a manager"])?;
-        let (secret, file) = backup_paths(w)?;
-        std::fs::write(&secret, "short\n")?;
-        let short = format!("backup --passphrase-file {} {}", secret.display(), file.display());
-        h1.ctl(&short)?.refused_naming(&[code::FAILED], &["passphrase"])?;
-        ensure!(!file.exists(), "a refused backup left a file");
-        backup(h1, w, "")?.ok()?;
-        backup(h1, w, "")?.refused_naming(&[code::FAILED], &["--force"])?;
-        backup(h1, w, "--force")?.ok()?;
-        restore(h1, w)?.refused_naming(&[code::FAILED], &["already"])?;
-        let good = std::fs::read(&file)?;
-        let mut flipped = good.clone();
-        flipped[good.len() / 2] ^= 1;
-        for (bytes, fact) in [
-            (b"not a backup at all".to_vec(), "not a backup"),
-            (Vec::new(), "not a backup"),
-            (good[..good.len() - 7].to_vec(), "truncated"),
-            (flipped, "damaged"),
-        ] {
-            std::fs::write(&file, bytes)?;
-            restore(h3, w)?.refused_naming(&[code::FAILED], &[fact, "nothing was changed"])?;
-            h3.ensure_outside()?;
-        }
-        // These files never end, so they must be refused because of their first bytes.
-        for (endless, fact) in [("/dev/zero", "not a backup"), ("/dev/urandom", "not a backup")] {
-            let said = h3.ctl(&format!("restore --passphrase-file {} {endless}", secret.display()))?;
-            ensure!(said.took < Duration::from_secs(5), "{said}");
-            said.refused_naming(&[code::FAILED], &[fact, "nothing was changed"])?;
-        }
-        std::fs::write(&file, &good)?;
-        std::fs::write(&secret, "incorrect horse battery\n")?;
-        h3.ctl(&format!("restore --passphrase-file {} {}", secret.display(), file.display()))?
-            .refused_naming(&[code::REFUSED], &["passphrase", "nothing was changed"])?;
+    scenario(Setup::hosts(3), |w| check_bad_backups(w, DEFAULT_LIMIT, DEFAULT_LIMIT));
+}
+
+#[test]
+fn restore_is_rejected_or_done_within_seconds() {
+    scenario(Setup::hosts(3), |w| check_bad_backups(w, Duration::from_secs(5), Duration::from_secs(20)));
+}
+
+fn check_bad_backups(w: &World, rejection_limit: Duration, restore_limit: Duration) -> Result<()> {
+    w.form_first(2, &["worker"])?;
+    let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
+    h3.start()?;
+    backup(h2, w, "")?.refused_naming(&[code::UNAVAILABLE], &["not a manager"])?;
+    let (secret, file) = backup_paths(w)?;
+    std::fs::write(&secret, "short\n")?;
+    let short = format!("backup --passphrase-file {} {}", secret.display(), file.display());
+    h1.ctl(&short)?.refused_naming(&[code::FAILED], &["passphrase"])?;
+    ensure!(!file.exists(), "a refused backup left a file");
+    backup(h1, w, "")?.ok()?;
+    backup(h1, w, "")?.refused_naming(&[code::FAILED], &["--force"])?;
+    backup(h1, w, "--force")?.ok()?;
+    restore(h1, w)?.refused_naming(&[code::FAILED], &["already"])?;
+    let good = std::fs::read(&file)?;
+    let mut flipped = good.clone();
+    flipped[good.len() / 2] ^= 1;
+    for (bytes, fact) in [
+        (b"not a backup at all".to_vec(), "not a backup"),
+        (Vec::new(), "not a backup"),
+        (good[..good.len() - 7].to_vec(), "truncated"),
+        (flipped, "damaged"),
+    ] {
+        std::fs::write(&file, bytes)?;
+        restore(h3, w)?.refused_naming(&[code::FAILED], &[fact, "nothing was changed"])?;
         h3.ensure_outside()?;
-        // The old cluster still runs, so the restore succeeds with a warning.
-        let restored = restore(h3, w)?;
-        ensure!(restored.stderr.contains("h1 (10.88.0.1:2377)"), "{restored}");
-        ensure!(restored.took < Duration::from_secs(20), "{restored}");
-        restored.ok()?;
-        create_network(h3, "there")?;
-        create_network(h1, "here").context("the original cluster must still accept writes")
-    });
+    }
+    // These files never end, so they must be refused because of their first bytes.
+    for (endless, fact) in [("/dev/zero", "not a backup"), ("/dev/urandom", "not a backup")] {
+        let said = h3.ctl(&format!("restore --passphrase-file {} {endless}", secret.display()))?;
+        ensure!(said.took < rejection_limit, "{said}");
+        said.refused_naming(&[code::FAILED], &[fact, "nothing was changed"])?;
+    }
+    std::fs::write(&file, &good)?;
+    std::fs::write(&secret, "incorrect horse battery\n")?;
+    h3.ctl(&format!("restore --passphrase-file {} {}", secret.display(), file.display()))?
+        .refused_naming(&[code::REFUSED], &["passphrase", "nothing was changed"])?;
+    h3.ensure_outside()?;
+    // The old cluster still runs, so the restore succeeds with a warning.
+    let restored = restore(h3, w)?;
+    ensure!(restored.stderr.contains("h1 (10.88.0.1:2377)"), "{restored}");
+    ensure!(restored.took < restore_limit, "{restored}");
+    restored.ok()?;
+    create_network(h3, "there")?;
+    create_network(h1, "here").context("the original cluster must still accept writes")
 }

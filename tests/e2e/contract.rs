@@ -2,35 +2,52 @@
 
 use crate::code;
 use crate::support::{ping_name_once, ping_once};
-use anyhow::ensure;
+use anyhow::{Result, ensure};
+use std::time::Duration;
 use swarm_tests::capture::Counter;
 use swarm_tests::dns::{DnsAnswer, Upstream};
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::world::OUTSIDE;
-use swarm_tests::{Setup, eventually, scenario, view};
+use swarm_tests::{Setup, World, eventually, scenario, view, wait_until_writable, within};
 
 #[test]
 fn sandboxes_on_three_hosts_ping_each_other_by_name() {
     scenario(Setup::hosts(3), |w| {
         w.form(&["worker", "manager"])?;
-        w.host(1).ctl("network create --attachable my_net")?.ok()?;
-        let boxes = [
-            w.host(1).run("one", "--network my_net")?,
-            w.host(2).run("two", "--network my_net")?,
-            w.host(3).run("three", "--network my_net")?,
-        ];
-        for from in &boxes {
-            for to in boxes.iter().filter(|to| to.name != from.name) {
-                // The ping is not repeated: names and routes must work within 100 ms after `run` has returned.
-                swarm_tests::within(std::time::Duration::from_millis(100), "resolves", || {
-                    let found = from.resolve(&to.name)?;
-                    ensure!(found == [to.ip()?.to_string()], "{found:?}");
-                    Ok(())
-                })?;
-                from.pings_name(&to.name)?;
-            }
-        }
-        Ok(())
+        w.host(1).ctl("node promote h2")?.ok()?;
+        wait_until_writable("h2 serves as a manager", w.host(2), "by_h2")?;
+        check_names_across_hosts(w, DEFAULT_LIMIT)
     });
+}
+
+#[test]
+fn names_resolve_on_three_hosts_within_100_ms() {
+    scenario(Setup::hosts(3), |w| {
+        w.form(&["worker", "manager"])?;
+        check_names_across_hosts(w, Duration::from_millis(100))
+    });
+}
+
+/// `limit`: the time in which a name must resolve after `run` has returned.
+fn check_names_across_hosts(w: &World, limit: Duration) -> Result<()> {
+    w.host(1).ctl("network create --attachable my_net")?.ok()?;
+    let boxes = [
+        w.host(1).run("one", "--network my_net")?,
+        w.host(2).run("two", "--network my_net")?,
+        w.host(3).run("three", "--network my_net")?,
+    ];
+    for from in &boxes {
+        for to in boxes.iter().filter(|to| to.name != from.name) {
+            within(limit, "resolves", || {
+                let found = from.resolve(&to.name)?;
+                ensure!(found == [to.ip()?.to_string()], "{found:?}");
+                Ok(())
+            })?;
+            // The ping is not repeated: the route must work as soon as the name resolves.
+            from.exec(&format!("ping -n -c 1 -W {} {}", limit.as_secs().max(1), to.name))?.ok()?;
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::code;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::wire::{self, TcpFilter};
 use swarm_tests::{Host, Setup, World, create_network, eventually, scenario, view, wait_until_writable};
 
@@ -17,40 +18,52 @@ fn term(host: &Host) -> Result<i64> {
 
 #[test]
 fn write_to_an_isolated_leader_is_refused() {
+    scenario(Setup::hosts(3), |w| isolate_leader(w, DEFAULT_LIMIT).map(drop));
+}
+
+#[test]
+fn isolated_leader_rejects_a_write_in_time_and_returns_as_a_follower() {
     scenario(Setup::hosts(3), |w| {
-        w.form(&["manager", "manager"])?;
-        let old = w.leader()?;
-        let others: Vec<&Host> = w.hosts().iter().filter(|host| host.name != old.name).collect();
-        create_network(old, "before")?;
-        let filter = TcpFilter::new(w.wire.net());
-        let cut = filter.block(&[wire::to(&old.ip), wire::from(&old.ip)])?;
-        // Immediately after the cut the old leader still believes that it leads.
-        let refused = old.ctl("network create minority")?;
-        ensure!(refused.took < Duration::from_secs(20), "the refusal took too long: {refused}");
-        refused.refused(&[code::UNAVAILABLE])?;
-        wait_until_writable("the majority goes on", others[0], "majority")?;
-        // The minority must not show its old state as the current one.
-        let read = old.ctl("network inspect majority")?;
-        ensure!(read.code == code::UNAVAILABLE, "{read}");
-        let listed = old.ctl("node ls")?;
-        ensure!(listed.code != 0 || listed.stderr.contains("out of date"), "{listed}");
-        filter.unblock(cut)?;
-        w.wait_until_ready(3)?;
-        for host in w.hosts() {
-            eventually("the managers agree", || {
-                ensure!(has_network(host, "before")? && has_network(host, "majority")?, "{}", host.name);
-                ensure!(
-                    !has_network(host, "minority")?,
-                    "{} has the network that the minority refused",
-                    host.name
-                );
-                Ok(())
-            })?;
-        }
+        let old = isolate_leader(w, Duration::from_secs(20))?;
         ensure!(w.leader()?.name != old.name, "the old leader took leadership back");
-        // The name of the refused network is still free.
-        create_network(old, "minority")
+        Ok(())
     });
+}
+
+/// Cuts the leader off and reconnects it. It must reject a write within `limit`. Returns its host.
+fn isolate_leader(w: &World, limit: Duration) -> Result<&Host> {
+    w.form(&["manager", "manager"])?;
+    let old = w.leader()?;
+    let others: Vec<&Host> = w.hosts().iter().filter(|host| host.name != old.name).collect();
+    create_network(old, "before")?;
+    let filter = TcpFilter::new(w.wire.net());
+    let cut = filter.block(&[wire::to(&old.ip), wire::from(&old.ip)])?;
+    // Immediately after the cut the old leader still believes that it leads.
+    let refused = old.ctl("network create minority")?;
+    ensure!(refused.took < limit, "the refusal took too long: {refused}");
+    refused.refused(&[code::UNAVAILABLE])?;
+    wait_until_writable("the majority goes on", others[0], "majority")?;
+    // The minority must not show its old state as the current one.
+    let read = old.ctl("network inspect majority")?;
+    ensure!(read.code == code::UNAVAILABLE, "{read}");
+    let listed = old.ctl("node ls")?;
+    ensure!(listed.code != 0 || listed.stderr.contains("out of date"), "{listed}");
+    filter.unblock(cut)?;
+    w.wait_until_ready(3)?;
+    for host in w.hosts() {
+        eventually("the managers agree", || {
+            ensure!(has_network(host, "before")? && has_network(host, "majority")?, "{}", host.name);
+            ensure!(
+                !has_network(host, "minority")?,
+                "{} has the network that the minority refused",
+                host.name
+            );
+            Ok(())
+        })?;
+    }
+    // The name of the refused network is still free.
+    create_network(old, "minority")?;
+    Ok(old)
 }
 
 #[test]

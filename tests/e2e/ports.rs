@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
+use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::service::{Call, Datagrams, Service, call, call_udp, tally};
 use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
@@ -113,55 +114,66 @@ fn port_published_on_every_node_reaches_all_endpoints() {
 
 #[test]
 fn mesh_skips_lost_endpoints_and_outlasts_the_daemons() {
+    scenario(Setup::hosts(3), |w| check_mesh_during_failures(w, DEFAULT_LIMIT, DEFAULT_LIMIT));
+}
+
+#[test]
+fn mesh_follows_changes_and_failures_within_seconds() {
     scenario(Setup::hosts(3), |w| {
-        let (mut both, _services) = start_web(w)?;
-        let (wire, third) = (w.wire.net(), address_of(w.host(3), 8080)?);
-        eventually("both answer", || both_answer(&wire, third))?;
-        // Open connections must survive the end of all daemons, and the changes of rules when the daemons start again.
-        let mut standing = (0..4).map(|_| Call::begin(&wire, third)).collect::<Result<Vec<_>>>()?;
-        for host in w.hosts() {
-            host.kill()?;
-        }
-        standing.iter_mut().try_for_each(|call| call.echoes("all daemons are down"))?;
-        both_answer(&wire, third)?;
-        for host in w.hosts() {
-            host.start()?;
-        }
-        w.wait_until_ready(3)?;
-        standing.iter_mut().try_for_each(|call| call.echoes("all are back"))?;
-        both_answer(&wire, third)?;
-
-        // Rules that another program has deleted come back.
-        w.host(3).sh("nft flush ruleset")?.ok()?;
-        within(Duration::from_secs(5), "the rules are back", || both_answer(&wire, third))?;
-
-        // A host fails together with its endpoint.
-        w.host(2).sh("ip link set eth0 down")?.ok()?;
-        let quick = Duration::from_millis(300);
-        let alone = || {
-            for _ in 0..4 {
-                let told = Call::begin_within(&wire, third, quick)?.reply;
-                ensure!(told.name == "web1", "{told:?}");
-            }
-            Ok(())
-        };
-        let ((), took) = within(Duration::from_secs(15), "a dead host is left out", alone)?;
-        eprintln!("a dead host was left out after {took:?}");
-        w.host(2).sh("ip link set eth0 up && ip route add default via 10.88.0.253")?.ok()?;
-        within(Duration::from_secs(60), "the endpoint on h2 gets connections again", || {
-            both_answer(&wire, third)
-        })?;
-
-        // An endpoint is removed.
-        let gone = both.remove(0);
-        gone.remove()?;
-        let other = || {
-            let told = tally(&wire, third, 4)?;
-            ensure!(told.keys().eq(["web2"]), "{told:?}");
-            Ok(())
-        };
-        within(Duration::from_secs(5), "the removed endpoint gets no connections", other).map(drop)
+        check_mesh_during_failures(w, Duration::from_secs(5), Duration::from_secs(15))
     });
+}
+
+/// `change_limit`: the time for the rules to follow a change. `failure_limit`: the time to notice a dead host.
+fn check_mesh_during_failures(w: &World, change_limit: Duration, failure_limit: Duration) -> Result<()> {
+    let (mut both, _services) = start_web(w)?;
+    let (wire, third) = (w.wire.net(), address_of(w.host(3), 8080)?);
+    eventually("both answer", || both_answer(&wire, third))?;
+    // Open connections must survive the end of all daemons, and the changes of rules when the daemons start again.
+    let mut standing =
+        (0..4).map(|_| Call::begin_within(&wire, third, DEFAULT_LIMIT)).collect::<Result<Vec<_>>>()?;
+    for host in w.hosts() {
+        host.kill()?;
+    }
+    standing.iter_mut().try_for_each(|call| call.echoes("all daemons are down"))?;
+    both_answer(&wire, third)?;
+    for host in w.hosts() {
+        host.start()?;
+    }
+    w.wait_until_ready(3)?;
+    standing.iter_mut().try_for_each(|call| call.echoes("all are back"))?;
+    both_answer(&wire, third)?;
+
+    // Rules that another program has deleted come back.
+    w.host(3).sh("nft flush ruleset")?.ok()?;
+    within(change_limit, "the rules are back", || both_answer(&wire, third))?;
+
+    // A host fails together with its endpoint.
+    w.host(2).sh("ip link set eth0 down")?.ok()?;
+    let quick = Duration::from_millis(300);
+    let alone = || {
+        for _ in 0..4 {
+            let told = Call::begin_within(&wire, third, quick)?.reply;
+            ensure!(told.name == "web1", "{told:?}");
+        }
+        Ok(())
+    };
+    let ((), took) = within(failure_limit, "a dead host is left out", alone)?;
+    eprintln!("a dead host was left out after {took:?}");
+    w.host(2).sh("ip link set eth0 up && ip route add default via 10.88.0.253")?.ok()?;
+    within(Duration::from_secs(60), "the endpoint on h2 gets connections again", || {
+        both_answer(&wire, third)
+    })?;
+
+    // An endpoint is removed.
+    let gone = both.remove(0);
+    gone.remove()?;
+    let other = || {
+        let told = tally(&wire, third, 4)?;
+        ensure!(told.keys().eq(["web2"]), "{told:?}");
+        Ok(())
+    };
+    within(change_limit, "the removed endpoint gets no connections", other).map(drop)
 }
 
 #[test]
