@@ -82,7 +82,7 @@ fn unreachable_manager_cannot_join() {
 
 #[test]
 fn manager_is_found_at_its_new_address() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         create_network(h1, "my_net")?;
@@ -152,7 +152,7 @@ fn restart_all_with_new_addresses(w: &World) -> Result<Vec<String>> {
 /// The quorum is lost for a moment and comes back without an operator.
 #[test]
 fn two_of_three_managers_change_address_at_once() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         let (h2_before, h3_before) = (inspect_node(h1, "h2")?, inspect_node(h1, "h3")?);
@@ -166,7 +166,7 @@ fn two_of_three_managers_change_address_at_once() {
 
 #[test]
 fn all_addresses_change_at_once() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         create_network(h1, "my_net")?;
@@ -217,7 +217,7 @@ fn rejoin_to_another_cluster_is_refused() {
 /// they form the old cluster's quorum again, until `rejoin` moves them to h1.
 #[test]
 fn rejoin_moves_nodes_to_the_recovered_cluster() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         w.hosts().iter().try_for_each(Host::kill)?;
@@ -278,7 +278,7 @@ fn rejoin_moves_nodes_to_a_restored_cluster() {
 /// An address given with `--advertise-addr` stays until an operator gives another one.
 #[test]
 fn rejoin_replaces_the_advertised_address() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).quick_elections(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("init --advertise-addr 10.88.0.1")?.ok()?;
@@ -299,7 +299,7 @@ fn rejoin_replaces_the_advertised_address() {
 /// The messages must name the missing address and the command that helps, not an election that finds no leader.
 #[test]
 fn manager_without_its_advertised_address_suggests_rejoin() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("init --advertise-addr 10.88.0.1")?.ok()?;

@@ -112,7 +112,7 @@ fn create_until_stopped(host: &Host, stop: &AtomicBool) -> Result<usize> {
 
 #[test]
 fn backup_taken_under_load_restores_the_whole_cluster() {
-    scenario(Setup::hosts(6).alone(), |w| {
+    scenario(Setup::hosts(6), |w| {
         w.form_first(4, &["manager", "manager", "worker"])?;
         let (h1, h2, h5) = (w.host(1), w.host(2), w.host(5));
         let made = create_networks_and_endpoints(w)?;

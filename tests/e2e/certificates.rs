@@ -178,7 +178,7 @@ fn rotation_reports_the_tokens_and_users_it_invalidates() {
 
 #[test]
 fn rotation_without_quorum_names_the_missing_managers() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         w.host(2).kill()?;
         w.host(3).kill()?;

@@ -153,7 +153,7 @@ fn certificate_alarm_ends_when_the_clock_is_right() {
 /// The hosts refuse each other's certificates meanwhile, which must not be taken for a removal.
 #[test]
 fn managers_remain_managers_while_one_clock_is_ten_years_ahead() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
         w.hosts().iter().try_for_each(shim::ensure_loaded)?;
@@ -173,7 +173,7 @@ fn managers_remain_managers_while_one_clock_is_ten_years_ahead() {
 
 #[test]
 fn wrong_wall_clocks_cause_no_election() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
         w.hosts().iter().try_for_each(shim::ensure_loaded)?;

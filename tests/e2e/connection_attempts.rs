@@ -25,7 +25,7 @@ fn connections_per_second(host: &Host) -> Result<f64> {
 
 #[test]
 fn dead_manager_gets_few_connection_attempts() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
         let dead = w.hosts().iter().find(|host| host.name != leader.name).context("three hosts")?;
@@ -45,7 +45,7 @@ fn dead_manager_gets_few_connection_attempts() {
 
 #[test]
 fn older_manager_is_seldom_asked_for_its_feature_level() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         for host in w.hosts() {
             start_at_first_level(host)?;
         }

@@ -11,7 +11,7 @@ use swarm_tests::{Setup, eventually, run, scenario, view};
 
 #[test]
 fn manager_killed_at_any_moment_keeps_its_cluster() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).quick_elections(), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable my_net")?.ok()?;

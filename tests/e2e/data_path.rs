@@ -263,7 +263,7 @@ fn blocked_control_ports_are_named() {
 
 #[test]
 fn busy_hosts_are_no_finding() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "worker"])?;
         let sandboxes = with_sandboxes(w)?;
         let (server, client) = (&sandboxes[2], &sandboxes[0]);

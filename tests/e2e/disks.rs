@@ -28,7 +28,7 @@ fn hosts_except<'w>(w: &'w World, than: &Host) -> Vec<&'w Host> {
 
 #[test]
 fn manager_ends_when_its_disk_fails_and_the_others_go_on() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
         w.hosts().iter().try_for_each(shim::ensure_loaded)?;
@@ -85,7 +85,7 @@ fn free_disk(host: &Host) -> Result<()> {
 
 #[test]
 fn full_disks_stop_writes_and_nothing_else() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.hosts().iter().try_for_each(mount_small_disk)?;
         w.form(&["manager", "manager"])?;
         create_network(w.host(1), "before")?;
@@ -145,7 +145,7 @@ fn ensure_manager_status(asked: &Host, host: &Host, as_what: &str) -> Result<()>
 /// move to another manager, because what it tells them is out of date.
 #[test]
 fn manager_with_a_full_disk_counts_as_lost() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.hosts().iter().take(3).try_for_each(mount_small_disk)?;
         w.form(&["manager", "manager", "worker"])?;
         let worker = w.host(4);
@@ -270,7 +270,7 @@ impl Drop for FrozenDisk<'_> {
 /// Regression: a manager whose disk hung counted as one on which others can rely.
 #[test]
 fn manager_with_a_hanging_disk_counts_as_lost() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.hosts().iter().try_for_each(mount_own_disk)?;
         w.form(&["manager", "manager"])?;
         for round in ["follower", "leader"] {
@@ -315,7 +315,7 @@ fn median_write_time(asked: &Host, name: &str, count: usize) -> Result<Duration>
 /// One slow follower must not slow down writes either.
 #[test]
 fn slow_disks_cause_no_election() {
-    scenario(Setup::hosts(3).alone(), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;

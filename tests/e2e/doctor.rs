@@ -81,7 +81,7 @@ fn healthy_cluster_is_silent_and_examined_quickly() {
 
 #[test]
 fn dead_host_is_one_finding_until_it_is_back() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         with_sandboxes(w)?;
         w.host(3).kill()?;
@@ -127,7 +127,7 @@ fn host_that_died_a_moment_ago_is_named_at_once() {
 
 #[test]
 fn lost_quorum_is_one_finding() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         [2, 3].into_iter().try_for_each(|number| w.host(number).kill())?;
         let found = only_finding(w.host(1), "quorum-lost")?;

@@ -40,7 +40,7 @@ fn start_stream(from: &Sandbox<'_>, to: &Sandbox<'_>) -> Result<Stream> {
 
 #[test]
 fn lost_leader_is_replaced_and_returns_as_a_follower() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let mut acknowledged = BTreeSet::new();
         for (round, how) in ["stopped", "killed", "killed"].into_iter().enumerate() {
@@ -123,7 +123,7 @@ fn killing_a_follower_during_snapshots_fails_no_write() {
 
 #[test]
 fn traffic_and_names_work_without_any_manager() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h4, h5) = (w.host(1), w.host(4), w.host(5));
         create_network(h1, "my_net")?;
@@ -158,7 +158,7 @@ fn traffic_and_names_work_without_any_manager() {
 
 #[test]
 fn unreachable_follower_is_shown_and_the_others_write() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         let filter = TcpFilter::new(w.wire.net());
@@ -188,7 +188,7 @@ fn unreachable_follower_is_shown_and_the_others_write() {
 fn killing_nodes_at_random_loses_no_acknowledged_write() {
     const MANAGERS: usize = 5;
     let mut chance = Rng::new(56);
-    scenario(Setup::hosts(7), |w| {
+    scenario(Setup::hosts(7).quick_elections(), |w| {
         w.form(&["manager", "manager", "manager", "manager", "worker", "worker"])?;
         let mut acknowledged = BTreeSet::new();
         for round in 0..5 {
@@ -239,7 +239,7 @@ fn states_during(asked: &Host, action: impl FnOnce() -> Result<()>) -> Result<BT
 
 #[test]
 fn leader_change_keeps_other_sessions_and_endpoints() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         ensure!(w.leader()?.name == "h1");
@@ -283,7 +283,7 @@ fn leader_change_keeps_other_sessions_and_endpoints() {
 
 #[test]
 fn sessions_of_a_lost_manager_move_and_no_node_is_down() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let workers = [w.host(4), w.host(5)];
         let session_manager =
@@ -345,7 +345,7 @@ fn killed_worker_is_down_and_ready_again_when_restarted() {
 
 #[test]
 fn paused_leader_shows_no_outdated_state() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..3 {
             let (old, name) = (w.leader()?, format!("round{round}"));

@@ -51,7 +51,7 @@ fn silent_resolver_is_named_until_it_answers() {
 /// Another machine takes the address of a manager, and talks to the others. Then healthy nodes seem dead.
 #[test]
 fn address_that_two_machines_use_is_named_at_both_ends() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, outsider) = (w.host(1), w.host(3), w.host(4));
         eventually("everything is healthy", || ensure_healthy(h1))?;

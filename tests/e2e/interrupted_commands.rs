@@ -89,7 +89,7 @@ fn interrupted_init_never_locks_with_an_unseen_key() {
 
 #[test]
 fn cancelled_join_does_not_disturb_the_manager() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).quick_elections(), |w| {
         w.form_first(1, &[])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h2.start()?;

@@ -26,7 +26,7 @@ fn cpu_ticks(host: &Host) -> Result<u64> {
 
 #[test]
 fn manager_without_free_descriptors_keeps_working() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         // The test counts log lines, so repeated ones must be written too.
@@ -127,7 +127,7 @@ fn foreign_vxlan_device_is_named_and_left_alone() {
 
 #[test]
 fn released_address_is_given_out_again_only_once() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).quick_elections(), |w| {
         w.form(&["manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         // Of the eight addresses five are for endpoints. The others are the network's, the gateway's and the broadcast address.

@@ -178,7 +178,7 @@ fn killed_during(host: &Host, words: &str, after: Duration) -> Result<Vec<String
 /// A key must be printed before any file depends on it. Otherwise a crash could lock the operator out.
 #[test]
 fn after_a_kill_at_any_moment_a_printed_key_unlocks() {
-    scenario(Setup::hosts(1).alone(), |w| {
+    scenario(Setup::hosts(1).quick_elections(), |w| {
         let host = w.host(1);
         host.start()?;
         host.ctl("init")?.ok()?;
@@ -211,7 +211,7 @@ fn after_a_kill_at_any_moment_a_printed_key_unlocks() {
 
 #[test]
 fn locked_manager_leaves_only_with_force() {
-    scenario(Setup::hosts(1).alone(), |w| {
+    scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;
         create_network(h1, "my_net")?;
@@ -227,7 +227,7 @@ fn locked_manager_leaves_only_with_force() {
 
 #[test]
 fn key_rotation_during_writes_loses_nothing() {
-    scenario(Setup::hosts(1).alone(), |w| {
+    scenario(Setup::hosts(1), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;
         let rotate = || -> Result<String> {
@@ -319,7 +319,7 @@ fn readable(host: &Host, secrets: &[(String, Vec<u8>)]) -> Result<Vec<String>> {
 
 #[test]
 fn disk_of_a_locked_manager_has_no_readable_secret() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).quick_elections(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         w.form(&["manager"])?;
         create_network(h1, "my_net")?;

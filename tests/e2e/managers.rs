@@ -87,7 +87,7 @@ fn follower_accepts_writes() {
 
 #[test]
 fn restarting_managers_in_turn_loses_nothing() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         for i in 0..5 {
             w.host(1).ctl(&format!("network create --attachable before{i}"))?.ok()?;

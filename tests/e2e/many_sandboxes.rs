@@ -82,7 +82,7 @@ fn start_many(host: &Host, network: &str, count: usize) -> Result<()> {
 
 #[test]
 fn two_hundred_sandboxes_start_at_once() {
-    scenario(Setup::hosts(1).alone(), |w| {
+    scenario(Setup::hosts(1), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable many")?.ok()?;

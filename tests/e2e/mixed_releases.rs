@@ -96,7 +96,7 @@ fn feature_level_rises_with_the_last_upgraded_manager() {
 
 #[test]
 fn upgrade_can_be_rolled_back_before_the_level_rises() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         form_older(w, &["manager", "manager"])?;
         create_network(w.host(1), "before")?;
         for number in [1, 2] {
@@ -125,7 +125,7 @@ fn upgrade_can_be_rolled_back_before_the_level_rises() {
 
 #[test]
 fn manager_below_the_feature_level_does_not_start() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         create_config(w.host(1), "x")?.ok()?;
         let h3 = w.host(3);

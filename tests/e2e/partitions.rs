@@ -23,7 +23,7 @@ fn write_to_an_isolated_leader_is_refused() {
 
 #[test]
 fn isolated_leader_rejects_a_write_in_time_and_returns_as_a_follower() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         let old = isolate_leader(w, Duration::from_secs(20))?;
         ensure!(w.leader()?.name != old.name, "the old leader took leadership back");
         Ok(())
@@ -68,7 +68,7 @@ fn isolate_leader(w: &World, limit: Duration) -> Result<&Host> {
 
 #[test]
 fn isolated_managers_refuse_writes_until_they_reconnect() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let filter = TcpFilter::new(w.wire.net());
         let cut = filter.block(&w.hosts().iter().map(|host| wire::to(&host.ip)).collect::<Vec<_>>())?;
@@ -109,7 +109,7 @@ fn write_without_election(w: &World, writers: &[&Host], name: &str) -> Result<()
 
 #[test]
 fn one_way_and_partial_cuts_cause_no_election() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
         let others: Vec<&Host> = w.hosts().iter().filter(|host| host.name != leader.name).collect();

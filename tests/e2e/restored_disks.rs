@@ -66,7 +66,7 @@ fn followers<'w>(w: &'w World, leader: &Host) -> Result<[&'w Host; 2]> {
 
 #[test]
 fn follower_that_was_set_back_joins_raft_as_a_new_member() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         for (round, (part, reboots)) in [("", false), ("", true), ("raft", true)].into_iter().enumerate() {
             let leader = w.leader()?;
@@ -98,7 +98,7 @@ fn follower_that_was_set_back_joins_raft_as_a_new_member() {
 /// Regression: the manager that was set back helped to elect a leader that lacked an acknowledged change.
 #[test]
 fn write_survives_although_its_only_witness_was_set_back() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
         let [set_back, absent] = followers(w, leader)?;

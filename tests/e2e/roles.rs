@@ -40,7 +40,7 @@ fn create_network(host: &Host, name: &str) -> Result<()> {
 /// While a manager is being demoted it must not report a lost quorum, or advise `--force-new-cluster`.
 #[test]
 fn manager_being_demoted_reports_no_lost_quorum() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).quick_elections(), |w| {
         w.form(&["manager", "manager", "manager", "manager"])?;
         let h1 = w.host(1);
         h1.ctl("node demote h5 h4")?.ok()?;
@@ -334,7 +334,7 @@ fn paused_or_drained_node_takes_no_new_endpoints() {
 /// A new member of Raft receives a log in which today's leader may once have been a worker.
 #[test]
 fn managers_can_be_demoted_and_promoted_repeatedly() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..2 {
             for name in ["h1", "h2", "h3"] {

@@ -66,7 +66,7 @@ fn check_manager_once_its_port_is_free(host: &Host) -> Result<()> {
 /// The unit has its own mount namespace, which ends with the daemon. The cluster's networks must not end with it.
 #[test]
 fn networks_outlast_the_systemd_service() {
-    scenario(Setup::hosts(2).booted(), |w| {
+    scenario(Setup::hosts(2).booted().quick_elections(), |w| {
         use_daemons(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
         let (a, b) = (h1.run("a2", "--network my_net")?, h2.run("b2", "--network my_net")?);

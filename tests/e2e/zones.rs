@@ -33,7 +33,7 @@ fn info_contains(host: &Host, fact: &str) -> Result<()> {
 
 #[test]
 fn zone_whose_loss_would_cost_the_quorum_is_reported() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).quick_elections(), |w| {
         form(w)?;
         let (h1, h3) = (w.host(1), w.host(3));
         let fact = "losing zone a (2 of 3 managers) would break the quorum";

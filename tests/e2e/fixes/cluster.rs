@@ -11,7 +11,7 @@ use swarm_tests::{Host, Setup, eventually, scenario, view};
 
 #[test]
 fn nodes_that_are_gone_are_removed() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).quick_elections(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
         h4.kill()?;
@@ -111,7 +111,7 @@ fn node_that_never_connected_is_removed() {
 
 #[test]
 fn cluster_goes_on_with_the_manager_that_is_left() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.form(&["manager", "manager"])?;
         let h1 = w.host(1);
         h1.ctl("network create my_net")?.ok()?;
@@ -154,7 +154,7 @@ fn nodes_find_a_manager_at_its_new_address() {
 /// An address given with `--advertise-addr` stays until an operator gives another one.
 #[test]
 fn manager_with_a_new_address_is_found_there() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).quick_elections(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("init --advertise-addr 10.88.0.1")?.ok()?;
