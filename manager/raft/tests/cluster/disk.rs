@@ -2,7 +2,7 @@
 
 use swarm_raft::{ProposeError, Role};
 
-use crate::rig::Rig;
+use crate::rig::{Rig, SHORT_TIMING};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_with_full_disk_hands_over_and_catches_up_later() {
@@ -24,8 +24,8 @@ async fn leader_with_full_disk_hands_over_and_catches_up_later() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_with_full_disks_is_readable_and_recovers() {
-    let rig = Rig::group(3).await;
-    rig.propose(&[1], b"before").await;
+    let rig = Rig::group_with(3, SHORT_TIMING).await;
+    rig.propose(&[1, 2, 3], b"before").await;
     rig.full.lock().extend([1, 2, 3]);
     let refused = loop {
         let leader = rig.leader(&[1, 2, 3]).await;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use swarm_raft::{ProposeError, ReadError, Role};
 
-use crate::rig::{Rig, WAIT_LIMIT, until};
+use crate::rig::{Rig, SHORT_REQUESTS, SHORT_TIMING, WAIT_LIMIT, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_leader_is_replaced_without_losing_entries() {
@@ -51,7 +51,7 @@ async fn restarted_group_keeps_all_entries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returning_voter_does_not_disturb_the_leader() {
-    let rig = Rig::group(3).await;
+    let rig = Rig::group_with(3, SHORT_TIMING).await;
     until("all to follow", || {
         rig.nodes.values().all(|n| n.raft.status().leader.is_some_and(|(id, _)| id == 1))
     })
@@ -73,7 +73,7 @@ async fn returning_voter_does_not_disturb_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_without_majority_neither_writes_nor_reads() {
-    let rig = Rig::group(3).await;
+    let rig = Rig::group_with(3, SHORT_REQUESTS).await;
     rig.propose(&[1], b"first").await;
     rig.network.cut_off(1, &[2, 3]);
     let leader = rig.leader(&[2, 3]).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use swarm_raft::{ProposeError, RaftNode};
 
-use crate::rig::{Rig, until};
+use crate::rig::{Rig, SHORT_TIMING, until};
 
 const ROUNDS: usize = 5;
 const RETRY: Duration = Duration::from_millis(1);
@@ -15,7 +15,7 @@ const BOUND: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_interrupts_writes_only_briefly() {
-    let mut rig = Rig::group(3).await;
+    let mut rig = Rig::group_with(3, SHORT_TIMING).await;
     let mut pauses = Vec::new();
     for _ in 0..ROUNDS {
         let leader = rig.leader(&[1, 2, 3]).await;

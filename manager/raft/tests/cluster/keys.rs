@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use swarm_raft::StoreKey;
 
-use crate::rig::{Rig, STORE_KEY};
+use crate::rig::{Rig, SHORT_TIMING, STORE_KEY};
 
 const FRESH: [u8; 32] = [8; 32];
 const ALL: [u64; 3] = [1, 2, 3];
@@ -21,7 +21,7 @@ async fn load(rig: &Rig, stop: &AtomicBool) -> u32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_change_under_load_reseals_everything() {
-    let mut rig = Rig::group(3).await;
+    let mut rig = Rig::group_with(3, SHORT_TIMING).await;
     // Enough for several snapshots and several ranges of the log.
     for n in 0..600u32 {
         rig.propose(&ALL, &n.to_be_bytes()).await;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use swarm_raft::{Export, PreparedRaftDir, ProposeError, ReplicatedStateMachine, Role, Seed, export};
 
-use crate::rig::{CommandLog, Rig, config, until};
+use crate::rig::{CommandLog, Rig, SHORT_REQUESTS, config, until};
 
 /// Three stopped voters with 150 entries.
 async fn lost_group() -> Rig {
@@ -101,7 +101,7 @@ async fn crash_during_replacement_leaves_old_or_new_directory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn export_keeps_entries_that_only_the_survivor_has() {
-    let mut rig = Rig::group(3).await;
+    let mut rig = Rig::group_with(3, SHORT_REQUESTS).await;
     rig.propose(&[1], b"known to all").await;
     let before = rig.nodes[&1].raft.status();
     rig.network.cut_off(1, &[2, 3]);

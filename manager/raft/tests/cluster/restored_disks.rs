@@ -5,7 +5,7 @@ use std::process::Command;
 
 use swarm_raft::{FileStatus, Role};
 
-use crate::rig::{Rig, until};
+use crate::rig::{Rig, SHORT_TIMING, until};
 
 fn copy(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);
@@ -14,7 +14,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entries() {
-    let mut rig = Rig::group(3).await;
+    let mut rig = Rig::group_with(3, SHORT_TIMING).await;
     rig.propose(&[1, 2, 3], b"before").await;
     rig.wait_until_equal().await;
     rig.stop(3).await;
@@ -57,7 +57,7 @@ async fn member_restored_from_a_disk_snapshot_neither_votes_nor_takes_entries() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unchecked_member_votes_only_once_it_is_checked() {
-    let mut rig = Rig::group(3).await;
+    let mut rig = Rig::group_with(3, SHORT_TIMING).await;
     rig.propose(&[1, 2, 3], b"before").await;
     rig.wait_until_equal().await;
     for id in [1, 2, 3] {

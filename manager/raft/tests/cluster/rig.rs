@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt;
@@ -24,6 +24,15 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 pub const WAIT_LIMIT: Duration = Duration::from_secs(60);
+
+/// A stall of a busy machine starts no election, so a test may rely on who leads. An election takes about six seconds.
+pub const LONG_TIMING: Timing =
+    Timing { heartbeat_ms: 100, election_min_ms: 2_000, election_max_ms: 3_200, request_ms: 60_000 };
+/// For tests that wait until a request times out.
+pub const SHORT_REQUESTS: Timing = Timing { request_ms: 5_000, ..LONG_TIMING };
+/// Any stall can start an election, so a test must tolerate that or run alone.
+pub const SHORT_TIMING: Timing =
+    Timing { heartbeat_ms: 60, election_min_ms: 300, election_max_ms: 600, request_ms: 3_000 };
 
 /// Applied commands with their index, oldest first.
 pub type Entries = Vec<(u64, Vec<u8>)>;
@@ -57,6 +66,8 @@ impl ReplicatedStateMachine for CommandLog {
 pub struct TestNetwork {
     cut: Arc<Mutex<HashSet<(u64, u64)>>>,
     dials: Arc<Mutex<BTreeMap<(u64, u64), u32>>>,
+    /// Readers of connections that are cut.
+    readers: Arc<Mutex<Vec<Waker>>>,
 }
 
 impl TestNetwork {
@@ -68,6 +79,8 @@ impl TestNetwork {
 
     pub fn heal(&self) {
         self.cut.lock().clear();
+        let readers = std::mem::take(&mut *self.readers.lock());
+        readers.into_iter().for_each(Waker::wake);
     }
 
     fn is_cut(&self, pair: (u64, u64)) -> bool {
@@ -113,9 +126,11 @@ impl AsyncRead for TestConnection {
         if self.update_state()? {
             return polled;
         }
-        // Discard what was read, and ask to be polled again: nothing else wakes this task when the cut is healed.
+        // Discard what was read, and wait until the cut is healed.
         buf.set_filled(before);
-        cx.waker().wake_by_ref();
+        self.network.readers.lock().push(cx.waker().clone());
+        // The cut may have been healed before the waker was stored.
+        self.update_state()?;
         Poll::Pending
     }
 }
@@ -198,7 +213,7 @@ pub const STORE_KEY: [u8; 32] = [7; 32];
 
 pub fn config(id: u64, dir: &Path) -> RaftConfig {
     RaftConfig {
-        timing: Timing { heartbeat_ms: 60, election_min_ms: 300, election_max_ms: 600, request_ms: 3_000 },
+        timing: LONG_TIMING,
         snapshot_settings: SnapshotSettings { interval: 100, keep: 0, log_entries: None }.fixed(),
         // Disks are only full if a test says so.
         reserve_bytes: 0,
@@ -218,6 +233,7 @@ pub struct Rig {
     pub unchecked: HashSet<u64>,
     /// The storage keys of nodes that no longer use [`STORE_KEY`].
     pub keys: BTreeMap<u64, StoreKey>,
+    timing: Timing,
     addrs: BTreeMap<u64, SocketAddr>,
     dir: TempDir,
 }
@@ -227,7 +243,7 @@ impl Rig {
         let dir = tempfile::tempdir().unwrap();
         let (network, nodes, refused_senders, full) = Default::default();
         let (unchecked, keys, addrs) = Default::default();
-        Self { network, nodes, refused_senders, full, unchecked, keys, addrs, dir }
+        Self { network, nodes, refused_senders, full, unchecked, keys, timing: LONG_TIMING, addrs, dir }
     }
 
     pub fn dir(&self, id: u64) -> std::path::PathBuf {
@@ -246,7 +262,7 @@ impl Rig {
         let dial = Arc::new(Dialler { me: id, network: self.network.clone() });
         let full = self.full.clone();
         let free = move |_: &Path| Ok(if full.lock().contains(&id) { 0 } else { u64::MAX });
-        let defaults = config(id, &self.dir(id));
+        let defaults = RaftConfig { timing: self.timing, ..config(id, &self.dir(id)) };
         let key = self.keys.get(&id).unwrap_or(&defaults.key).clone();
         let awaits_file_check = self.unchecked.contains(&id);
         let free_space = FreeSpace::from_fn(free);
@@ -291,18 +307,36 @@ impl Rig {
 
     /// Starts a group of voters 1, 2, … with 1 as the leader.
     pub async fn group(size: u64) -> Self {
-        let mut rig = Self::new();
+        Self::group_with(size, LONG_TIMING).await
+    }
+
+    /// With [`SHORT_TIMING`], any of the voters may lead.
+    pub async fn group_with(size: u64, timing: Timing) -> Self {
+        let mut rig = Self { timing, ..Self::new() };
         for id in 1..=size {
             rig.start(id).await.unwrap();
         }
         let first = &rig.nodes[&1];
         first.raft.bootstrap(first.member.clone()).await.unwrap();
         for id in 2..=size {
-            let member = rig.nodes[&id].member.clone();
-            first.raft.add_learner(id, member).await.unwrap();
-            first.raft.promote(id).await.unwrap();
+            rig.add_voter(id).await;
         }
         rig
+    }
+
+    async fn add_voter(&self, id: u64) {
+        let deadline = Instant::now() + WAIT_LIMIT;
+        let members: Vec<u64> = (1..=id).collect();
+        loop {
+            let leader = &self.nodes[&self.leader(&members).await].raft;
+            let added = match leader.add_learner(id, self.member(id)).await {
+                Ok(()) => leader.promote(id).await,
+                failed => failed,
+            };
+            let Err(error) = added else { return };
+            assert!(self.timing == SHORT_TIMING && Instant::now() < deadline, "{error}");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     pub async fn stop(&mut self, id: u64) {
