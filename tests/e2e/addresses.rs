@@ -197,7 +197,7 @@ fn all_addresses_change_at_once() {
 
 #[test]
 fn rejoin_to_another_cluster_is_refused() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("init")?.ok()?;
@@ -217,7 +217,7 @@ fn rejoin_to_another_cluster_is_refused() {
 /// they form the old cluster's quorum again, until `rejoin` moves them to h1.
 #[test]
 fn rejoin_moves_nodes_to_the_recovered_cluster() {
-    scenario(Setup::hosts(4).quick_elections(), |w| {
+    scenario(Setup::hosts(4).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         w.hosts().iter().try_for_each(Host::kill)?;
@@ -246,7 +246,7 @@ fn rejoin_moves_nodes_to_the_recovered_cluster() {
 /// The managers are lost permanently, and their cluster is restored on a host that was not a member of it.
 #[test]
 fn rejoin_moves_nodes_to_a_restored_cluster() {
-    scenario(Setup::hosts(5), |w| {
+    scenario(Setup::hosts(5).never_retried(), |w| {
         w.form_first(4, &["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4, h5) = (w.host(1), w.host(2), w.host(3), w.host(4), w.host(5));
         create_network(h1, "my_net")?;
@@ -360,7 +360,7 @@ fn worker_with_an_unusable_address_is_refused() {
 
 #[test]
 fn rejoin_of_a_removed_node_is_refused() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h2.ctl("rejoin 10.88.0.1")?.ok()?;

@@ -45,7 +45,7 @@ fn network_names(host: &Host) -> Result<BTreeSet<String>> {
 /// A manager without room on its disk can change nothing, so `restore` must refuse before it begins.
 #[test]
 fn restore_to_a_small_disk_is_refused_and_leaves_nothing() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         let dir = h2.state_dir();
         let dir = dir.display();
@@ -112,7 +112,7 @@ fn create_until_stopped(host: &Host, stop: &AtomicBool) -> Result<usize> {
 
 #[test]
 fn backup_taken_under_load_restores_the_whole_cluster() {
-    scenario(Setup::hosts(6), |w| {
+    scenario(Setup::hosts(6).never_retried(), |w| {
         w.form_first(4, &["manager", "manager", "worker"])?;
         let (h1, h2, h5) = (w.host(1), w.host(2), w.host(5));
         let made = create_networks_and_endpoints(w)?;
@@ -227,12 +227,14 @@ fn check_restored_cluster_works(w: &World, before: &BTreeMap<String, Value>) -> 
 
 #[test]
 fn restore_of_a_bad_backup_changes_nothing() {
-    scenario(Setup::hosts(3), |w| check_bad_backups(w, DEFAULT_LIMIT, DEFAULT_LIMIT));
+    scenario(Setup::hosts(3).never_retried(), |w| check_bad_backups(w, DEFAULT_LIMIT, DEFAULT_LIMIT));
 }
 
 #[test]
 fn restore_is_rejected_or_done_within_seconds() {
-    scenario(Setup::hosts(3), |w| check_bad_backups(w, Duration::from_secs(5), Duration::from_secs(20)));
+    scenario(Setup::hosts(3).never_retried(), |w| {
+        check_bad_backups(w, Duration::from_secs(5), Duration::from_secs(20))
+    });
 }
 
 fn check_bad_backups(w: &World, rejection_limit: Duration, restore_limit: Duration) -> Result<()> {

@@ -48,7 +48,7 @@ fn data_path_port_in_use_is_named() {
 
 #[test]
 fn second_daemon_on_the_same_directories_is_refused() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         let state = h1.state_dir().display().to_string();
@@ -134,7 +134,7 @@ fn invalid_names_addresses_and_options_are_refused() {
 
 #[test]
 fn vni_of_another_network_is_refused() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create --opt vni=5000 one")?.ok()?;
@@ -147,7 +147,7 @@ fn vni_of_another_network_is_refused() {
 
 #[test]
 fn sandbox_name_in_use_on_the_network_is_refused() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable my_net")?.ok()?;

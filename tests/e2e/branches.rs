@@ -29,7 +29,7 @@ fn ensure_warned(host: &Host, facts: &[&str]) -> Result<()> {
 
 #[test]
 fn two_forced_clusters_warn_and_stay_separate() {
-    scenario(Setup::hosts(4).quick_elections(), |w| {
+    scenario(Setup::hosts(4).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         h3.kill()?;
@@ -80,7 +80,7 @@ fn with_forced_minority(then: impl Fn(&Host, &Host, &Host) -> Result<()>) {
 
 /// As `with_forced_minority`, but also passes h4 to `then`: a worker that could reach only h1 and followed it.
 fn with_forced_minority_and_worker(then: impl Fn(&Host, &Host, &Host, &Host) -> Result<()>) {
-    scenario(Setup::hosts(4).quick_elections(), |w| {
+    scenario(Setup::hosts(4).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "worker"])?;
         let (h1, h2, h3, h4) = (w.host(1), w.host(2), w.host(3), w.host(4));
         let filter = TcpFilter::new(w.wire.net());

@@ -46,7 +46,7 @@ fn certificate_expiry(host: &Host) -> Result<String> {
 
 #[test]
 fn root_ca_rotation_interrupts_no_connection() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form_first(3, &["manager", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -84,7 +84,7 @@ fn root_ca_rotation_interrupts_no_connection() {
 
 #[test]
 fn overlapping_rotations_end_with_the_last_root() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);
         let old = root_certificate(h1)?;
@@ -138,7 +138,7 @@ fn rotation_waits_for_nodes_that_are_down() {
 
 #[test]
 fn rotation_reports_the_tokens_and_users_it_invalidates() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form_first(1, &[])?;
         let (h1, h2) = (w.host(1), w.host(2));
         let (file, elsewhere) = ("/run/anna.identity", "/run/anna");
@@ -188,7 +188,7 @@ fn rotation_without_quorum_names_the_missing_managers() {
 
 #[test]
 fn unusable_external_roots_are_refused() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let h1 = w.host(1);
         h1.start()?;
         h1.ctl("init")?.ok()?;
@@ -216,7 +216,7 @@ fn unusable_external_roots_are_refused() {
 /// Many tools that issue certificates write a certificate and its key into one file.
 #[test]
 fn key_in_the_root_certificate_file_is_not_distributed() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         let both = w.dir().join("both.pem");
@@ -292,7 +292,7 @@ fn worker_with_an_expired_certificate_renews_it_by_its_key() {
 
 #[test]
 fn worker_is_told_to_join_again_after_the_grace_period() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         restart_later(w, 27 * 60 * MINUTE)?;
         within(RENEWED_WITHIN, "the worker is told to join again", || {
             let info = w.host(2).info()?;

@@ -18,7 +18,7 @@ fn term(host: &Host) -> Result<i64> {
 
 #[test]
 fn force_new_cluster_works_with_expired_certificates() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         let clocks = shim::load_everywhere(w)?;
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h3) = (w.host(1), w.host(3));

@@ -167,7 +167,7 @@ fn new_cluster_lists_the_predefined_networks() {
 
 #[test]
 fn sandbox_reaches_the_outside_unless_its_network_is_internal() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _upstream =
             Upstream::start(&w.wire.net(), OUTSIDE, |_| DnsAnswer::Address([192, 0, 2, 1].into()))?;
         w.form(&[])?;
@@ -194,7 +194,7 @@ fn sandbox_reaches_the_outside_unless_its_network_is_internal() {
 
 #[test]
 fn sandboxes_on_different_networks_are_isolated() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable red")?.ok()?;
@@ -245,7 +245,7 @@ fn first_ping_after_a_name_resolves_is_answered() {
 
 #[test]
 fn endpoint_is_released_when_the_command_ends() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;

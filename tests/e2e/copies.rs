@@ -20,7 +20,7 @@ fn raft_id(asked: &Host, name: &str) -> Result<i64> {
 
 #[test]
 fn copy_of_a_running_manager_does_not_start() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
         copy_state(h3, h4)?;
@@ -40,7 +40,7 @@ fn copy_of_a_running_manager_does_not_start() {
 /// A copy that starts while the original is down takes its place.
 #[test]
 fn manager_starts_only_after_its_running_copy_has_ended() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
         let before = raft_id(h1, "h3")?;
@@ -78,7 +78,7 @@ fn manager_starts_only_after_its_running_copy_has_ended() {
 
 #[test]
 fn copy_of_a_running_worker_gets_no_session() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         create_network(h1, "my_net")?;
@@ -121,7 +121,7 @@ fn copy_of_a_running_worker_gets_no_session() {
 /// `swarmd` itself advises to let the copy leave.
 #[test]
 fn leave_of_a_copied_worker_keeps_the_original() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         create_network(h1, "my_net")?;
@@ -152,7 +152,7 @@ fn leave_of_a_copied_worker_keeps_the_original() {
 
 #[test]
 fn manager_without_its_log_gets_a_new_raft_id() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         let id = |host: &Host| view::text(&host.info()?, "node_id").context("info names no node");

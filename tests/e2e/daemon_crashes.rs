@@ -11,7 +11,7 @@ use swarm_tests::{Setup, eventually, run, scenario, view};
 
 #[test]
 fn manager_killed_at_any_moment_keeps_its_cluster() {
-    scenario(Setup::hosts(2).quick_elections(), |w| {
+    scenario(Setup::hosts(2).quick_elections().never_retried(), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -52,7 +52,7 @@ fn manager_killed_at_any_moment_keeps_its_cluster() {
 
 #[test]
 fn daemon_killed_during_run_leaks_no_address() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -136,7 +136,7 @@ fn two_daemons_on_one_machine_do_not_interfere() {
 
 #[test]
 fn deleting_an_attached_namespace_releases_its_endpoint() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;

@@ -97,7 +97,7 @@ fn crash(host: &Host) -> Result<()> {
 
 #[test]
 fn killed_daemon_interrupts_no_traffic() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;
         let (a, b) = (w.host(1).run("a", "--network my_net")?, w.host(2).attach("b", "--network my_net")?);
@@ -150,7 +150,7 @@ fn network_carries_ipv4_and_ipv6() {
 
 #[test]
 fn traffic_continues_while_every_daemon_is_down() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;
         let (a, b) = (w.host(1).run("a", "--network my_net")?, w.host(2).run("b", "--network my_net")?);

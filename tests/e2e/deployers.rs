@@ -25,7 +25,7 @@ fn deploy(w: &World, stack: &str, keys: &str, rest: &str) -> Result<String> {
 
 #[test]
 fn deployer_runs_its_stack_and_reaches_nothing_else() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let h1 = w.host(1);
         let engine = Engine::start_on(h1, w.dir())?;
         w.form(&["worker"])?;

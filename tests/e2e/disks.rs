@@ -28,7 +28,7 @@ fn hosts_except<'w>(w: &'w World, than: &Host) -> Vec<&'w Host> {
 
 #[test]
 fn manager_ends_when_its_disk_fails_and_the_others_go_on() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         let shims = shim::load_everywhere(w)?;
         w.form(&["manager", "manager"])?;
         w.hosts().iter().try_for_each(shim::ensure_loaded)?;
@@ -85,7 +85,7 @@ fn free_disk(host: &Host) -> Result<()> {
 
 #[test]
 fn full_disks_stop_writes_and_nothing_else() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.hosts().iter().try_for_each(mount_small_disk)?;
         w.form(&["manager", "manager"])?;
         create_network(w.host(1), "before")?;

@@ -166,7 +166,7 @@ fn check_container_names(one: &Engine<'_>, two: &Engine<'_>) -> Result<()> {
 /// The engine sends a container's addresses and its MAC in separate requests, which do not name the container.
 #[test]
 fn container_gets_the_addresses_and_mac_of_docker_run() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let engines = start_engines(w, 1)?;
         let [engine] = engines.as_slice() else { bail!("one engine") };

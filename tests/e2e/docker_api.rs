@@ -118,7 +118,7 @@ fn docker_swarm_ca_replaces_the_root_once() {
 
 #[test]
 fn docker_swarm_unlock_opens_a_locked_manager() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let host = w.host(1);
         host.start()?;
         through(host, &format!("swarm init --autolock --advertise-addr {}", host.ip))?.ok()?;
@@ -236,7 +236,7 @@ fn other_commands_of_docker_pass_through_unchanged() {
 /// Until feature level 8 the engine found the network plugin at the path of this socket.
 #[test]
 fn engine_finds_the_plugin_after_an_upgrade() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let host = w.host(1);
         let engine = Engine::start_on(host, w.dir())?;

@@ -188,7 +188,7 @@ fn keys_below(directory: &Path) -> Result<Vec<Vec<u8>>> {
 #[test]
 fn report_has_all_nodes_and_no_secret() {
     const PASSWORD: &str = "a-canary-of-a-password";
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable web")?.ok()?;

@@ -8,7 +8,7 @@ use swarm_tests::{Setup, scenario};
 
 #[test]
 fn drain_waits_for_its_tasks_and_fails_while_a_volume_keeps_one_down() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         h1.ctl("node update --availability pause h1")?.ok()?;
         for (name, flags) in [("web", ""), ("db", "--mount src=data,dst=/data")] {

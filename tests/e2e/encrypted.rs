@@ -25,7 +25,7 @@ fn can_encrypt(host: &Host) -> Result<bool> {
 
 #[test]
 fn encrypted_networks_are_refused_without_esp() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
         if can_encrypt(h1)? {

@@ -62,7 +62,7 @@ fn containers_reach_the_mounted_socket_again_or_doctor_names_them() {
 
 #[test]
 fn read_only_socket_on_a_worker_lists_without_environment_values() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let engines = form(w, 2)?;
         let (manager, worker, engine) = (w.host(1), w.host(2), &engines[1]);
         let create = format!(
@@ -109,7 +109,7 @@ fn read_only_socket_on_a_worker_lists_without_environment_values() {
 
 #[test]
 fn secret_keeps_its_owner_when_the_engine_starts_to_remap_users() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let engines = form(w, 1)?;
         let (host, engine) = (w.host(1), &engines[0]);
         let create = format!(

@@ -22,7 +22,7 @@ fn create(manager: &Host, flags: &str, script: &str) -> Result<()> {
 
 #[test]
 fn viewer_sees_usage_and_failures_but_no_log_lines() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         h2.stop()?;
         h2.start_with(&["--metrics-addr", METRICS])?;

@@ -61,7 +61,7 @@ END
 
 #[test]
 fn exec_and_port_forward_work_for_admins_until_they_are_removed() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         create_web(h1, "")?;
         sh(h1, "for role in admin operator; do $S user create $role --role $role -o $role; done")?.ok()?;
@@ -112,7 +112,7 @@ fn exec_and_port_forward_work_for_admins_until_they_are_removed() {
 
 #[test]
 fn one_off_container_shares_no_volume_and_is_always_removed() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         sh(h1, "docker network create -d overlay back && echo s3cret | docker secret create key -")?.ok()?;
         create_web(

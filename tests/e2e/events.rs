@@ -89,7 +89,7 @@ fn form(w: &World) -> Result<()> {
 
 #[test]
 fn every_manager_reports_the_events_of_the_cluster() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         form(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h3.ctl("events")?.refused_naming(&[code::UNAVAILABLE], &["not a manager"])?;
@@ -132,7 +132,7 @@ fn value_of(host: &Host, name: &str, labels: &str) -> Result<f64> {
 
 #[test]
 fn traffic_and_round_trips_are_among_the_metrics() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         form(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -183,7 +183,7 @@ fn traffic_and_round_trips_are_among_the_metrics() {
 
 #[test]
 fn failed_renewal_is_in_events_metrics_and_info() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         form(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         ensure_metric(h3, "swarmd_certificate_renewal_failing 0")?;

@@ -40,7 +40,7 @@ fn start_stream(from: &Sandbox<'_>, to: &Sandbox<'_>) -> Result<Stream> {
 
 #[test]
 fn lost_leader_is_replaced_and_returns_as_a_follower() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let mut acknowledged = BTreeSet::new();
         for (round, how) in ["stopped", "killed", "killed"].into_iter().enumerate() {
@@ -86,7 +86,7 @@ fn lost_leader_is_replaced_and_returns_as_a_follower() {
 
 #[test]
 fn killing_a_follower_during_snapshots_fails_no_write() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h3) = (w.host(1), w.host(3));
         // A snapshot every five entries, so that one is always being made, sent or installed.
@@ -123,7 +123,7 @@ fn killing_a_follower_during_snapshots_fails_no_write() {
 
 #[test]
 fn traffic_and_names_work_without_any_manager() {
-    scenario(Setup::hosts(5).quick_elections(), |w| {
+    scenario(Setup::hosts(5).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h4, h5) = (w.host(1), w.host(4), w.host(5));
         create_network(h1, "my_net")?;
@@ -188,7 +188,7 @@ fn unreachable_follower_is_shown_and_the_others_write() {
 fn killing_nodes_at_random_loses_no_acknowledged_write() {
     const MANAGERS: usize = 5;
     let mut chance = Rng::new(56);
-    scenario(Setup::hosts(7).quick_elections(), |w| {
+    scenario(Setup::hosts(7).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "manager", "manager", "worker", "worker"])?;
         let mut acknowledged = BTreeSet::new();
         for round in 0..5 {
@@ -239,7 +239,7 @@ fn states_during(asked: &Host, action: impl FnOnce() -> Result<()>) -> Result<BT
 
 #[test]
 fn leader_change_keeps_other_sessions_and_endpoints() {
-    scenario(Setup::hosts(5).quick_elections(), |w| {
+    scenario(Setup::hosts(5).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         ensure!(w.leader()?.name == "h1");
@@ -345,7 +345,7 @@ fn killed_worker_is_down_and_ready_again_when_restarted() {
 
 #[test]
 fn paused_leader_shows_no_outdated_state() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..3 {
             let (old, name) = (w.leader()?, format!("round{round}"));
@@ -368,7 +368,7 @@ fn paused_leader_shows_no_outdated_state() {
 
 #[test]
 fn paused_worker_resumes_without_changing_its_networks() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         create_network(h1, "my_net")?;

@@ -43,7 +43,7 @@ fn settings(host: &Host) -> Result<String> {
 
 #[test]
 fn host_with_sandboxes_does_not_become_a_router() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         h1.sh("sysctl -qw net.ipv4.ip_forward=0")?.ok()?;
         let private = add_network(h1, w.hosts(), 2)?;
@@ -98,7 +98,7 @@ fn host_with_sandboxes_does_not_become_a_router() {
 /// Docker makes the host a router, and keeps others out of it only if forwarding was off before.
 #[test]
 fn docker_started_later_works_and_protects_the_host() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         h1.sh("sysctl -qw net.ipv4.ip_forward=0")?.ok()?;
         let private = add_network(h1, w.hosts(), 2)?;

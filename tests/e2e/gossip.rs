@@ -89,7 +89,7 @@ fn nodes_notice_failures_without_a_manager() {
 
 #[test]
 fn unauthenticated_clients_get_no_answer_and_old_keys_expire() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         let gossip = Counter::on_bridge(&w.wire.net(), "udp dport 7946")?;
@@ -206,7 +206,7 @@ fn every_manager_shows_gossip_and_session_of_each_node() {
 /// Datagrams to one node are lost, but streams are not. The node refutes the suspicion over a stream, so it is not declared dead.
 #[test]
 fn node_that_gets_no_datagrams_is_not_declared_dead() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         for host in w.hosts() {

@@ -14,7 +14,7 @@ fn ready(host: &Host) -> Result<usize> {
 
 #[test]
 fn fifty_workers_follow_changes_and_survive_their_leader() {
-    scenario(Setup::hosts(4).quick_elections(), |w| {
+    scenario(Setup::hosts(4).quick_elections().never_retried(), |w| {
         w.form_first(3, &["manager", "manager"])?;
         let managers = &w.hosts()[..3];
         create_network(w.host(1), "shared")?;

@@ -154,7 +154,7 @@ fn slowest_network(host: &Host) -> Result<Duration> {
 
 #[test]
 fn a_hostile_client_at_several_ports_disturbs_nobody() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let h2 = w.host(2);
         h2.ctl("network create --attachable my_net")?.ok()?;

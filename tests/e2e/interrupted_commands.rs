@@ -64,7 +64,7 @@ fn daemon_restarted_during_leave_can_leave_again() {
 
 #[test]
 fn interrupted_init_never_locks_with_an_unseen_key() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let h1 = w.host(1);
         h1.start()?;
         for after_ms in [50, 100, 200, 400, 800] {

@@ -46,7 +46,7 @@ fn cluster_works_over_ipv6() {
 #[test]
 #[expect(clippy::string_slice, reason = "the text is ASCII")]
 fn bad_tokens_have_three_different_errors() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.host(1).start()?;
         w.host(1).ctl("init")?.ok()?;
         w.host(3).start()?;
@@ -75,7 +75,7 @@ fn bad_tokens_have_three_different_errors() {
 
 #[test]
 fn the_token_decides_the_role() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "manager"])?;
         let rows = w.host(1).nodes()?;
         let manager = |name: &str| rows.iter().find(|r| r.hostname == name).map(|r| r.manager.clone());
@@ -105,7 +105,7 @@ fn token_is_read_from_a_file_or_standard_input() {
 
 #[test]
 fn worker_and_manager_tokens_rotate_separately() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form_first(2, &["worker"])?;
         let h1 = w.host(1);
         let (old, manager) = (h1.token("worker")?, h1.token("manager")?);

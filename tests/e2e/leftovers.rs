@@ -77,7 +77,7 @@ fn use_networks(w: &World) -> Result<()> {
 
 #[test]
 fn host_looks_as_before_after_its_last_network_and_leave() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let fresh = w.hosts().iter().map(state).collect::<Result<Vec<_>>>()?;
         w.form(&["worker"])?;
         let mut members = Vec::new();
@@ -108,7 +108,7 @@ fn host_looks_as_before_after_its_last_network_and_leave() {
 #[test]
 fn detached_namespaces_keep_no_rules() {
     const NAMESPACES: usize = 24;
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let host = w.host(1);
         host.ctl("network create --attachable --vip my_net")?.ok()?;

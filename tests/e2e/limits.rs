@@ -66,7 +66,7 @@ fn manager_without_free_descriptors_keeps_working() {
 
 #[test]
 fn one_of_several_competing_requests_succeeds() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         for round in 0..4 {
             let name = format!("same{round}");
@@ -96,7 +96,7 @@ fn one_of_several_competing_requests_succeeds() {
 
 #[test]
 fn foreign_vxlan_device_is_named_and_left_alone() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         let foreign = "ip -d link show foreign";
@@ -127,7 +127,7 @@ fn foreign_vxlan_device_is_named_and_left_alone() {
 
 #[test]
 fn released_address_is_given_out_again_only_once() {
-    scenario(Setup::hosts(2).quick_elections(), |w| {
+    scenario(Setup::hosts(2).quick_elections().never_retried(), |w| {
         w.form(&["manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         // Of the eight addresses five are for endpoints. The others are the network's, the gateway's and the broadcast address.

@@ -16,7 +16,7 @@ fn cannot_reach(from: &Sandbox<'_>, to: &str) -> Result<()> {
 
 #[test]
 fn bridge_network_is_local_and_outlives_the_daemon() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         // A worker can create such a network, too, and managers do not know it.
         let h2 = w.host(2);
@@ -76,7 +76,7 @@ fn bridge_network_is_local_and_outlives_the_daemon() {
 
 #[test]
 fn local_network_works_without_a_manager_and_keeps_its_name() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable web")?.ok()?;
@@ -196,7 +196,7 @@ const DOCKER: &str = "iptables -N DOCKER && iptables -N DOCKER-ISOLATION-STAGE-1
 
 #[test]
 fn sandboxes_reach_the_outside_despite_foreign_rules() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create -d bridge lan")?.ok()?;

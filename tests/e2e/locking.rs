@@ -66,7 +66,7 @@ fn wait_until_key_file_changes(host: &Host, before: &[u8]) -> Result<()> {
 
 #[test]
 fn locked_manager_refuses_commands_until_unlocked() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         let key = key_in(&init_with_autolock(w)?)?;
         ensure!(h1.ctl("unlock-key -q")?.ok()? == key);
@@ -112,7 +112,7 @@ fn locked_manager_refuses_commands_until_unlocked() {
 
 #[test]
 fn manager_that_was_down_locks_after_catching_up() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         h3.kill()?;
@@ -134,7 +134,7 @@ fn manager_that_was_down_locks_after_catching_up() {
 
 #[test]
 fn manager_down_during_rotation_needs_the_old_key_once() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         let old = key_in(&h1.ctl("update --autolock=true")?.ok()?)?;
@@ -178,7 +178,7 @@ fn killed_during(host: &Host, words: &str, after: Duration) -> Result<Vec<String
 /// A key must be printed before any file depends on it. Otherwise a crash could lock the operator out.
 #[test]
 fn after_a_kill_at_any_moment_a_printed_key_unlocks() {
-    scenario(Setup::hosts(1).quick_elections(), |w| {
+    scenario(Setup::hosts(1).quick_elections().never_retried(), |w| {
         let host = w.host(1);
         host.start()?;
         host.ctl("init")?.ok()?;
@@ -211,7 +211,7 @@ fn after_a_kill_at_any_moment_a_printed_key_unlocks() {
 
 #[test]
 fn locked_manager_leaves_only_with_force() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;
         create_network(h1, "my_net")?;
@@ -227,7 +227,7 @@ fn locked_manager_leaves_only_with_force() {
 
 #[test]
 fn key_rotation_during_writes_loses_nothing() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let h1 = w.host(1);
         init_with_autolock(w)?;
         let rotate = || -> Result<String> {
@@ -319,7 +319,7 @@ fn readable(host: &Host, secrets: &[(String, Vec<u8>)]) -> Result<Vec<String>> {
 
 #[test]
 fn disk_of_a_locked_manager_has_no_readable_secret() {
-    scenario(Setup::hosts(2).quick_elections(), |w| {
+    scenario(Setup::hosts(2).quick_elections().never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         w.form(&["manager"])?;
         create_network(h1, "my_net")?;
@@ -363,7 +363,7 @@ fn disk_of_a_locked_manager_has_no_readable_secret() {
 
 #[test]
 fn promoted_node_locks_and_demoted_node_does_not() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         let key = key_in(&init_with_autolock(w)?)?;
         for host in [h2, h3] {

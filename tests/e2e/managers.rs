@@ -57,7 +57,7 @@ fn leaders(world: &World, asked: usize) -> Result<Vec<String>> {
 
 #[test]
 fn follower_accepts_writes() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         for asked in 1..=3 {
             let name = format!("net{asked}");
@@ -87,7 +87,7 @@ fn follower_accepts_writes() {
 
 #[test]
 fn restarting_managers_in_turn_loses_nothing() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         for i in 0..5 {
             w.host(1).ctl(&format!("network create --attachable before{i}"))?.ok()?;
@@ -117,7 +117,7 @@ fn restarting_managers_in_turn_loses_nothing() {
 
 #[test]
 fn worker_refuses_manager_commands_and_names_a_manager() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let worker = w.host(2);
         for words in

@@ -34,7 +34,7 @@ fn attach_and_detach(host: &Host, name: &str, rounds: usize, held: &Mutex<BTreeS
 #[test]
 fn a_thousand_attach_and_detach_leave_nothing() {
     const THREADS: usize = 4;
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -82,7 +82,7 @@ fn start_many(host: &Host, network: &str, count: usize) -> Result<()> {
 
 #[test]
 fn two_hundred_sandboxes_start_at_once() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable many")?.ok()?;

@@ -56,7 +56,7 @@ fn check_writes(w: &World, managers: usize, name: &str) -> Result<()> {
 
 #[test]
 fn feature_level_rises_with_the_last_upgraded_manager() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         form_older(w, &["manager", "manager", "worker"])?;
         let (h1, h2, h4) = (w.host(1), w.host(2), w.host(4));
         create_network(h1, "my_net")?;
@@ -96,7 +96,7 @@ fn feature_level_rises_with_the_last_upgraded_manager() {
 
 #[test]
 fn upgrade_can_be_rolled_back_before_the_level_rises() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         form_older(w, &["manager", "manager"])?;
         create_network(w.host(1), "before")?;
         for number in [1, 2] {

@@ -57,7 +57,7 @@ fn longest_gap(w: &World, ended: &AtomicBool) -> Duration {
 
 #[test]
 fn docker_swarm_moves_host_by_host_with_its_database() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         let [h1, h2, h3] = [1, 2, 3].map(|number| w.host(number));
         let engines =
             w.hosts().iter().map(|host| Engine::start_on(host, w.dir())).collect::<Result<Vec<_>>>()?;

@@ -7,7 +7,7 @@ use swarm_tests::{Setup, scenario};
 
 #[test]
 fn known_names_are_answered_and_never_forwarded() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let upstream =
             Upstream::start(&w.wire.net(), OUTSIDE, |_| DnsAnswer::Address([192, 0, 2, 1].into()))?;
         w.form(&["worker"])?;

@@ -9,7 +9,7 @@ use swarm_tests::{Setup, eventually, scenario, view, within};
 
 #[test]
 fn attaching_to_a_non_attachable_network_is_refused() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable=false sealed")?.ok()?;
         w.host(1).ctl("network create open")?.ok()?;
@@ -152,7 +152,7 @@ fn few_letters_of_an_id_change_nothing() {
 
 #[test]
 fn network_in_use_is_not_removed() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -179,7 +179,7 @@ fn no_vxlan_device_is_left(host: &swarm_tests::Host) -> Result<()> {
 
 #[test]
 fn endpoints_of_a_node_that_leaves_are_released() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -243,7 +243,7 @@ fn disconnected_sandbox_can_be_connected_again() {
 
 #[test]
 fn address_that_moves_to_another_host_is_reached_at_once() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("network create --attachable --subnet 10.80.0.0/24 my_net")?.ok()?;

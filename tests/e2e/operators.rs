@@ -32,7 +32,7 @@ fn read_audit_log(host: &Host) -> Result<String> {
 
 #[test]
 fn users_can_do_what_their_role_allows() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["manager"])?;
         let h3 = w.host(3);
         let (viewer, operator, admin) = (
@@ -96,7 +96,7 @@ fn check_audit_logs(w: &World) -> Result<()> {
 /// Every host has this log, also a worker.
 #[test]
 fn commands_to_the_local_daemon_are_in_its_audit_log() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -131,7 +131,7 @@ fn commands_to_the_local_daemon_are_in_its_audit_log() {
 
 #[test]
 fn removed_user_is_refused_within_two_seconds() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["manager"])?;
         let file = create_user(w, "anna", "admin")?;
         ctl_as_user(w.host(3), &file, 2, "node ls")?.ok()?;

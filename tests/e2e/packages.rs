@@ -103,7 +103,7 @@ fn traces(host: &Host) -> Result<String> {
 #[test]
 fn upgrade_loses_no_packet_and_purge_leaves_nothing() {
     let packages = packages().unwrap_or_else(|e| panic!("{e:#}"));
-    scenario(Setup::hosts(2).installable().quick_elections(), |w| {
+    scenario(Setup::hosts(2).installable().quick_elections().never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         let before = traces(h2)?;
         for host in w.hosts() {

@@ -45,7 +45,7 @@ fn answered_percent(from: &Sandbox<'_>, to: &Sandbox<'_>) -> Result<u32> {
 
 #[test]
 fn loss_of_one_packet_in_ten_makes_no_node_down() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -82,7 +82,7 @@ fn create_or_find(host: &Host, name: &str) -> Result<()> {
 
 #[test]
 fn corrupted_packets_are_dropped_and_change_nothing() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "worker"])?;
         let h1 = w.host(1);
         let dropped = |host: &Host| {

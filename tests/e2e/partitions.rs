@@ -18,12 +18,12 @@ fn term(host: &Host) -> Result<i64> {
 
 #[test]
 fn write_to_an_isolated_leader_is_refused() {
-    scenario(Setup::hosts(3), |w| isolate_leader(w, DEFAULT_LIMIT).map(drop));
+    scenario(Setup::hosts(3).never_retried(), |w| isolate_leader(w, DEFAULT_LIMIT).map(drop));
 }
 
 #[test]
 fn isolated_leader_rejects_a_write_in_time_and_returns_as_a_follower() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         let old = isolate_leader(w, Duration::from_secs(20))?;
         ensure!(w.leader()?.name != old.name, "the old leader took leadership back");
         Ok(())
@@ -68,7 +68,7 @@ fn isolate_leader(w: &World, limit: Duration) -> Result<&Host> {
 
 #[test]
 fn isolated_managers_refuse_writes_until_they_reconnect() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let filter = TcpFilter::new(w.wire.net());
         let cut = filter.block(&w.hosts().iter().map(|host| wire::to(&host.ip)).collect::<Vec<_>>())?;

@@ -114,12 +114,14 @@ fn port_published_on_every_node_reaches_all_endpoints() {
 
 #[test]
 fn mesh_skips_lost_endpoints_and_outlasts_the_daemons() {
-    scenario(Setup::hosts(3), |w| check_mesh_during_failures(w, DEFAULT_LIMIT, DEFAULT_LIMIT));
+    scenario(Setup::hosts(3).never_retried(), |w| {
+        check_mesh_during_failures(w, DEFAULT_LIMIT, DEFAULT_LIMIT)
+    });
 }
 
 #[test]
 fn mesh_follows_changes_and_failures_within_seconds() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         check_mesh_during_failures(w, Duration::from_secs(5), Duration::from_secs(15))
     });
 }
@@ -178,7 +180,7 @@ fn check_mesh_during_failures(w: &World, change_limit: Duration, failure_limit: 
 
 #[test]
 fn port_published_on_one_host_keeps_the_callers_address() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -240,7 +242,7 @@ fn port_published_on_one_host_keeps_the_callers_address() {
 
 #[test]
 fn alias_has_a_virtual_address_on_a_network_with_vip() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         w.host(1).ctl("network create --attachable --vip my_net")?.ok()?;
         let flags = "--network my_net --alias db";

@@ -73,7 +73,7 @@ fn rules(text: &str) -> Vec<String> {
 }
 
 fn with_two_sandboxes(test: impl Fn(&TwoSandboxes<'_>) -> Result<()>) {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         w.host(1).ctl("network create --attachable my_net")?.ok()?;
         let (a, b) = (w.host(1).run("a", "--network my_net")?, w.host(2).run("b", "--network my_net")?);

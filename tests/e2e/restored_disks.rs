@@ -66,7 +66,7 @@ fn followers<'w>(w: &'w World, leader: &Host) -> Result<[&'w Host; 2]> {
 
 #[test]
 fn follower_that_was_set_back_joins_raft_as_a_new_member() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         for (round, (part, reboots)) in [("", false), ("", true), ("raft", true)].into_iter().enumerate() {
             let leader = w.leader()?;
@@ -98,7 +98,7 @@ fn follower_that_was_set_back_joins_raft_as_a_new_member() {
 /// Regression: the manager that was set back helped to elect a leader that lacked an acknowledged change.
 #[test]
 fn write_survives_although_its_only_witness_was_set_back() {
-    scenario(Setup::hosts(3).quick_elections(), |w| {
+    scenario(Setup::hosts(3).quick_elections().never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let leader = w.leader()?;
         let [set_back, absent] = followers(w, leader)?;
@@ -127,7 +127,7 @@ fn write_survives_although_its_only_witness_was_set_back() {
 /// The other manager cannot replace it, because every change needs both.
 #[test]
 fn one_of_two_managers_that_was_set_back_catches_up() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["manager"])?;
         let leader = w.leader()?;
         let set_back = w.hosts().iter().find(|host| host.name != leader.name).context("two hosts")?;
@@ -145,7 +145,7 @@ fn one_of_two_managers_that_was_set_back_catches_up() {
 
 #[test]
 fn single_manager_that_was_set_back_takes_over_running_addresses() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("network create --vip my_net")?.ok()?;

@@ -188,7 +188,7 @@ fn demoting_the_leader_fails_no_command() {
 
 #[test]
 fn last_manager_cannot_be_demoted() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
         h1.ctl("node demote h1")?.refused_naming(&[code::FAILED], &["last manager", "promote"])?;
@@ -214,7 +214,7 @@ fn last_manager_cannot_be_demoted() {
 
 #[test]
 fn removed_node_stays_out_of_the_cluster() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         create_network(h1, "my_net")?;
@@ -255,7 +255,7 @@ fn removed_node_stays_out_of_the_cluster() {
 
 #[test]
 fn manager_must_be_demoted_before_its_removal() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let h1 = w.host(1);
         h1.ctl("node rm --force h2")?.refused_naming(&[code::FAILED], &["must be demoted", "node demote"])?;
@@ -404,7 +404,7 @@ fn interrupted_promotion_is_finished() {
 
 #[test]
 fn manager_removed_right_after_its_demotion_stops_serving() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         h1.ctl("node demote h3")?.ok()?;
@@ -421,7 +421,7 @@ fn manager_removed_right_after_its_demotion_stops_serving() {
 
 #[test]
 fn demotion_that_would_cost_the_quorum_is_refused() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["manager", "manager"])?;
         w.host(2).kill()?;
         let refused = w.host(1).ctl("node demote h3")?;

@@ -26,7 +26,7 @@ fn secret_of(token: &str) -> String {
 
 #[test]
 fn no_log_contains_a_secret() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (h1, h2) = (w.host(1), w.host(2));
         for host in w.hosts() {
             host.start_with(&["--log-level", "trace"])?;
@@ -112,7 +112,7 @@ fn provoke_leaks(host: &Host) -> Result<String> {
 
 #[test]
 fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let host = w.host(1);
         let _engine = Engine::start_on(host, w.dir())?;
         host.start_with(&["--log-level", "debug"])?;
@@ -201,7 +201,7 @@ fn check_keys_below(dir: &Path) -> Result<usize> {
 
 #[test]
 fn only_their_owner_can_read_key_files() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         let mode = fs::metadata(h1.state_dir())?.permissions().mode() & 0o777;

@@ -63,7 +63,7 @@ fn container_that_stops_with_its_engine_has_not_completed() {
 
 #[test]
 fn job_that_ends_while_its_engine_is_lost_does_not_run_again() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         // Docker's packages run containerd as a service of its own. One that restarts with the engine loses the exit code.
         w.host(1)
             .sh(&format!(
@@ -110,7 +110,7 @@ fn tasks_leave_an_engine_that_hangs() {
 /// O7
 #[test]
 fn node_stops_its_tasks_when_services_are_off_or_it_is_removed() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         create(h1, "web", "--constraint node.hostname==h2")?;
         h2.stop()?;

@@ -24,7 +24,7 @@ fn secret_is_on_no_disk(w: &World) -> Result<()> {
 
 #[test]
 fn secrets_and_configs_reach_only_their_containers() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         let engines = form(w, 3)?;
         let (h1, h2) = (w.host(1), w.host(2));
         let create = format!(

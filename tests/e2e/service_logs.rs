@@ -67,7 +67,7 @@ fn logs_of_another_node_are_whole_and_survive_restarts() {
 
 #[test]
 fn docker_reaches_only_containers_of_tasks_on_another_node() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let (engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         create(h1, "app", "", "echo begun")?;
         let listed = h2.sh("docker ps --format 'id={{.ID}} name={{.Names}}'")?.ok()?;

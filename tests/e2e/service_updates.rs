@@ -32,7 +32,7 @@ fn containers(host: &Host) -> Result<Vec<String>> {
 
 #[test]
 fn update_loses_no_request() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         let _engines = form(w, 3)?;
         let (h1, h3) = (w.host(1), w.host(3));
         swarm(h1, "docker network create -d overlay back")?.ok()?;
@@ -79,7 +79,7 @@ fn update_loses_no_request() {
 
 #[test]
 fn broken_update_is_rolled_back_and_the_good_containers_stay() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
         let create = |rules: &str| {

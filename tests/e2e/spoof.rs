@@ -7,7 +7,7 @@ use swarm_tests::{Setup, scenario};
 
 #[test]
 fn forged_frames_are_dropped_at_the_port() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;
@@ -52,7 +52,7 @@ fn forged_frames_are_dropped_at_the_port() {
 
 #[test]
 fn announcement_of_a_foreign_address_is_dropped() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable my_net")?.ok()?;

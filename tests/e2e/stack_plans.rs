@@ -14,7 +14,7 @@ fn deploy(w: &World, flags: &str, text: &str) -> Result<Output> {
 
 #[test]
 fn rejected_plan_names_the_line_and_changes_nothing() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let text = "services:\n  a: {image: a, secrets: [key]}\n  b: {image: b, ports: ['80:80']}\n  c: {image: c, ports: ['80:81']}\n  \
                     d: {image: d, deploy: {replicas: 1000000}}\nsecrets: {key: {file: compose.yml}}";
@@ -48,7 +48,7 @@ fn deploy_during_a_pause_does_not_skip_a_migration() {
 
 #[test]
 fn job_runs_once_per_release_and_is_retried_after_a_failure() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _engines = form(w, 1)?;
         let (runs, is_up) = (w.dir().join("runs"), w.dir().join("up"));
         let release = |n: u8| {

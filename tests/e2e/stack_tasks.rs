@@ -26,7 +26,7 @@ fn inside(host: &Host, service: &str, script: &str) -> Result<String> {
 
 #[test]
 fn short_name_on_a_shared_network_stays_in_the_stack() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
         swarm(h1, "docker network create -d overlay proxy")?.ok()?;

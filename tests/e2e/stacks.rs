@@ -18,7 +18,7 @@ fn containers(host: &Host) -> Result<String> {
 
 #[test]
 fn port_with_an_address_is_open_only_there_even_after_updates() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
         let file = w.dir().join("compose.yml");
@@ -45,7 +45,7 @@ fn port_with_an_address_is_open_only_there_even_after_updates() {
 
 #[test]
 fn published_port_gives_an_internal_task_no_other_address_or_route() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
         let serve = "sh -c 'echo data >/tmp/index.html; exec httpd -f -h /tmp'";

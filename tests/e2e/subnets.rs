@@ -74,7 +74,7 @@ fn missing_gateway_is_chosen_and_invalid_one_refused() {
 
 #[test]
 fn second_subnet_is_used_when_the_first_is_full() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         w.form(&["worker"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         h1.ctl("network create --attachable --subnet 10.65.0.0/29 --subnet 10.66.0.0/24 two")?.ok()?;
@@ -95,7 +95,7 @@ fn second_subnet_is_used_when_the_first_is_full() {
 
 #[test]
 fn overlapping_and_invalid_subnets_are_refused() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         h1.ctl("network create --subnet 10.70.0.0/24 taken")?.ok()?;
@@ -159,7 +159,7 @@ fn overlapping_and_invalid_default_pools_are_refused() {
 
 #[test]
 fn exhausted_address_pool_is_reported() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         let h1 = w.host(1);
         h1.start()?;
         h1.ctl("init --default-addr-pool 10.200.0.0/22 --default-addr-pool-mask-length 24")?.ok()?;

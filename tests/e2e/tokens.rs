@@ -16,7 +16,7 @@ fn join_refused(host: &Host, token: &str) -> Result<String> {
 
 #[test]
 fn old_token_is_refused_after_a_rotation() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form_first(2, &["worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         let old = h1.token("worker")?;
@@ -30,7 +30,7 @@ fn old_token_is_refused_after_a_rotation() {
 
 #[test]
 fn used_up_expired_and_revoked_tokens_are_refused() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.hosts().iter().try_for_each(Host::start)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h1.ctl("init")?.ok()?;

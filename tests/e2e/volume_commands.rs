@@ -7,7 +7,7 @@ use swarm_tests::{Setup, eventually, scenario};
 
 #[test]
 fn volume_is_adopted_only_where_its_data_is_and_unused() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let engines = form(w, 2)?;
         let (h1, h2) = (w.host(1), w.host(2));
         let is_listed = |expected: &str| {

@@ -31,7 +31,7 @@ fn copies(manager: &Host) -> Result<String> {
 
 #[test]
 fn volume_is_exported_imported_moved_and_removed() {
-    scenario(Setup::hosts(2), |w| {
+    scenario(Setup::hosts(2).never_retried(), |w| {
         let engines = form(w, 2)?;
         let h1 = w.host(1);
         in_volume(&engines[0], FILL)?;
@@ -71,7 +71,7 @@ fn volume_is_exported_imported_moved_and_removed() {
 
 #[test]
 fn move_survives_the_death_of_the_leader_and_of_either_node() {
-    scenario(Setup::hosts(2).quick_elections(), |w| {
+    scenario(Setup::hosts(2).quick_elections().never_retried(), |w| {
         let engines = form(w, 2)?;
         let h1 = w.host(1);
         create_database(h1)?;

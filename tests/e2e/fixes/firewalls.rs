@@ -40,7 +40,7 @@ fn load_filter(host: &Host, input: &str, output: &str) -> Result<()> {
 
 #[test]
 fn nftables_rules_let_the_named_nodes_through_only() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
@@ -75,7 +75,7 @@ fn nftables_rules_let_the_named_nodes_through_only() {
 
 #[test]
 fn iptables_rules_let_the_named_nodes_through_only() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -107,7 +107,7 @@ fn own_directory(host: &Host, name: &str) -> Result<()> {
 
 #[test]
 fn ufw_lets_the_named_nodes_through_only() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
@@ -139,7 +139,7 @@ fn ufw_lets_the_named_nodes_through_only() {
 
 #[test]
 fn firewalld_lets_the_named_nodes_through_only() {
-    scenario(Setup::hosts(3), |w| {
+    scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));

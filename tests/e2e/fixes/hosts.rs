@@ -112,7 +112,7 @@ fn smaller_mtu_lets_large_packets_pass() {
 
 #[test]
 fn chain_that_drops_packets_of_sandboxes_lets_them_pass() {
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let (h1, (_outside, sandboxes)) = (w.host(1), with_sandboxes(w)?);
         h1.sh("nft 'table inet own { chain pass { type filter hook forward priority 5; policy drop; }; }'")?

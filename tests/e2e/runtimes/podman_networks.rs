@@ -30,7 +30,7 @@ fn podman_container_resolves_names_of_its_own_and_of_cluster_networks() {
     if !uses_netavark() {
         return println!("not tested: without PODMAN_DIR, Podman uses CNI and has no name server");
     }
-    scenario(Setup::hosts(1), |w| {
+    scenario(Setup::hosts(1).never_retried(), |w| {
         w.form(&[])?;
         let h1 = w.host(1);
         // The host's server has a machine for every name.
