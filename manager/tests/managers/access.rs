@@ -246,7 +246,7 @@ async fn shown_secrets_are_not_in_the_audit_log() {
 /// not on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_receives_only_what_its_endpoints_need() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let (mine, other) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let (shared, foreign) =
         (host.create_network("shared").await.unwrap(), host.create_network("foreign").await.unwrap());

@@ -62,7 +62,7 @@ async fn the_control_api_is_closed_to_workers_and_unauthenticated_clients() {
 /// A session is a stream. There is no ID with which another node could take part in it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_belongs_to_the_node_in_the_certificate() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     let mut first = Session::open(&one, &host, &[]).await.unwrap();
     // A node that claims another's hostname keeps its own identity.
@@ -79,7 +79,7 @@ async fn session_belongs_to_the_node_in_the_certificate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_assignment_is_complete() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
     let (endpoint, revision) = worker.attach(&host, "web", "a").await.unwrap();
@@ -92,7 +92,7 @@ async fn first_assignment_is_complete() {
 /// Without this, the failure of a manager would make the others send thousands of complete assignments at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_session_continues_from_the_last_assignment() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
     let (first, revision) = worker.attach(&host, "web", "a").await.unwrap();
@@ -115,7 +115,7 @@ async fn new_session_continues_from_the_last_assignment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_session_learns_of_new_managers() {
-    let host = Host::first().await;
+    let host = Host::first_with_heartbeat(3_000).await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let mut session = Session::open(&worker, &host, &[]).await.unwrap();
     assert_eq!(session.held.managers.len(), 1);

@@ -40,7 +40,7 @@ fn all_different<T: Ord + Debug>(what: &str, values: impl Iterator<Item = T>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thousand_changes_while_the_leader_is_killed() {
-    let first = Host::first().await;
+    let first = Host::first_with_short_elections().await;
     let hosts = [Host::joined(&first, "n2").await, Host::joined(&first, "n3").await];
     first.create_network("shared").await.unwrap();
     let workers = [WorkerHost::joined(&first, "w1").await, WorkerHost::joined(&hosts[0], "w2").await];

@@ -37,12 +37,22 @@ pub struct Host {
     pub credentials: Credentials,
     pub addr: SocketAddr,
     dir: Option<Arc<TempDir>>,
-    key: StoreKey,
+    raft: RaftSettings,
     runtime: Option<Runtime>,
 }
 
-fn timing() -> Timing {
-    Timing { heartbeat_ms: 40, election_min_ms: 200, election_max_ms: 400, request_ms: 3_000 }
+/// A stall of a busy machine starts no election.
+const LONG_TIMING: Timing =
+    Timing { heartbeat_ms: 100, election_min_ms: 2_000, election_max_ms: 3_200, request_ms: 15_000 };
+/// An election ends before a call gives up, but any stall can start one.
+const SHORT_TIMING: Timing =
+    Timing { heartbeat_ms: 40, election_min_ms: 200, election_max_ms: 400, request_ms: 3_000 };
+
+/// What a manager keeps across restarts, besides its directory and certificate.
+#[derive(Clone)]
+struct RaftSettings {
+    key: StoreKey,
+    timing: Timing,
 }
 
 fn settings(heartbeat_ms: u64) -> ClusterSettings {
@@ -61,13 +71,27 @@ impl Host {
         Self::first_with_heartbeat(300).await
     }
 
+    /// Sessions survive a minute without heartbeats.
+    pub async fn first_with_lasting_sessions() -> Self {
+        Self::first_with_heartbeat(20_000).await
+    }
+
+    /// For tests that lose the leader or the quorum. Managers that join use the same timing.
+    pub async fn first_with_short_elections() -> Self {
+        Self::first_with(300, SHORT_TIMING).await
+    }
+
     pub async fn first_with_heartbeat(heartbeat_ms: u64) -> Self {
+        Self::first_with(heartbeat_ms, LONG_TIMING).await
+    }
+
+    async fn first_with(heartbeat_ms: u64, timing: Timing) -> Self {
         let (cluster, node) = (random::new_id(), random::new_id());
         let ca = RootCa::generate(cluster, now_ms()).unwrap();
         let (key, csr) = new_key_and_csr().unwrap();
         let subject = Subject { node, role: Role::Manager, cluster };
         let chain = ca.sign(&csr, &subject, Validity::starting(now_ms(), 3_600_000)).unwrap();
-        let host = Self::start(NodeIdentity::new(key, &chain, ca.cert_pem()).unwrap()).await;
+        let host = Self::start_with(NodeIdentity::new(key, &chain, ca.cert_pem()).unwrap(), timing).await;
         let first = FirstNode {
             hostname: "n1".to_owned(),
             availability: Availability::Active,
@@ -86,31 +110,41 @@ impl Host {
     /// Another manager, joined by token.
     pub async fn joined(to: &Host, hostname: &str) -> Self {
         let token = to.token(Role::Manager).await;
-        let host = Self::start(admit(to.addr, &token, hostname).await.unwrap()).await;
-        host.manager.join_raft(&[to.addr.to_string()]).await.unwrap();
+        let host = Self::start_with(admit(to.addr, &token, hostname).await.unwrap(), to.raft.timing).await;
+        until("the manager joins the Raft group", async || {
+            let Err(error) = host.manager.join_raft(&[to.addr.to_string()]).await else { return Some(()) };
+            // Only an election may interrupt a join.
+            assert!(to.raft.timing == SHORT_TIMING, "{error:?}");
+            None
+        })
+        .await;
         host
     }
 
     pub async fn start(identity: NodeIdentity) -> Self {
+        Self::start_with(identity, LONG_TIMING).await
+    }
+
+    async fn start_with(identity: NodeIdentity, timing: Timing) -> Self {
         let credentials = Credentials::new(identity).unwrap();
-        let key = StoreKey::new(random::bytes());
+        let raft = RaftSettings { key: StoreKey::new(random::bytes()), timing };
         let addr = SocketAddr::from((LOOPBACK, 0));
-        Self::start_in(Arc::new(tempfile::tempdir().unwrap()), key, credentials, addr).await.unwrap()
+        Self::start_in(Arc::new(tempfile::tempdir().unwrap()), raft, credentials, addr).await.unwrap()
     }
 
     async fn start_in(
         dir: Arc<TempDir>,
-        key: StoreKey,
+        raft: RaftSettings,
         credentials: Credentials,
         addr: SocketAddr,
     ) -> Result<Self, String> {
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-        let raft = dir.path().join("raft");
-        let served = runtime.spawn(serve(raft, key.clone(), credentials.clone(), addr)).await.unwrap();
+        let raft_dir = dir.path().join("raft");
+        let served = runtime.spawn(serve(raft_dir, raft.clone(), credentials.clone(), addr)).await.unwrap();
         let runtime = Some(runtime);
         match served {
             Ok((manager, connections, addr)) => {
-                Ok(Self { manager, connections, credentials, addr, dir: Some(dir), key, runtime })
+                Ok(Self { manager, connections, credentials, addr, dir: Some(dir), raft, runtime })
             }
             Err(error) => {
                 end(runtime);
@@ -124,7 +158,7 @@ impl Host {
         end(self.runtime.take());
         CrashedHost {
             dir: self.dir.take().unwrap(),
-            key: self.key.clone(),
+            raft: self.raft.clone(),
             credentials: self.credentials.clone(),
             addr: self.addr,
         }
@@ -195,16 +229,16 @@ fn host_routes() -> HostRoutes {
 }
 
 async fn serve(
-    raft: PathBuf,
-    key: StoreKey,
+    dir: PathBuf,
+    raft: RaftSettings,
     credentials: Credentials,
     addr: SocketAddr,
 ) -> Result<(Manager, Connections, SocketAddr), String> {
     let bound = Listener::bind(addr, credentials.clone(), Limits::default()).await;
     let listener = bound.map_err(|e| e.to_string())?;
     let (addr, connections) = (listener.local_addr(), listener.connections());
-    let mut config = ManagerConfig::new(raft, key, addr);
-    config.timing = timing();
+    let mut config = ManagerConfig::new(dir, raft.key, addr);
+    config.timing = raft.timing;
     config.host_routes = Arc::new(host_routes);
     let manager = Manager::start(config, credentials).await.map_err(|e| e.to_string())?;
     tokio::spawn(swarm_identity::serve(listener, manager.tls_routes(), CancellationToken::new()));
@@ -214,7 +248,7 @@ async fn serve(
 /// The files and identity of a crashed host.
 pub struct CrashedHost {
     dir: Arc<TempDir>,
-    key: StoreKey,
+    raft: RaftSettings,
     credentials: Credentials,
     addr: SocketAddr,
 }
@@ -223,8 +257,8 @@ impl CrashedHost {
     /// Starts the manager again once its port and files are free.
     pub async fn restart(self) -> Host {
         until("a crashed manager starts again", async || {
-            let (key, credentials) = (self.key.clone(), self.credentials.clone());
-            Host::start_in(self.dir.clone(), key, credentials, self.addr).await.ok()
+            let (raft, credentials) = (self.raft.clone(), self.credentials.clone());
+            Host::start_in(self.dir.clone(), raft, credentials, self.addr).await.ok()
         })
         .await
     }

@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status, Streaming};
 
-/// A third of the heartbeat interval of most clusters in these tests.
+/// A third of the heartbeat interval of `Host::first`.
 const BEAT: Duration = Duration::from_millis(100);
 
 /// The worker's side of a session with its current assignment. Sends heartbeats until it is dropped.
@@ -152,7 +152,7 @@ async fn state_of(host: &Host, hostname: &str) -> v1::NodeState {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_gets_only_changes_of_its_own_networks() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let (one, two) = (WorkerHost::joined(&host, "w1").await, WorkerHost::joined(&host, "w2").await);
     host.create_network("web").await.unwrap();
     host.create_network("db").await.unwrap();
@@ -241,7 +241,7 @@ async fn unreachable_node_without_a_session_is_down_in_two_seconds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_session_replaces_the_old_one_of_a_ready_node() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     let old = Session::open(&worker, &host, &[]).await.unwrap();
     let applied = host.manager.read(|state| state.revision());
@@ -257,7 +257,7 @@ async fn new_session_replaces_the_old_one_of_a_ready_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_manager_resumes_sessions_without_writing() {
-    let host = Host::first_with_heartbeat(5_000).await;
+    let host = Host::first_with_lasting_sessions().await;
     let mut workers = Vec::new();
     for number in 0..20 {
         let worker = WorkerHost::joined(&host, &format!("w{number}")).await;
@@ -280,7 +280,7 @@ async fn restarted_manager_resumes_sessions_without_writing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn endpoints_missing_at_registration_are_released() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
     let (kept, _) = worker.attach(&host, "web", "kept").await.unwrap();
@@ -294,7 +294,7 @@ async fn endpoints_missing_at_registration_are_released() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_that_left_has_no_endpoints_and_no_permissions() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
     worker.attach(&host, "web", "a").await.unwrap();
@@ -312,7 +312,7 @@ async fn node_that_left_has_no_endpoints_and_no_permissions() {
 /// The removal is committed shortly before or after the registration, depending on the delay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_removed_while_it_registers_keeps_no_session() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     host.create_network("web").await.unwrap();
     let mut control = host.control().await;
     for delay_ms in 0..30 {
@@ -336,7 +336,7 @@ async fn node_removed_while_it_registers_keeps_no_session() {
 /// A copy of a node's files has its certificate but does not know its session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_holder_of_the_session_may_leave() {
-    let host = Host::first().await;
+    let host = Host::first_with_lasting_sessions().await;
     let worker = WorkerHost::joined(&host, "w1").await;
     host.create_network("web").await.unwrap();
     let (held, _) = worker.attach(&host, "web", "a").await.unwrap();

@@ -14,7 +14,10 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request};
 
 async fn three() -> [Host; 3] {
-    let first = Host::first().await;
+    three_from(Host::first_with_lasting_sessions().await).await
+}
+
+async fn three_from(first: Host) -> [Host; 3] {
     let second = Host::joined(&first, "n2").await;
     let third = Host::joined(&second, "n3").await;
     [first, second, third]
@@ -116,7 +119,7 @@ async fn worker_joins_and_has_its_session_with_a_follower() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_leader_disturbs_no_sessions_with_other_managers() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_from(Host::first_with_short_elections().await).await;
     let worker = WorkerHost::joined(&first, "w1").await;
     let mut session = Session::open(&worker, &second, &[]).await.unwrap();
     let dead = first.crash();
@@ -150,7 +153,7 @@ async fn node_stays_ready_while_its_session_moves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_declares_nodes_of_a_crashed_manager_lost() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_from(Host::first().await).await;
     let worker = WorkerHost::joined(&first, "w1").await;
     let _session = Session::open(&worker, &third, &[]).await.unwrap();
     let _dead = third.crash();
@@ -164,8 +167,17 @@ async fn leader_declares_nodes_of_a_crashed_manager_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_and_reads_without_a_quorum_fail() {
+    check_calls_without_a_quorum(Duration::from_secs(60)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_and_reads_without_a_quorum_fail_in_time() {
-    let [first, second, third] = three().await;
+    check_calls_without_a_quorum(Duration::from_secs(25)).await;
+}
+
+async fn check_calls_without_a_quorum(limit: Duration) {
+    let [first, second, third] = three_from(Host::first_with_short_elections().await).await;
     drop((second.crash(), third.crash()));
     let started = tokio::time::Instant::now();
     let status = first.create_network("web").await.unwrap_err();
@@ -173,7 +185,7 @@ async fn writes_and_reads_without_a_quorum_fail_in_time() {
     let status = first.control().await.list_networks(v1::ListNetworksRequest {}).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
     assert!(status.message().contains("no leader"), "{}", status.message());
-    assert!(started.elapsed().as_secs() < 25, "{:?}", started.elapsed());
+    assert!(started.elapsed() < limit, "{:?}", started.elapsed());
     until("the leader that lost its quorum does not name itself", async || {
         let request = v1::GetClusterRequest {};
         let quorum = first.control().await.get_cluster(request).await.unwrap().into_inner().quorum.unwrap();
@@ -186,7 +198,7 @@ async fn writes_and_reads_without_a_quorum_fail_in_time() {
 /// Regression: without a quorum, each `node ls` took four seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_response_without_a_quorum_is_immediate() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_from(Host::first_with_short_elections().await).await;
     drop((second.crash(), third.crash()));
     let local = first.manager.local_control();
     until("an old answer within half a second", async || {
@@ -207,6 +219,15 @@ async fn stale_response_without_a_quorum_is_immediate() {
 /// Regression: a manager without its log reported for four seconds that there was no leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_manager_answers_for_one_without_state() {
+    check_manager_without_state(Duration::from_secs(60)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manager_without_state_rejects_in_time() {
+    check_manager_without_state(Duration::from_secs(1)).await;
+}
+
+async fn check_manager_without_state(limit: Duration) {
     let first = Host::first().await;
     let identity = admit(first.addr, &first.token(Role::Manager).await, "n2").await.unwrap();
     let second = Host::start(identity).await;
@@ -214,7 +235,7 @@ async fn another_manager_answers_for_one_without_state() {
     let alone = second.manager.local_control().list_networks(Request::new(v1::ListNetworksRequest {})).await;
     assert_eq!(alone.unwrap_err().code(), Code::Unavailable);
     assert!(
-        asked.elapsed() < Duration::from_secs(1),
+        asked.elapsed() < limit,
         "the manager without state took too long to refuse: {:?}",
         asked.elapsed()
     );
@@ -238,7 +259,16 @@ async fn another_manager_answers_for_one_without_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_manager_does_not_authorize_by_old_records() {
-    let [first, second, third] = three().await;
+    check_restarted_manager_alone(Duration::from_secs(60)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_manager_without_a_quorum_rejects_in_time() {
+    check_restarted_manager_alone(Duration::from_secs(8)).await;
+}
+
+async fn check_restarted_manager_alone(limit: Duration) {
+    let [first, second, third] = three_from(Host::first_with_short_elections().await).await;
     let worker = WorkerHost::joined(&first, "w1").await;
     let dead = third.crash();
     worker.dispatcher(&first).await.leave(v1::LeaveClusterRequest::default()).await.unwrap();
@@ -249,7 +279,7 @@ async fn restarted_manager_does_not_authorize_by_old_records() {
     let status = worker.attach(&alone, "web", "a").await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
     assert!(status.message().contains("just started"), "{}", status.message());
-    assert!(asked.elapsed().as_secs() < 8, "{:?}", asked.elapsed());
+    assert!(asked.elapsed() < limit, "{:?}", asked.elapsed());
     let local = alone.manager.local_control();
     let seen = local.get_cluster(tonic::Request::new(v1::GetClusterRequest {})).await.unwrap();
     assert_eq!(seen.into_inner().quorum.unwrap().managers, 3);
@@ -257,7 +287,7 @@ async fn restarted_manager_does_not_authorize_by_old_records() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn managers_and_their_leader_leave_one_by_one() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_from(Host::first().await).await;
     first.manager.leave(false).await.unwrap();
     first.manager.shutdown().await;
     until("two managers are left", async || {
