@@ -192,7 +192,6 @@ fn rebooted_host_can_use_its_networks_again() {
             ensure!(a.resolve("b")?.is_empty());
             Ok(())
         })?;
-
         let is_calm =
             |line: &str| line.contains("cleaning up after sandbox b") && line.ends_with("no longer exists");
         eventually("the cleanup is logged", || {
