@@ -45,7 +45,7 @@ fn request_goes_to_another_manager_in_time() {
 }
 
 fn check_silent_manager(limit: Duration) {
-    on_a_host(|host| async move {
+    on_a_host(move |host| async move {
         let manager = MockManager::start().await;
         manager.add_network(1, "net", |_| {});
         let other = MockManager::with_table(manager.table.clone()).await;
@@ -87,7 +87,7 @@ fn missing_leader_is_reported_in_time() {
 }
 
 fn check_missing_leader(limit: Duration) {
-    on_a_host(|host| async move {
+    on_a_host(move |host| async move {
         let manager = MockManager::start().await;
         manager.add_network(1, "net", |_| {});
         let (_listener, silent) = silent_manager().await;

@@ -73,7 +73,7 @@ fn lost_manager_is_replaced_in_time() {
 }
 
 fn check_lost_manager(limit: std::time::Duration) {
-    on_a_host(|host| async move {
+    on_a_host(move |host| async move {
         let first = MockManager::start().await;
         let second = MockManager::with_table(first.table.clone()).await;
         let third = MockManager::with_table(first.table.clone()).await;
