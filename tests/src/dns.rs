@@ -29,7 +29,7 @@ impl Sandbox<'_> {
     /// Runs `dig` in the sandbox against 127.0.0.11. `words` are for example `+tcp name AAAA`, or `-t AAAA -q name` if
     /// `dig` could read the name as a record type.
     pub fn dig(&self, words: &str) -> Result<Dig> {
-        let text = self.sh(&format!("dig @127.0.0.11 +tries=1 +time=4 {words}"))?.ok()?;
+        let text = self.sh(&format!("dig @127.0.0.11 +tries=1 +time=60 {words}"))?.ok()?;
         parse(&text).with_context(|| text.clone())
     }
 

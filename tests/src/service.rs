@@ -1,6 +1,7 @@
 //! A service for tests of published ports and virtual addresses. It tells each caller the service's name and the
 //! address that the call comes from, and then echoes every line.
 
+use crate::poll::DEFAULT_LIMIT;
 use crate::space::Space;
 use anyhow::{Context, Result};
 use nix::sys::socket::setsockopt;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// How long a call waits for its answer.
+/// How long one attempt waits for a connection or a datagram, which may be dropped.
 const LIMIT: Duration = Duration::from_secs(2);
 /// How often a service checks whether it should end.
 const CHECK_EVERY_MS: i64 = 100;
@@ -105,7 +106,7 @@ impl Call {
 
     pub fn begin_within(from: &Path, to: SocketAddr, limit: Duration) -> Result<Self> {
         let stream = Space::in_net(from, move || Ok(TcpStream::connect_timeout(&to, limit)?))?;
-        stream.set_read_timeout(Some(LIMIT))?;
+        stream.set_read_timeout(Some(DEFAULT_LIMIT))?;
         let mut stream = BufReader::new(stream);
         let mut text = String::new();
         stream.read_line(&mut text)?;

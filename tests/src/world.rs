@@ -2,11 +2,11 @@
 //! the machine does not see it.
 
 use crate::boot::System;
-use crate::eventually;
 use crate::host::Host;
 pub use crate::host::OUTSIDE;
 use crate::run::{COMMAND_LIMIT, MARK};
 use crate::space::Space;
+use crate::{eventually, view};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -157,10 +157,12 @@ impl World {
         self.wait_until_ready(count)
     }
 
-    /// Waits until `nodes` nodes are ready and no manager is unreachable.
+    /// Waits until `nodes` nodes are ready, and the managers have a leader and reach each other.
     pub fn wait_until_ready(&self, nodes: usize) -> Result<()> {
         eventually("all nodes are ready", || {
-            let rows = self.host(1).nodes()?;
+            let listed = self.host(1).ctl("node ls")?;
+            ensure!(!listed.stderr.contains("out of date"), "{listed}");
+            let rows = view::nodes(&listed.ok()?)?;
             ensure!(rows.len() == nodes, "{} nodes, expected {nodes}", rows.len());
             match rows.iter().find(|n| n.status != "Ready" || n.manager.starts_with("Unreachable")) {
                 Some(node) => bail!("{node:?}"),
