@@ -10,6 +10,7 @@ if [ "$(id -u)" -ne 0 ]; then
   echo "missing packages: ${missing[*]}; run as root, or install them first" >&2
   exit 1
 fi
+echo "installing ${missing[*]}" >&2
 export DEBIAN_FRONTEND=noninteractive
 # A firewall that starts by itself would drop the packets of the tests.
 policy=/usr/sbin/policy-rc.d

@@ -36,7 +36,7 @@ for command; do
   case $command in
     demo | check | test)
       fresh
-      declare -A goal=([demo]=8 [check]=8 [test]=40)
+      declare -A goal=([demo]=8 [check]=8 [test]=15)
       timed "\`make $command\`" "${goal[$command]} min" make "$command"
       ;;
     build)

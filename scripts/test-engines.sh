@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the end-to-end tests that use Docker on each supported engine and image store, and those that use Podman on Podman 5 with netavark.
+# Runs the engine-sensitive tests on each supported Docker engine and image store, and the Podman tests on Podman 5 with netavark.
 # test-engines.sh "trixie containerd" podman runs only these. Fails at the end if any run has failed.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -7,9 +7,6 @@ cd "$(dirname "$0")/.." || exit
 runs=("installed classic" "trixie classic" "trixie containerd" "forky classic" "forky containerd" podman)
 [ $# -eq 0 ] || runs=("$@")
 podman_dir=$PWD/target/tools/podman
-e2e=(cargo test --locked --workspace --test e2e --)
-# The modules that start an engine, by themselves or through the helpers in services.rs.
-mapfile -t docker_tests < <(cd tests/e2e && grep -rlE 'swarm_tests::docker|crate::services' . | sed -E 's#^\./##; s#/#::#g; s#\.rs$#::#')
 
 # with_engine RUN COMMAND…: runs a command with the engine of a run, which is unpacked on first use.
 with_engine() {
@@ -22,9 +19,9 @@ with_engine() {
 
 status=0 results=()
 for name in "${runs[@]}"; do
-  binary=dockerd tests=("${docker_tests[@]}")
-  [ "$name" != podman ] || binary=$podman_dir/bin/podman tests=(runtimes::)
-  if version=$(with_engine "$name" "$binary" --version) && with_engine "$name" "${e2e[@]}" "${tests[@]}"; then
+  binary=dockerd tier=docker
+  [ "$name" != podman ] || binary=$podman_dir/bin/podman tier=podman
+  if version=$(with_engine "$name" "$binary" --version) && with_engine "$name" scripts/run_tests.py "$tier"; then
     result=passed
   else
     result=FAILED status=1
