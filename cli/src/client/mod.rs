@@ -22,13 +22,15 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-/// Deadline for all requests except `run` and `leave`. It is longer than any wait inside the daemon, so that the daemon's own error
+/// Deadline for all requests that have none of their own. It is longer than any wait inside the daemon, so that the daemon's own error
 /// arrives first and says what the daemon waited for.
 pub const DEADLINE: Duration = Duration::from_secs(25);
 /// Deadline for `run` until its command can start.
 pub const RUN_DEADLINE: Duration = Duration::from_secs(30);
 /// Deadline for `leave`, which may have to stop a thousand sandboxes.
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(120);
+/// Deadline for `init --force-new-cluster`, which watches the other managers for up to 20 s before it begins.
+pub const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 pub const STALE_WARNING: &str =
     "warning: this data may be out of date; the cluster has no quorum, or this manager is lagging behind";
@@ -143,12 +145,20 @@ fn unreachable(socket: &Path, error: &io::Error) -> CliError {
 pub async fn call_as_typed<T>(
     pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CliError> {
-    match tokio::time::timeout(DEADLINE, pending).await {
+    call_as_typed_within(DEADLINE, pending).await
+}
+
+/// Like [`call_as_typed`], with another deadline.
+pub async fn call_as_typed_within<T>(
+    deadline: Duration,
+    pending: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, CliError> {
+    match tokio::time::timeout(deadline, pending).await {
         Ok(Err(status)) if status.code() == Code::InvalidArgument => {
             Err(CliError::from_message(CliError::Usage, status.message()))
         }
         Ok(result) => Ok(result.map_err(CliError::from)?.into_inner()),
-        Err(_) => Err(timed_out(DEADLINE)),
+        Err(_) => Err(timed_out(deadline)),
     }
 }
 

@@ -15,9 +15,6 @@ use tokio::time::timeout;
 
 /// Time for one manager to respond. It asks nobody else.
 pub const ANSWER_DEADLINE: Duration = Duration::from_millis(900);
-/// Time for a response over a channel that is already open. After that a new one is opened, because the old one may be
-/// dead, or slow to notice that the network works again.
-const OPEN_CHANNEL_DEADLINE: Duration = Duration::from_millis(300);
 
 /// This manager's own response.
 pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
@@ -112,17 +109,28 @@ pub async fn survey_manager(
     peer: &ManagerPeer,
     request: v1::SurveyRequest,
 ) -> Option<v1::SurveyResponse> {
+    survey_manager_within(links, peer, request, ANSWER_DEADLINE).await
+}
+
+/// Like `survey_manager`, with another deadline. An open channel gets a third of it, because it may be dead, or slow to notice
+/// that the network works again.
+pub async fn survey_manager_within(
+    links: &Links,
+    peer: &ManagerPeer,
+    request: v1::SurveyRequest,
+    deadline: Duration,
+) -> Option<v1::SurveyResponse> {
     let call = async {
         if let Some(channel) = links.open_channel(peer) {
             let mut client = RecoveryClient::new(channel);
-            if let Ok(Ok(answer)) = timeout(OPEN_CHANNEL_DEADLINE, client.survey(request)).await {
+            if let Ok(Ok(answer)) = timeout(deadline / 3, client.survey(request)).await {
                 return Some(answer);
             }
             links.forget(peer.node);
         }
         links.recovery(peer).await.ok()?.survey(request).await.ok()
     };
-    Some(timeout(ANSWER_DEADLINE, call).await.ok().flatten()?.into_inner())
+    Some(timeout(deadline, call).await.ok().flatten()?.into_inner())
 }
 
 /// Checks that the managers keep a quorum without `leaving`. The error names those that do not respond. All managers

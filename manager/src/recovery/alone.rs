@@ -2,7 +2,9 @@
 //! no other manager may respond. One that responds may belong to a quorum with managers that this one cannot reach.
 
 use super::quorum_watch::{QuorumStatus, QuorumWatch};
-use crate::peers::survey::{knows_more, lineage_of, managers_with_hostnames, own_survey, survey_manager};
+use crate::peers::survey::{
+    knows_more, lineage_of, managers_with_hostnames, own_survey, survey_manager_within,
+};
 use crate::peers::{Links, Peers, quorum};
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
@@ -11,6 +13,10 @@ use swarm_proto::v1;
 use tokio::time::Instant;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
+/// Enough for a new connection over a slow link. A manager that misses it counts as lost.
+const RESPONSE_DEADLINE: Duration = Duration::from_millis(2_500);
+const IS_ELECTING: &str =
+    "a majority of the managers responds, and may be electing a leader to restore the quorum";
 const HAS_QUORUM: &str =
     "the managers have a quorum; to remove a manager, use `swarmctl node demote` and `swarmctl node rm`";
 
@@ -34,13 +40,20 @@ pub async fn prepare_to_continue_alone(peers: &Peers) -> Result<OtherManagers, S
     let mut watch = QuorumWatch::new(Duration::from_millis(peers.raft.timing().election_max_ms));
     let began = Instant::now();
     loop {
+        let checked_at = began.elapsed();
         let (responses, quorum) = tokio::join!(ask_all(&peers.links, &managers), quorum(peers));
         let (own, has_quorum) = (own_survey(peers), quorum.leader.is_some());
         if let Some(obstacle) = find_obstacle(&own, &responses) {
             let is_majority = responses.len() + 1 > peers.raft.status().voters.len() / 2;
-            return Err(if has_quorum && is_majority { HAS_QUORUM.to_owned() } else { obstacle });
+            return Err(match (is_majority, has_quorum) {
+                (true, true) => HAS_QUORUM.to_owned(),
+                (true, false) => format!(
+                    "{IS_ELECTING}; wait a minute, then check `swarmctl node ls`. Otherwise: {obstacle}"
+                ),
+                (false, _) => obstacle,
+            });
         }
-        match watch.after_check(has_quorum, began.elapsed()) {
+        match watch.after_check(has_quorum, checked_at) {
             QuorumStatus::Held => return Err(HAS_QUORUM.to_owned()),
             QuorumStatus::Undecided => tokio::time::sleep(CHECK_PAUSE).await,
             QuorumStatus::Lost => {
@@ -70,7 +83,8 @@ impl OtherManagers {
 /// Managers that do not respond in time are left out.
 async fn ask_all(links: &Links, managers: &[(ManagerPeer, String)]) -> Vec<Response> {
     let calls = managers.iter().map(|(peer, host)| async move {
-        let response = survey_manager(links, peer, v1::SurveyRequest::default()).await?;
+        let response =
+            survey_manager_within(links, peer, v1::SurveyRequest::default(), RESPONSE_DEADLINE).await?;
         Some((format!("{host} ({})", peer.addr), response))
     });
     futures::future::join_all(calls).await.into_iter().flatten().collect()

@@ -17,7 +17,7 @@ pub enum QuorumStatus {
 
 /// All times count from the start of the watch.
 pub struct QuorumWatch {
-    /// A quorum before this time may consist of managers that have just died.
+    /// Before this time, a quorum may consist of managers that have just died, and a gap may be a stall that Raft tolerates.
     noticed_by: Duration,
     missing_since: Option<Duration>,
 }
@@ -30,9 +30,10 @@ impl QuorumWatch {
     pub fn after_check(&mut self, has_quorum: bool, now: Duration) -> QuorumStatus {
         self.missing_since = if has_quorum { None } else { self.missing_since.or(Some(now)) };
         match self.missing_since {
-            None if now >= self.noticed_by => QuorumStatus::Held,
+            _ if now < self.noticed_by => QuorumStatus::Undecided,
+            None => QuorumStatus::Held,
             Some(since) if now >= since + LOST_AFTER => QuorumStatus::Lost,
-            None | Some(_) => QuorumStatus::Undecided,
+            Some(_) => QuorumStatus::Undecided,
         }
     }
 }

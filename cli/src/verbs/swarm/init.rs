@@ -3,7 +3,7 @@
 use super::join_command;
 use super::unlock_key::{self, instructions};
 use crate::args::swarm::InitArgs;
-use crate::client::{Client, Target, call_as_typed};
+use crate::client::{Client, DEADLINE, RECOVERY_DEADLINE, Target, call_as_typed_within};
 use crate::error::CliError;
 use crate::stdio::{print, print_warnings};
 use swarm_model::{ClusterSettings, check_labels};
@@ -13,7 +13,8 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     let (recovering, autolock) = (args.force_new_cluster, args.autolock);
     let request = request(args)?;
     let client = Client::connect(target).await?;
-    let response = call_as_typed(client.local()?.init(request)).await?;
+    let deadline = if recovering { RECOVERY_DEADLINE } else { DEADLINE };
+    let response = call_as_typed_within(deadline, client.local()?.init(request)).await?;
     print_warnings(&response.warnings);
     print(&if recovering { recovery_message(&response) } else { init_message(&response) })?;
     if autolock {
