@@ -56,6 +56,7 @@ pub fn status(voters: &[u8]) -> Status {
         voters: voters.iter().map(member).collect(),
         learners: BTreeMap::new(),
         heard: BTreeSet::new(),
+        just_heard: BTreeSet::new(),
         stopped: None,
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::Duration;
 use swarm_tests::poll::pause;
-use swarm_tests::{Host, Setup, create_network, eventually, scenario, view, wait_until_writable};
+use swarm_tests::{Host, Setup, create_network, eventually, fix, scenario, view, wait_until_writable};
 
 fn node_ids(host: &Host) -> Result<BTreeSet<String>> {
     Ok(host.nodes()?.into_iter().map(|n| n.id).collect())
@@ -130,7 +130,7 @@ fn force_new_cluster_is_rejected_while_the_other_managers_stall() {
         let (h1, others) = (w.host(1), [w.host(2), w.host(3)]);
         others.into_iter().try_for_each(Host::freeze)?;
         let force = h1.ctl_command(&["init", "--force-new-cluster"])?.stderr(Stdio::piped()).spawn()?;
-        // Longer than an election and two surveys of the others.
+        // Longer than an election and one survey of the others.
         pause(Duration::from_millis(3_500));
         others.into_iter().try_for_each(Host::thaw)?;
         let output = force.wait_with_output()?;
@@ -143,7 +143,7 @@ fn force_new_cluster_is_rejected_while_the_other_managers_stall() {
 
 #[test]
 fn force_new_cluster_waits_until_the_other_survivor_is_stopped() {
-    scenario(Setup::hosts(4), |w| {
+    scenario(Setup::hosts(4).never_retried(), |w| {
         w.form(&["manager", "manager", "manager"])?;
         let (h1, h2) = (w.host(1), w.host(2));
         w.host(3).kill()?;
@@ -171,6 +171,42 @@ fn commands_wait_for_a_slow_election() {
             let read = scope.spawn(|| others[0].token("worker"));
             create_network(others[1], "after")?;
             read.join().map_err(|_| anyhow::anyhow!("reading panicked"))?.map(drop)
+        })
+    });
+}
+
+#[test]
+fn longest_election_moves_no_session_and_is_no_lost_quorum() {
+    const SESSION_ENDED: &str = "cannot reach a majority of managers; the node connects to another one";
+    scenario(Setup::hosts(4).quick_elections(), |w| {
+        w.hosts().iter().try_for_each(|host| host.start_with(&["--election-timeout=5s"]))?;
+        let (h1, h2) = (w.host(1), w.host(2));
+        h1.ctl("init")?.ok()?;
+        for (number, role) in [(2, "manager"), (3, "manager"), (4, "worker")] {
+            w.host(number).ctl(&format!("join --token {} {}:2377", h1.token(role)?, h1.ip))?.ok()?;
+        }
+        w.wait_until_ready(4)?;
+        h1.freeze()?;
+        eventually("another manager leads", || {
+            let codes: Vec<String> = fix::findings(h2)?.iter().map(|one| fix::text(one, "Code")).collect();
+            assert!(!codes.contains(&"quorum-lost".to_owned()), "{codes:?}");
+            ensure!(h2.nodes()?.iter().any(|node| node.manager == "Leader" && node.hostname != "h1"));
+            Ok(())
+        })?;
+        for host in [h2, w.host(3)] {
+            ensure!(!host.log().contains(SESSION_ENDED), "{} ended its sessions", host.name);
+        }
+        create_network(h2, "after")?;
+        eventually("the worker has a new session", || {
+            let worker = h2.nodes()?.into_iter().find(|node| node.hostname == "h4");
+            assert!(worker.as_ref().is_some_and(|node| node.status != "Down"), "{worker:?}");
+            w.host(4).run("a", "--network after")
+        })?;
+        // Without a majority, sessions do end.
+        w.host(3).kill()?;
+        eventually("h2 ends its sessions", || {
+            ensure!(h2.log().contains(SESSION_ENDED));
+            Ok(())
         })
     });
 }

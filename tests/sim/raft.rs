@@ -59,6 +59,7 @@ impl Membership {
             last_term: self.term,
             voters: self.voters.clone(),
             learners: self.learners.clone(),
+            just_heard: reachable.clone(),
             heard: reachable,
             stopped: None,
         }

@@ -108,6 +108,8 @@ pub struct Status {
     /// On the leader: its own ID, and the IDs of the managers that responded to it within the last election timeout.
     /// Empty on other managers.
     pub heard: BTreeSet<u64>,
+    /// Those in `heard` that responded within the last few heartbeats. With a long election timeout, the others may have died.
+    pub just_heard: BTreeSet<u64>,
     /// Why Raft stopped by itself, for example a damaged file or a failed flush.
     pub stopped: Option<String>,
 }

@@ -3,7 +3,7 @@
 
 mod linearize;
 mod propose;
-mod slow_election;
+pub mod slow_election;
 
 pub use linearize::{Linearizer, NotFresh};
 pub use propose::{Done, LeaderProposeFailed, ProposeFailed, Proposer};

@@ -103,6 +103,12 @@ mod tests {
     }
 
     #[test]
+    fn successor_that_has_just_responded_is_preferred() {
+        let status = Status { just_heard: BTreeSet::from([1, 3]), ..heard(&[1, 2, 3]) };
+        assert_eq!(next_leader(&status, &with_managers(&[1, 2, 3])), Some(3));
+    }
+
+    #[test]
     fn removal_that_would_cost_the_quorum_is_blocked() {
         let mut state = with_managers(&[1, 2, 3]);
         demote(&mut state, 2);

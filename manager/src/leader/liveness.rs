@@ -13,6 +13,15 @@ pub struct GracePeriods {
     pub down: Duration,
 }
 
+impl GracePeriods {
+    /// The periods under a leader that replaced another one `since_election` ago. During a slow election, nodes have tried all
+    /// managers in turn, and may still be waiting for the lost leader to respond.
+    pub fn after_election(self, since_election: Duration, election_delay: Duration) -> Self {
+        let down = self.down + election_delay;
+        if since_election < self.unknown + down { Self { down, ..self } } else { self }
+    }
+}
+
 /// Nodes without a session, and since when this leader has known that. A new leader starts with an empty list, so
 /// every node has its full grace period again.
 #[derive(Debug, Default)]
@@ -105,6 +114,13 @@ mod tests {
 
     fn node(number: u8) -> NodeId {
         NodeId::from_random([number; 16])
+    }
+
+    #[test]
+    fn slow_election_lengthens_only_the_first_grace_period() {
+        let seconds = Duration::from_secs;
+        let down = |since, delay| GRACE.after_election(seconds(since), seconds(delay)).down;
+        assert_eq!([down(0, 15), down(24, 15), down(25, 15), down(0, 0)], [21, 21, 6, 6].map(seconds));
     }
 
     #[test]

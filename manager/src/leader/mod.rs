@@ -72,6 +72,8 @@ pub async fn run_rounds(ctx: Arc<ManagerContext>, stop: CancellationToken) {
 #[derive(Default)]
 struct Rounds {
     leads: bool,
+    /// When this manager became the leader after an election among several voters.
+    elected_at: Option<Instant>,
     liveness: Liveness,
     newest_secrets: secret_rotation::NewestGeneration,
     departures: Backoff<DepartureAttempt>,
@@ -89,7 +91,7 @@ impl Rounds {
             Leader::There(member) => self.forward_reports(ctx, member).await,
             // Nothing can be written without a leader. Grace periods begin again when there is one.
             Leader::Nowhere => {
-                self.liveness = Liveness::default();
+                (self.liveness, self.leads) = (Liveness::default(), false);
                 return;
             }
         }
@@ -97,6 +99,7 @@ impl Rounds {
         if leads != self.leads {
             // A leader and a follower watch different nodes, so the grace periods begin again.
             self.liveness = Liveness::default();
+            self.elected_at = (leads && status.voters.len() > 1).then(Instant::now);
         }
         self.leads = leads;
         self.update_node_states(ctx, &status).await;
@@ -131,6 +134,9 @@ impl Rounds {
         let view = ManagerView { me: ctx.me().node, leads: self.leads, heard: heard_managers(status) };
         let heartbeat = ctx.node_heartbeat();
         let grace_periods = GracePeriods { unknown: heartbeat * UNKNOWN_AFTER, down: heartbeat * DOWN_AFTER };
+        let since_election =
+            self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
+        let grace_periods = grace_periods.after_election(since_election, ctx.raft.timing().election_delay());
         let unreachable = ctx.no_answer_reports.unreachable_nodes(Instant::now());
         let changes = ctx.replica.read(|state| {
             let nodes = || state.nodes().filter(|node| view.is_responsible_for(state, node));

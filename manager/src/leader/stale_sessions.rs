@@ -5,6 +5,7 @@
 //! the full disk itself, when managers ask each other for their epochs, and does not count toward the quorum that is
 //! shown.
 
+use crate::consensus::slow_election;
 use crate::peers::{epochs, quorum_and_leader, survey};
 use crate::replica::EndReason;
 use crate::rpc::ManagerContext;
@@ -15,7 +16,7 @@ use swarm_raft::DiskState;
 use tokio_util::sync::CancellationToken;
 
 /// Heartbeats for which a problem may last before sessions end, so that workers look for a manager without the problem.
-/// This is far longer than an election.
+/// This is far longer than an election with the default timeout.
 const STALE_AFTER: u32 = 4;
 
 /// Runs until stopped. It asks the leader itself, because Raft's status is not enough: on a follower that is cut off,
@@ -40,12 +41,21 @@ pub async fn end_stale_sessions(ctx: Arc<ManagerContext>, stop: CancellationToke
             let problem = problem(has_quorum, is_disk_unwritable, is_behind);
             let problem_for = timer.update(problem, now);
             // `Behind` needs no timer: it is only reported once the lag has lasted for the timeout.
-            let has_lasted = problem_for >= timeout || problem == Some(EndReason::Behind);
+            let has_lasted = match problem_for.checked_sub(timeout) {
+                Some(overdue) if problem == Some(EndReason::Stale) => !may_be_electing(&ctx, overdue).await,
+                overdue => overdue.is_some() || problem == Some(EndReason::Behind),
+            };
             let lasting_problem = if has_lasted { problem } else { None };
             update_sessions(&ctx, lasting_problem).await;
         }
     };
     stop.run_until_cancelled(work).await;
+}
+
+/// Workers would gain nothing from another manager during a slow election, and the new leader could find them without a session.
+async fn may_be_electing(ctx: &ManagerContext, overdue: Duration) -> bool {
+    overdue < ctx.raft.timing().election_delay()
+        && slow_election::extra_wait(&ctx.raft, &ctx.peers.links).await.is_some()
 }
 
 /// The heartbeat from the cluster's settings. It is not scaled with the number of nodes, unlike `node_heartbeat`.

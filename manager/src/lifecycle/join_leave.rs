@@ -118,8 +118,8 @@ enum LeaveStep {
 }
 
 pub async fn leave(manager: &Manager, force: bool) -> Result<(), ManagerError> {
-    let deadline = Instant::now() + LEAVE_DEADLINE;
     let raft = &manager.ctx.raft;
+    let deadline = Instant::now() + LEAVE_DEADLINE + raft.timing().election_delay();
     let mut last_error =
         Status::unavailable("cannot remove this manager from Raft, because the managers have no leader");
     let mut first_refusal: Option<Instant> = None;

@@ -33,7 +33,8 @@ pub fn next_leader(status: &Status, state: &State) -> Option<u64> {
     let (staying, leaving): (Vec<(&u64, &Member)>, Vec<_>) =
         others.partition(|(_, member)| stays_manager(&member.node, state));
     let candidates = if staying.is_empty() { leaving } else { staying };
-    candidates.into_iter().map(|(id, _)| *id).find(|id| status.heard.contains(id))
+    let heard = candidates.into_iter().map(|(id, _)| *id).filter(|id| status.heard.contains(id));
+    heard.min_by_key(|id| !status.just_heard.contains(id))
 }
 
 /// Lists the managers that do not know this level, as `h3 (level 6)`. `reported`: levels that managers reported

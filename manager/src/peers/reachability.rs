@@ -263,6 +263,7 @@ mod tests {
             voters: (1..=voters).map(member).collect(),
             learners: Default::default(),
             heard: heard.iter().copied().collect(),
+            just_heard: BTreeSet::new(),
             stopped: None,
         }
     }

@@ -182,10 +182,11 @@ fn manager_facts(
 ) -> ManagerFacts {
     let status = ctx.raft.status();
     let in_contact_with_leader = ctx.peers.last_answers.heard();
-    let is_leaderless = ctx.peers.other_epochs.lacks_quorum();
+    let before_election = std::time::Instant::now().checked_sub(ctx.raft.timing().election_delay());
+    let is_leaderless = before_election.is_some_and(|time| ctx.peers.other_epochs.lacked_quorum_at(time));
     let surveys = ctx.peers.last_answers.recent().unwrap_or_default();
     let mut reached_from_here: BTreeSet<NodeId> = surveys.iter().map(|(peer, _)| peer.node).collect();
-    if is_leaderless {
+    if ctx.peers.other_epochs.lacks_quorum() {
         // There is no leader to report on the managers, so this manager has asked them itself. With a quorum, these
         // responses do not count: one may have come over the node's session while its manager port is unreachable.
         reached_from_here.extend(&answers.answered);

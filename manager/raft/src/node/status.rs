@@ -33,6 +33,7 @@ pub fn status(metrics: &RaftMetrics<Types>, progress: Progress, timing: &Timing)
         voters,
         learners,
         heard: heard(metrics, Duration::from_millis(timing.election_max_ms)),
+        just_heard: just_heard(metrics, timing),
         stopped: metrics.running_state.as_ref().err().map(fatal_reason),
     }
 }
@@ -63,6 +64,10 @@ fn heard(metrics: &RaftMetrics<Types>, within: Duration) -> BTreeSet<u64> {
     recent.map(|(id, _)| *id).chain([metrics.id]).collect()
 }
 
+fn just_heard(metrics: &RaftMetrics<Types>, timing: &Timing) -> BTreeSet<u64> {
+    heard(metrics, Duration::from_millis(timing.election_max_ms.min(timing.heartbeat_ms * 4)))
+}
+
 /// Chooses the voter that takes over from a leader that stops: the reachable voter with the longest log. That voter can
 /// lead at once, without waiting for entries.
 pub fn choose_successor(metrics: &RaftMetrics<Types>, timing: &Timing) -> Option<u64> {
@@ -70,5 +75,8 @@ pub fn choose_successor(metrics: &RaftMetrics<Types>, timing: &Timing) -> Option
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let heard = heard(metrics, Duration::from_millis(timing.election_max_ms));
     let candidates = heard.iter().filter(|id| **id != metrics.id && voters.contains(id));
-    candidates.max_by_key(|id| next_index(&matched.get(id).copied().flatten())).copied()
+    let just_heard = just_heard(metrics, timing);
+    candidates
+        .max_by_key(|id| (just_heard.contains(id), next_index(&matched.get(id).copied().flatten())))
+        .copied()
 }

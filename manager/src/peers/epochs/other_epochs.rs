@@ -236,7 +236,12 @@ impl OtherEpochs {
 
     /// True if the quorum has been missing for so long that callers should not wait for a leader.
     pub fn lacks_quorum(&self) -> bool {
-        self.inner.lock().quorum.is_missing(Instant::now())
+        self.lacked_quorum_at(Instant::now())
+    }
+
+    /// Like `lacks_quorum`, for a quorum that was already missing at this time and still is.
+    pub fn lacked_quorum_at(&self, time: Instant) -> bool {
+        self.inner.lock().quorum.is_missing(time)
     }
 
     /// Warnings for the operator.

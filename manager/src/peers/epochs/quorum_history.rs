@@ -55,7 +55,7 @@ impl QuorumHistory {
     pub(super) fn is_missing(self, now: Instant) -> bool {
         match self {
             Self::InDoubt { missing_since, .. } | Self::Lost { missing_since } => {
-                now - missing_since >= MISSING_AFTER
+                now.saturating_duration_since(missing_since) >= MISSING_AFTER
             }
             Self::Unchecked | Self::Held { .. } => false,
         }
