@@ -16,7 +16,7 @@ fn sandboxes_ping_each_other_by_address_and_name() {
         all_ping(&[&a, &b])?;
         for (from, to) in [(&a, &b), (&b, &a)] {
             eventually("pings by name", || from.pings_name(&to.name))?;
-            eventually("a datagram comes back", || udp_echo(&from.net(), &to.net(), to.ip()?))?;
+            udp_echo(&from.net(), &to.net(), to.ip()?)?;
             tcp_transfer(&from.net(), &to.net(), to.ip()?, 1 << 20)?;
         }
         let c = w.host(2).attach("c", "--network my_net")?;

@@ -48,8 +48,8 @@ fn cni_containers_on_two_hosts_ping_each_other_by_name() {
             );
             ensure!(result["dns"]["nameservers"] == json!(["127.0.0.11"]), "{result}");
         }
-        eventually("one pings two", || w.host(1).ctl("exec one -- ping -c 1 -W 2 two")?.ok())?;
-        eventually("two pings one", || w.host(2).ctl("exec two -- ping -c 1 -W 2 one")?.ok())?;
+        w.host(1).ctl("exec one -- ping -c 1 -W 60 two")?.ok()?;
+        w.host(2).ctl("exec two -- ping -c 1 -W 60 one")?.ok()?;
         // If a runtime deletes the namespace without calling DEL, the daemon releases the endpoint by itself.
         w.host(2).sh("ip netns delete two")?.ok()?;
         eventually("the endpoint is gone", || {

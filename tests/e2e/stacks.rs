@@ -94,7 +94,7 @@ fn stack_is_deployed_in_order_and_goes_on_under_dockers_client() {
             "for c in $(docker ps -q); do docker exec $c sh -c 'grep -c $(hostname) /etc/hosts'; done";
         let counts = h1.sh(listed)?.ok()?;
         ensure!(counts == "1\n1\n1", "{counts}");
-        let traced = eventually("the trace passes", || h1.ctl("trace shop_web.2 db")?.ok())?;
+        let traced = h1.ctl("trace shop_web.2 db")?.ok()?;
         ensure!(traced.contains("virtual address") && traced.contains("answered"), "{traced}");
 
         // Docker's client describes the same file in the same way, so nothing is replaced.

@@ -129,7 +129,7 @@ fn trace_follows_packets_between_two_hosts() {
         let c = h1.attach("c", "--network my_net")?;
         let near = wait_until_passed(h1, "a c")?;
         ensure!(!steps(&near).contains(&"leaves"), "{near:#}");
-        let shown = eventually("`trace c a` passes", || h1.ctl("trace c a")?.ok())?;
+        let shown = h1.ctl("trace c a")?.ok()?;
         ensure!(shown.lines().all(|line| line.starts_with("ok ")), "{shown}");
         c.remove()?;
         let left =

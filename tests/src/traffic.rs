@@ -55,8 +55,8 @@ pub fn udp_echo(from: &Path, to: &Path, address: IpAddr) -> Result<()> {
     let server = Space::in_net(to, move || Ok(UdpSocket::bind((address, 0))?))?;
     let target = server.local_addr()?;
     let client = Space::in_net(from, move || Ok(UdpSocket::bind(unspecified(address))?))?;
-    server.set_read_timeout(Some(Duration::from_millis(500)))?;
-    client.set_read_timeout(Some(Duration::from_millis(500)))?;
+    server.set_read_timeout(Some(LIMIT))?;
+    client.set_read_timeout(Some(LIMIT))?;
     let mut buffer = [0; 64];
     client.send_to(b"ping", target)?;
     let (length, source) = server.recv_from(&mut buffer).context("nothing arrived")?;

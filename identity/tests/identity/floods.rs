@@ -195,7 +195,7 @@ async fn silent_member_is_disconnected() {
     let mut silent =
         connect(&manager, &client_as(&cluster, &cluster.subject(Role::Worker))).await.expect("connected");
     silent.write_all(b"PRI * HTTP/2.0\r\n").await.expect("written");
-    assert!(is_closed_tls(&mut silent).await);
+    assert_eq!(tokio::time::timeout(Duration::from_secs(5), is_closed_tls(&mut silent)).await, Ok(true));
     eventually("only the other member is connected", || manager.connections.counts().members == 1).await;
     who_am_i(&honest).await.expect("answered");
 }

@@ -218,7 +218,7 @@ async fn stalled_handshakes_end_and_delay_nobody() {
     })
     .await;
     for stream in &mut stalled {
-        assert!(is_closed(stream).await);
+        assert_eq!(timeout(Duration::from_secs(5), is_closed(stream)).await, Ok(true));
     }
 }
 
@@ -233,7 +233,7 @@ async fn slow_handshake_ends_at_the_deadline() {
     // The record header announces 16,000 bytes of handshake, which then arrive one by one.
     stream.write_all(&[22, 3, 1, 0x3e, 0x80]).await.expect("written");
     while stream.write_all(&[1]).await.is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(60), "the server still waits for the slow handshake");
+        assert!(began.elapsed() < Duration::from_secs(5), "the server still waits for the slow handshake");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
