@@ -95,7 +95,7 @@ test-full: full-packages quick lint-scripts $(NEXTEST) ## also run slow and time
 
 test-engines: full-packages $(NEXTEST) ## run the engine-sensitive tests on Docker 20.10, 26 and 28 and on Podman 5 (root)
 	$(BUILD_TESTS)
-	$(WITH_NEXTEST) scripts/test-engines.sh
+	$(WITH_NEXTEST) scripts/test-engines.sh $(ENGINES)
 
 # Works with the pinned compiler: coverage comes from LLVM, and safe code needs no sanitizer.
 fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_TARGETS="token csr" (default: all targets)

@@ -51,7 +51,9 @@ class Failure:
     output: str
 
     def may_be_retried(self) -> bool:
-        return self.binary == E2E and MAY_BE_RETRIED in self.output.splitlines()
+        # Each test fails with one panic. Another one is from a command or from a thread of the test.
+        has_other_panic = self.output.count("panicked at") > 1
+        return self.binary == E2E and MAY_BE_RETRIED in self.output.splitlines() and not has_other_panic
 
 
 def failures_in(report: str) -> list[Failure]:

@@ -27,7 +27,8 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(judge([timeout("a"), timeout("b"), timeout("c")], self.never_repeat)[0])
 
     def test_only_marked_end_to_end_failures_are_repeated(self) -> None:
-        for final in [Failure(E2E, "b", "a binary panicked"), Failure("swarm-state", "b", MAY_BE_RETRIED)]:
+        two_panics = f"panicked at cli.rs\n{MAY_BE_RETRIED}\npanicked at world.rs"
+        for final in [Failure(E2E, "b", "a lost write"), Failure(E2E, "b", two_panics), Failure("swarm-state", "b", MAY_BE_RETRIED)]:
             self.assertFalse(judge([timeout("a"), final], self.never_repeat)[0])
 
     def test_harness_prints_the_same_mark(self) -> None:

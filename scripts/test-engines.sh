@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the engine-sensitive tests on each supported Docker engine and image store, and the Podman tests on Podman 5 with netavark.
-# test-engines.sh "trixie containerd" podman runs only these. Fails at the end if any run has failed.
+# Arguments such as "trixie containerd" or podman select runs. Fails at the end if any run has failed.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 # Debian 12 has Docker 20.10, which has no containerd store. trixie has 26, and forky 28.
