@@ -3,7 +3,8 @@
 //! **Gossip** also probes indirectly, through other nodes, so two nodes can lose each other's messages without being suspected.
 //! If a node does not answer a regular probe itself, or is suspected, this node probes it several times in a row. A
 //! probe counts as missed only if something else has arrived from the node in the same time. Eight misses make a
-//! finding, and one answer ends it.
+//! finding, and one answer ends it. The first node whose gossip does not arrive makes this node probe the others too: if
+//! the cause is here, all regular probes fail, and gossip then sends them up to nine times less often.
 //!
 //! **Managers**: this node connects to them from time to time, and at once after a session with them has failed. A
 //! failed attempt is reported only if the manager gave a sign of life in the meantime, so a stopped or restarting manager is
@@ -43,7 +44,7 @@ const MAX_SERIES: usize = 8;
 const CONNECT_MS: u64 = 60_000;
 /// How old a sign of life may be when an attempt to connect has failed.
 const MAX_SIGN_AGE_MS: u64 = 2_000;
-/// The maximum number of nodes that an examination probes.
+/// The maximum number of nodes that are probed for an examination, or because gossip from one node does not arrive.
 const MAX_EXAMINED: usize = 64;
 /// After its start, a node may need this long until all its ports are open.
 const GRACE_MS: u64 = 10_000;
@@ -170,6 +171,7 @@ impl ControlPorts {
         }
         let mut running_series = self.nodes.values().filter(|node| node.gossip.series.is_some()).count();
         let mut effects = Vec::new();
+        let had_inbound_loss = self.has_inbound_loss();
         for (id, node) in &mut self.nodes {
             if !checks_all && node.gossip.series.is_none() {
                 continue;
@@ -187,10 +189,18 @@ impl ControlPorts {
                 effects.push(Effect::Ask(*id));
             }
         }
+        if !had_inbound_loss && self.has_inbound_loss() {
+            self.nodes.values_mut().take(MAX_EXAMINED).for_each(|node| node.gossip.is_due = true);
+            self.next_check_ms = now;
+        }
         if checks_all {
             effects.extend(self.connect(now));
         }
         effects
+    }
+
+    fn has_inbound_loss(&self) -> bool {
+        self.nodes.values().any(|node| node.gossip.lost == Some(Lost::Inbound))
     }
 
     /// Connects to the managers that are due.
@@ -284,6 +294,8 @@ enum Lost {
 #[derive(Debug, Default)]
 struct GossipPath {
     series: Option<ProbeSeries>,
+    /// A series is to run although no probe of this node has failed.
+    is_due: bool,
     /// When the last series ended.
     tried_ms: u64,
     /// When the next series may begin.
@@ -347,7 +359,7 @@ impl GossipPath {
     /// Continues the series, or begins one if something seems wrong. Returns true if the node is to be probed now.
     fn step(&mut self, now: u64, signs: &Signs, may_begin: bool) -> bool {
         let is_new_miss = signs.missed_ms.is_some_and(|at| at > self.tried_ms);
-        let seems_wrong = self.lost.is_some() || signs.is_doubted || is_new_miss;
+        let seems_wrong = self.is_due || self.lost.is_some() || signs.is_doubted || is_new_miss;
         // Gossip from a silent node arrives again, so the next series need not wait.
         if self.lost == Some(Lost::Inbound) && signs.gossip_ms.is_some_and(|at| at > self.tried_ms) {
             self.next_ms = now;
@@ -386,6 +398,7 @@ impl GossipPath {
             SeriesResult::SeemsDead => (2 * self.pause_ms).clamp(RETRY_MS, MAX_RETRY_MS),
             SeriesResult::Answered | SeriesResult::Missed => RETRY_MS,
         };
+        self.is_due = false;
         self.tried_ms = now;
         self.next_ms = now + self.pause_ms;
     }

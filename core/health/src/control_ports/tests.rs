@@ -103,6 +103,39 @@ fn lost_gossip_is_found_with_its_direction() {
     }
 }
 
+/// The regular probes of a node that receives no gossip become rare, so they may fail for one node only.
+#[test]
+fn first_silent_node_reveals_the_other_silent_nodes() {
+    let deaf: SignsAt = |now, _, other| Signs {
+        missed_ms: (*other == node(2).id).then_some(now),
+        gossip_ms: None,
+        ..silent_signs(now, other)
+    };
+    let mut world = World::new(3);
+    let after = world.run_until(deaf, |ports| ports.findings().len() == 3);
+    assert!(after.is_some_and(|after| after < 4_000), "{after:?}");
+    assert_eq!(world.codes(), [GOSSIP_SILENT; 3]);
+}
+
+#[test]
+fn one_silent_node_causes_one_probe_of_each_healthy_node() {
+    let signs = |now: u64, other: &NodeId| {
+        if *other == node(2).id {
+            Signs { gossip_ms: None, ..silent_signs(now, other) }
+        } else {
+            healthy(now, true, other)
+        }
+    };
+    let World { mut ports, mut now, .. } = World::new(3);
+    let mut asked = Vec::new();
+    while now < 160_000 {
+        now = ports.next_ms().expect("other nodes").max(now + 1);
+        asked.extend(ports.tick(now, &|other| signs(now, other)));
+    }
+    let count = |number| asked.iter().filter(|effect| **effect == Effect::Ask(node(number).id)).count();
+    assert_eq!((count(3), count(4), ports.findings().len()), (1, 1, 1));
+}
+
 /// A node that does not get this node's messages sends only its own probes, some at a time.
 #[test]
 fn direction_is_found_although_the_other_node_rarely_sends() {
