@@ -12,6 +12,9 @@ use swarm_tests::service::{Call, Service, tally};
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Setup, World, eventually, scenario, within};
 
+/// The daemon checks all containers once a minute, which would hide a missed event.
+const BEFORE_RECHECK: Duration = Duration::from_secs(20);
+
 fn start_engines(w: &World, count: usize) -> Result<Vec<Engine<'_>>> {
     start_engines_on(w, &(1..=count).collect::<Vec<_>>())
 }
@@ -318,7 +321,7 @@ fn container_started_during_a_daemon_restart_has_its_name() {
                 )
             })?;
             for name in names.iter().zip(started).filter(|(_, started)| *started).map(|(name, _)| name) {
-                eventually("the container is found by name", || far.pings_name(name))?;
+                within(BEFORE_RECHECK, "the container is found by name", || far.pings_name(name))?;
                 eventually("the container finds others", || {
                     engine.docker(&format!("exec {name} ping -c 1 -W 1 far"))?.ok()
                 })?;
@@ -327,6 +330,35 @@ fn container_started_during_a_daemon_restart_has_its_name() {
         }
         far.remove()?;
         nothing_is_left(w)
+    });
+}
+
+/// The first daemon gets the engine's network event, and the second one does not find the container in the engine's list.
+#[test]
+fn container_whose_start_outlasts_a_daemon_restart_gets_its_alias() {
+    scenario(Setup::hosts(1), |w| {
+        w.form(&[])?;
+        let (h1, engine) = (w.host(1), start_engines_on(w, &[1])?.remove(0));
+        let (runtime, gate) = (w.dir().join("gated-runc"), w.dir().join("gate"));
+        let wait = format!("until [ -e {} ]; do sleep 0.1; done", gate.display());
+        let script = format!("#!/bin/sh\ncase \" $* \" in *\" start \"*) {wait};; esac\nexec runc \"$@\"");
+        h1.sh(&format!("echo '{script}' > {0} && chmod +x {0}", runtime.display()))?.ok()?;
+        engine.stop()?;
+        engine.start(&[&format!("--add-runtime=gated={}", runtime.display())])?;
+        let near = h1.run("near", "--network my_net")?;
+        std::thread::scope(|scope| {
+            let starting =
+                scope.spawn(|| engine.run("slow", "--runtime gated --network my_net --network-alias db"));
+            let restarted =
+                eventually("the container has its name", || near.pings_name("slow")).and_then(|()| {
+                    h1.restart()?;
+                    engine.run("other", "--network my_net")?;
+                    eventually("the new daemon follows the engine", || near.pings_name("other"))
+                });
+            fs::write(&gate, "")?;
+            restarted.and(starting.join().ok().context("a thread panicked")?)
+        })?;
+        within(BEFORE_RECHECK, "the container has its alias", || near.pings_name("db")).map(drop)
     });
 }
 

@@ -15,6 +15,7 @@ use crate::dns::{ContainerNetworks, SearchedNetwork};
 use crate::files::bounded::read_beginning;
 use crate::sandbox::{self, EndpointRef};
 use crate::service_tasks::kill_if_replaced;
+use crate::store::Stage;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,8 +58,11 @@ impl Containers {
     /// Checks all containers. False if they have to be checked again soon.
     pub(super) async fn check_all(&self) -> Result<bool, DockerError> {
         let running = self.docker.running_containers().await?;
-        let endpoint_ids = sandbox::engine_ids_in_containers(&self.host).into_iter().collect();
-        let removed = removed_by_engine(&self.docker, endpoint_ids, &running).await;
+        let has_lent_interfaces = !sandbox::engine_ids(&self.host, Stage::Lent).is_empty();
+        let unlisted = not_listed(sandbox::engine_ids(&self.host, Stage::Held), &running);
+        // A container that is being started is not listed yet, and an earlier daemon may have got its last network event.
+        let has_starting = has_lent_interfaces || !unlisted.is_empty();
+        let removed = removed_by_engine(&self.docker, unlisted).await;
         if let Ok(endpoints) = &removed {
             for endpoint in endpoints {
                 tracing::info!(
@@ -80,7 +84,7 @@ impl Containers {
                 self.spawn_naming(listed.id, None);
             }
         }
-        Ok(removed.is_ok() && !has_unnamed)
+        Ok(!has_starting && !has_unnamed)
     }
 
     /// Catches up on events about the containers of tasks that the engine has dropped, or sent while the daemon was stopped.
@@ -234,16 +238,21 @@ fn learn_names(host: &WorkerContext, found: &ContainerDetails, sandbox: Option<S
     }
 }
 
+/// The endpoints that belong to none of these containers.
+fn not_listed(endpoint_ids: Vec<String>, running: &[ContainerSummary]) -> BTreeSet<String> {
+    let mut unlisted = BTreeSet::from_iter(endpoint_ids);
+    for endpoint in running.iter().flat_map(|container| container.network_settings.networks.values()) {
+        unlisted.remove(&endpoint.endpoint_id);
+    }
+    unlisted
+}
+
 /// Returns the endpoints that the engine no longer knows. This host lists them as being in containers, so the engine has removed them while
 /// the daemon was stopped.
 async fn removed_by_engine(
     docker: &DockerClient,
     mut endpoint_ids: BTreeSet<String>,
-    running: &[ContainerSummary],
 ) -> Result<BTreeSet<String>, DockerError> {
-    for endpoint in running.iter().flat_map(|container| container.network_settings.networks.values()) {
-        endpoint_ids.remove(&endpoint.endpoint_id);
-    }
     if endpoint_ids.is_empty() {
         return Ok(endpoint_ids);
     }
@@ -300,7 +309,8 @@ mod tests {
         let listed = json!([{ "Id": "a", "NetworkSettings": { "Networks": { "my_net": { "EndpointID": "listed" } } } }]);
         let running: Vec<ContainerSummary> = serde_json::from_value(listed).unwrap();
         let held = ["listed", "starting", "gone"].map(String::from).into();
-        let removed = removed_by_engine(&engine.client(DEADLINE).await, held, &running).await.unwrap();
+        let removed =
+            removed_by_engine(&engine.client(DEADLINE).await, not_listed(held, &running)).await.unwrap();
         assert_eq!(removed, ["gone".to_owned()].into());
     }
 

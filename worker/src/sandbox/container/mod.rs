@@ -229,11 +229,11 @@ fn provisional_name(id: SandboxId) -> String {
     format!("container-{}", id.short())
 }
 
-/// The engine's ids of the endpoints whose interfaces are in containers.
-pub(crate) fn engine_ids_in_containers(host: &WorkerContext) -> Vec<String> {
+/// The engine's ids of the endpoints that are in this stage.
+pub(crate) fn engine_ids(host: &WorkerContext, stage: Stage) -> Vec<String> {
     host.sandboxes.store.read(|contents| {
         let links = contents.sandboxes.values().flat_map(|sandbox| &sandbox.links);
-        let held = links.filter_map(|link| link.engine.as_ref()).filter(|engine| engine.stage == Stage::Held);
-        held.map(|engine| engine.id.clone()).collect()
+        let found = links.filter_map(|link| link.engine.as_ref()).filter(|engine| engine.stage == stage);
+        found.map(|engine| engine.id.clone()).collect()
     })
 }
