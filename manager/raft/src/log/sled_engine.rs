@@ -12,10 +12,12 @@
 //!   never syncs. So records are cut into parts that are small enough.
 //! - After a crash, sled has all `insert` calls up to some point and none of the later ones. The log needs no more than
 //!   that, so it does not use `apply_batch`, which costs more.
+//! - sled panics if the fsync fails with which it closes its file. So it is not closed on a disk that fails.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::engine::{StorageEngine, StorageEngineError};
@@ -35,6 +37,8 @@ pub struct SledEngine {
     meta: sled::Tree,
     /// sled's file `db`, opened again for our own fdatasync.
     file: File,
+    /// The kernel reports a write error once to each open file, so sled's may still have one that `file` has reported.
+    has_failed: AtomicBool,
 }
 
 impl SledEngine {
@@ -47,7 +51,7 @@ impl SledEngine {
         let meta = db.open_tree("meta").map_err(sled_error("opening the log"))?;
         let file =
             File::options().write(true).open(dir.join("db")).map_err(io_error("opening the log file"))?;
-        let engine = Self { db, log, meta, file };
+        let engine = Self { db, log, meta, file, has_failed: AtomicBool::new(false) };
         engine.drop_torn_record()?;
         engine.flush()?;
         sync_names(dir)?;
@@ -150,7 +154,17 @@ impl StorageEngine for SledEngine {
 
     fn flush(&self) -> Result<(), StorageEngineError> {
         self.db.flush().map_err(sled_error("flushing the log"))?;
-        self.file.sync_data().map_err(io_error("syncing the log file"))
+        let synced = self.file.sync_data();
+        self.has_failed.fetch_or(synced.is_err(), Ordering::Relaxed);
+        synced.map_err(io_error("syncing the log file"))
+    }
+}
+
+impl Drop for SledEngine {
+    fn drop(&mut self) {
+        if *self.has_failed.get_mut() || self.file.sync_data().is_err() {
+            std::mem::forget(self.db.clone());
+        }
     }
 }
 
