@@ -133,6 +133,7 @@ make_rpm() {
   mkdir "$root/usr/libexec"
   mv "$root/usr/lib/cni" "$root/usr/lib/netavark" "$root/usr/libexec/"
   rpmbuild --quiet -bb --target "$machine" --define "_topdir $work/rpmbuild" --define "_rpmdir $out" \
+    --define "_dbpath $work/rpmdb" \
     --define "_rpmfilename %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm" \
     --define "tree $root" --define "released $version" $here/rpm/swarmd.spec
 }

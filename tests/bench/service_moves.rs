@@ -124,7 +124,7 @@ fn update(ours: &Moved<'_>, asking: &swarm_tests::Host) -> Result<Row> {
     ours.side.create_running("updated", UPDATED_TASKS, rules, "httpd -f -p 80 -h /etc")?;
     wait_for("all tasks run", || Ok(ours.side.running()? == UPDATED_TASKS))?;
     let requests = "while [ -e asking ]; do timeout 5 wget -qO- http://127.0.0.1:8088/hosts >/dev/null && echo answered || echo lost; done";
-    asking.sh(&format!("touch asking; ({requests}) > answers 2>/dev/null & echo"))?.ok()?;
+    asking.sh(&format!("cd /run; touch asking; ({requests}) > answers 2>/dev/null & echo"))?.ok()?;
     let begun = Instant::now();
     ours.side.cli.docker("service update -d --env-add A=b updated")?;
     wait_for("the update is complete", || {
@@ -132,7 +132,7 @@ fn update(ours: &Moved<'_>, asking: &swarm_tests::Host) -> Result<Row> {
         Ok(service["UpdateStatus"]["State"] == "completed")
     })?;
     let took = begun.elapsed();
-    let answers = asking.sh("rm asking; sleep 1; cat answers")?.ok()?;
+    let answers = asking.sh("cd /run; rm asking; sleep 1; cat answers")?.ok()?;
     let (all, lost) = (answers.lines().count(), answers.lines().filter(|line| *line == "lost").count());
     ensure!(all > 100, "only {all} requests");
     interrupt::check()?;

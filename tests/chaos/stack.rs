@@ -138,14 +138,16 @@ fn inject(world: &World, engine: &Engine<'_>, fault: Fault, lasts: usize, round:
 fn during(world: &World, fault: impl FnOnce() -> Result<()>, engines: &[Engine<'_>]) -> Result<Vec<String>> {
     let ask = format!("{ASK} >/dev/null || echo exit code $? $(date +%T.%N)");
     for host in world.hosts() {
-        let asking =
-            format!("touch asking-{0}; while [ -e asking-{0} ]; do {ask}; sleep 0.1; done", host.name);
-        host.sh(&format!("({asking}) > lost-{} 2>/dev/null & echo", host.name))?.ok()?;
+        let asking = format!(
+            "touch /run/asking-{0}; while [ -e /run/asking-{0} ]; do {ask}; sleep 0.1; done",
+            host.name
+        );
+        host.sh(&format!("({asking}) > /run/lost-{} 2>/dev/null & echo", host.name))?.ok()?;
     }
     let healed = fault().and_then(|()| wait_until_whole(world, engines));
     let mut lost = Vec::new();
     for host in world.hosts() {
-        let told = host.sh(&format!("rm asking-{0}; sleep 0.2; cat lost-{0}", host.name))?.ok()?;
+        let told = host.sh(&format!("rm /run/asking-{0}; sleep 0.2; cat /run/lost-{0}", host.name))?.ok()?;
         lost.extend(told.lines().map(|at| format!("{} at {at}", host.name)));
     }
     healed.map(|()| lost)

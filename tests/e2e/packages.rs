@@ -157,7 +157,7 @@ fn rpm_starts_the_service_and_removal_stops_it() {
     scenario(Setup::hosts(1).installable(), |w| {
         let h1 = w.host(1);
         // The package depends on packages of Fedora, which are not installed here.
-        h1.sh(&format!("rpm --force-debian --nodeps -i {}", packages.rpm.display()))?.ok()?;
+        h1.sh(&format!("HOME=/run rpm --force-debian --nodeps -i {}", packages.rpm.display()))?.ok()?;
         h1.systemctl("is-active swarmd")?.ok()?;
         h1.sh("swarmctl init && test -x /usr/libexec/cni/swarm")?.ok()?;
         ensure!(
@@ -165,7 +165,7 @@ fn rpm_starts_the_service_and_removal_stops_it() {
             "the socket does not belong to the group `swarm`"
         );
         check_standby_starts_with_docker(h1)?;
-        h1.sh("rpm --force-debian -e swarmd")?.ok()?;
+        h1.sh("HOME=/run rpm --force-debian -e swarmd")?.ok()?;
         h1.systemctl("is-active swarmd swarmd-standby")?.fails()?;
         h1.sh("test -d /var/lib/swarmd/raft && test ! -e /usr/bin/swarmd")?.ok()?;
         check_rpm_in_an_image_build(h1, &packages.rpm)
@@ -176,7 +176,7 @@ fn rpm_starts_the_service_and_removal_stops_it() {
 fn check_rpm_in_an_image_build(host: &Host, rpm: &Path) -> Result<()> {
     let without_systemd = |words: &str| {
         host.sh(&format!(
-            "unshare -m sh -c 'mount -t tmpfs tmpfs /run/systemd && rpm --force-debian {words}'"
+            "unshare -m sh -c 'mount -t tmpfs tmpfs /run/systemd && HOME=/run rpm --force-debian {words}'"
         ))?
         .ok()
     };

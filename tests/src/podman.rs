@@ -74,6 +74,7 @@ impl Host {
                 at("storage")
             ),
         )?;
+        self.discard_engine_files()?;
         let podman = Podman { host: self, dir: dir.clone(), program };
         let links: String =
             APPLETS.iter().map(|name| format!("ln -s busybox {}/{name};", at("image/bin"))).collect();

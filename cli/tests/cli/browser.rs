@@ -38,10 +38,17 @@ pub struct Browser {
 impl Browser {
     pub async fn start() -> Self {
         let profile = tempfile::tempdir().unwrap();
-        let mut command = Command::new("sh");
+        let is_root = nix::unistd::geteuid().is_root();
+        let mut command = Command::new(if is_root { "unshare" } else { "sh" });
+        if is_root {
+            // As root, Chromium would write into its installation and the font cache.
+            let read_only = "mount --rbind -o ro /usr /usr && mount --rbind -o ro /var/cache /var/cache && exec sh \"$@\"";
+            command.args(["--mount", "sh", "-c", read_only, "sh"]);
+        }
+        command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, profile.path())));
         // Chromium reads commands from descriptor 3 and writes responses to 4.
         command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 0</dev/null 1>&2"]).arg(program()).args(FLAGS);
-        if nix::unistd::geteuid().is_root() {
+        if is_root {
             command.arg("--no-sandbox");
         }
         command.arg(format!("--user-data-dir={}", profile.path().display())).arg("about:blank");
