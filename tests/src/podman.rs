@@ -90,8 +90,9 @@ impl Host {
 impl Podman<'_> {
     pub fn call(&self, words: &str) -> Result<Output> {
         let (dir, program) = (self.dir.display(), &self.program);
-        let environment =
-            format!("CONTAINERS_CONF={dir}/containers.conf CONTAINERS_STORAGE_CONF={dir}/storage.conf");
+        let environment = format!(
+            "TMPDIR=/run CONTAINERS_CONF={dir}/containers.conf CONTAINERS_STORAGE_CONF={dir}/storage.conf"
+        );
         self.host.sh(&format!("env {environment} {program} {words}"))
     }
 
