@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_model::ManagerPeer;
 use swarm_proto::v1;
 use swarm_raft::{Member, RaftNode};
+use swarm_state::losses::majority;
 
 /// How much longer a request should wait that found no leader in the usual time.
 ///
@@ -20,7 +21,7 @@ pub async fn extra_wait(raft: &RaftNode, links: &Links) -> Option<Duration> {
     let others = status.voters.iter().filter(|(id, _)| **id != status.id);
     let responses = futures::future::join_all(others.map(|(_, voter)| responds(links, voter))).await;
     let responding = 1 + responses.into_iter().filter(|has_responded| *has_responded).count();
-    (responding > status.voters.len() / 2).then_some(delay)
+    (responding >= majority(status.voters.len())).then_some(delay)
 }
 
 async fn responds(links: &Links, voter: &Member) -> bool {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
 use swarm_model::{LineageRelation, ManagerPeer};
 use swarm_proto::v1;
+use swarm_state::losses::majority;
 use tokio::time::Instant;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
@@ -44,7 +45,7 @@ pub async fn prepare_to_continue_alone(peers: &Peers) -> Result<OtherManagers, S
         let (responses, quorum) = tokio::join!(ask_all(&peers.links, &managers), quorum(peers));
         let (own, has_quorum) = (own_survey(peers), quorum.leader.is_some());
         if let Some(obstacle) = find_obstacle(&own, &responses) {
-            let is_majority = responses.len() + 1 > peers.raft.status().voters.len() / 2;
+            let is_majority = responses.len() + 1 >= majority(peers.raft.status().voters.len());
             return Err(match (is_majority, has_quorum) {
                 (true, true) => HAS_QUORUM.to_owned(),
                 (true, false) => format!(
@@ -57,7 +58,7 @@ pub async fn prepare_to_continue_alone(peers: &Peers) -> Result<OtherManagers, S
             QuorumStatus::Held => return Err(HAS_QUORUM.to_owned()),
             QuorumStatus::Undecided => tokio::time::sleep(CHECK_PAUSE).await,
             QuorumStatus::Lost => {
-                peers.other_epochs.set_continuing_alone(true);
+                peers.other_epochs.note_continuing_alone();
                 return Ok(OtherManagers { own, managers });
             }
         }

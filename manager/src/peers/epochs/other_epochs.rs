@@ -221,8 +221,8 @@ impl OtherEpochs {
         self.inner.lock().saved.declined_epochs.clone()
     }
 
-    pub fn set_continuing_alone(&self, is_alone: bool) {
-        *self.continuing_alone.lock() = is_alone.then(Instant::now);
+    pub fn note_continuing_alone(&self) {
+        *self.continuing_alone.lock() = Some(Instant::now());
     }
 
     pub fn is_continuing_alone(&self) -> bool {
