@@ -10,12 +10,19 @@ use crate::process::systemd;
 use crate::state_dir::StateDir;
 use parking_lot::RwLock;
 use std::sync::Arc;
+use std::time::Duration;
 use swarm_manager::LocalAudit;
 use swarm_worker::WorkerHandle;
 use tokio::sync::{Mutex, MutexGuard};
+use tokio_util::task::TaskTracker;
 use tonic::Status;
 
+/// Time for the loops in `upkeep` to finish writing a file when the daemon stops.
+const UPKEEP_STOP_DEADLINE: Duration = Duration::from_secs(2);
+
 pub struct Daemon {
+    /// The loops in `upkeep`, which end with the membership.
+    pub upkeep_tasks: TaskTracker,
     pub config: Arc<Config>,
     pub state: StateDir,
     pub launcher: Launcher,
@@ -45,6 +52,7 @@ impl Daemon {
         let config = Arc::new(config);
         let fatal = FatalError::none_yet();
         Self {
+            upkeep_tasks: TaskTracker::new(),
             launcher: Launcher { config: config.clone(), state: state.clone(), fatal },
             state,
             audit: LocalAudit::start(config.state_dir.join("audit")),
@@ -153,6 +161,9 @@ impl Daemon {
             Phase::Joining(joining) => joining.stop(),
             Phase::Outside { .. } => {}
         }
+        // A task that blocks on the disk keeps running while the runtime shuts down, and would panic at its next timer.
+        self.upkeep_tasks.close();
+        let _ = tokio::time::timeout(UPKEEP_STOP_DEADLINE, self.upkeep_tasks.wait()).await;
         self.audit.flush().await;
     }
 }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 /// Marks this host as a member, and starts the tasks that keep it up to date.
 pub fn become_member(daemon: &Arc<Daemon>, running: Arc<RunningNode>) {
-    tokio::spawn(role::maintain(daemon.clone(), running.clone()));
-    tokio::spawn(certificate::maintain(daemon.clone(), running.clone()));
-    tokio::spawn(addresses::maintain(daemon.clone(), running.clone()));
-    tokio::spawn(lock::maintain(daemon.clone(), running.clone()));
+    daemon.upkeep_tasks.spawn(role::maintain(daemon.clone(), running.clone()));
+    daemon.upkeep_tasks.spawn(certificate::maintain(daemon.clone(), running.clone()));
+    daemon.upkeep_tasks.spawn(addresses::maintain(daemon.clone(), running.clone()));
+    daemon.upkeep_tasks.spawn(lock::maintain(daemon.clone(), running.clone()));
     daemon.set_phase(Phase::Member(running));
 }
