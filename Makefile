@@ -5,6 +5,8 @@ export CARGO_TERM_COLOR ?= auto
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3
+# For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
+PACKAGES += $(if $(shell command -v npm),,npm)
 FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
@@ -76,10 +78,11 @@ advisories: $(DENY) ## list known vulnerabilities of dependencies, except those 
 
 # The checks that need Debian packages.
 lint-scripts: packages
-	shellcheck --shell=bash --severity=warning scripts/*.sh deploy/*.sh .ci/run
+	shellcheck --shell=bash --severity=warning scripts/*.sh deploy/*.sh tests/vm/*.sh .ci/run
 	pyflakes3 scripts/*.py
 	mypy --strict --cache-dir=/dev/null scripts/*.py
 	python3 -B scripts/run_tests_test.py
+	scripts/lint-js.sh
 	scripts/unit.sh
 	scripts/monitoring.sh
 

@@ -19,7 +19,7 @@ formed() {
   check "machine 3 has built nothing of that network" is "$(on 3 'for n in $(ls -d /run/swarmd/netns/* | grep -v datapathtest); do nsenter --net=$n /bin/ip -o link show type vxlan 2>/dev/null; done' | grep -c .)" 1
   on 3 'mv /lib/hidden /lib/modules'
   check "with the modules, machine 3 accepts the next sandbox" sandbox 3 s3 secret
-  for id in 1 2 3; do check "machine $id has verified encryption with the others" within 30 encrypts $id $(tr -d "$id" <<<'1 2 3'); done
+  for id in 1 2 3; do check "machine $id has verified encryption with the others" within 30 encrypts_with_others $id; done
   check "network inspect shows verified encryption with each peer" is "$(on 1 'swarmctl network inspect secret' | grep -c 'encrypted and verified')" 2
 }
 
@@ -105,7 +105,7 @@ disturbed() { # Keys change while packets are lost, and while a machine is cut o
   check "two rotations while a machine is cut off" within 60 renewed_to $((before + 2))
   on 2 'tc qdisc del dev eth0 root'; on 1 'swarmctl update --key-rotation 12h >/dev/null'
   check "machine 2 is reached again" within 30 pings 1 s1 s2
-  for id in 1 2 3; do check "machine $id has verified the newest keys" within 60 encrypts $id $(tr -d "$id" <<<'1 2 3'); done
+  for id in 1 2 3; do check "machine $id has verified the newest keys" within 60 encrypts_with_others $id; done
 }
 lost_at_most() { wait $LOAD; cat "$WORK/load"; [ "$(sed -n 's/.* \([0-9]*\)\(\.[0-9]*\)\?% packet loss.*/\1/p' "$WORK/load")" -le "$1" ]; }
 
@@ -122,11 +122,13 @@ found() { is "$(on 1 'swarmctl doctor --format "{{.Code}} {{.What}}" 2>/dev/null
 killed() {
   load 300; sleep 2; on 2 'kill -9 $(pidof swarmd)'; sleep 2; daemon 2
   check "no ping was lost while the daemon was down" lost_none
-  for id in 1 2 3; do check "machine $id has verified the new keys" within 60 encrypts $id $(tr -d "$id" <<<'1 2 3'); done
+  for id in 1 2 3; do check "machine $id has verified the new keys" within 60 encrypts_with_others $id; done
   check "pings in the other direction work" pings 2 s2 s1
 }
 
 in_s3() { on 3 'for p in $(pidof sleep); do nsenter -t $p -n ip -o addr | grep -q "inet '"$S3"'" && exec nsenter -t $p -n '"$1"'; done; exit 9'; }
+
+has_no_peer() { local said; said=$(on 1 'swarmctl info') && ! grep "$1" <<<"$said"; }
 
 removed() { # A removed node's keys are useless.
   local before; before=$(renewed); S3=$(address 3 s3); S1=$(address 1 s1)
@@ -134,7 +136,7 @@ removed() { # A removed node's keys are useless.
   check "before the removal, packets of machine 3 are accepted" in_s3 "ping -c 1 -W 2 $S1"
   on 3 'kill -9 $(pidof swarmd)'; on 1 'swarmctl node rm --force vm3 >/dev/null'
   check "the removal renews the secrets at once" within 5 renewed_to $((before + 1))
-  check "the removed node is no longer a peer" not grep -q vm3 <<<"$(on 1 'swarmctl info')"
+  check "the removed node is no longer a peer" within 10 has_no_peer vm3
   local taken; taken=$(inside 1 s1 'nft list chain inet t in' | grep counter)
   capture; check "the removed node gets no answer" not in_s3 "ping -c 3 -i 0.3 -W 1 $S1"; captured
   check "the removed node still sends ESP packets" above "$(seen esp and src 10.99.0.3)" 0

@@ -12,7 +12,8 @@ set -eu
 VM_DIR=${VM_DIR:-$(cd "$(dirname "$0")/../.." && pwd)/target/vm}
 PACKAGES="qemu-system-x86:qemu-system-x86_64 busybox-static:busybox iproute2:ip nftables:nft iputils-ping:ping tcpdump:tcpdump dash:dash kmod:modprobe"
 MODULES="virtio_pci virtio_net virtio_rng veth vxlan bridge xfrm_user esp4 esp6 gcm seqiv echainiv ghash_generic ghash_clmulni_intel ctr
-  aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress cls_bpf nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet"
+  aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress cls_bpf nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet
+  nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_reject_ipv4 nf_conntrack_netlink"
 
 if [ -z "${VM_INSIDE:-}" ]; then VM_INSIDE=1 exec unshare --net --mount -- bash "$0" "$@"; fi
 mkdir -p "$VM_DIR"; WORK=$(mktemp -d "$VM_DIR/run.XXXXXX"); STARTED=""
@@ -123,7 +124,11 @@ within() { # within SECONDS COMMAND…: repeats the command until it succeeds
 }
 
 # Packets on the wire between `capture` and `captured` are recorded. `seen FILTER` counts them.
-capture() { tcpdump --immediate-mode -i wire -U -w "$WORK/wire.pcap" 2>"$WORK/tcpdump" & TD=$!; STARTED="$STARTED $TD"; within 10 grep -q listening "$WORK/tcpdump"; }
+capture() {
+  : >"$WORK/tcpdump" # The previous capture has left "listening" there.
+  tcpdump --immediate-mode -i wire -U -w "$WORK/wire.pcap" 2>"$WORK/tcpdump" & TD=$!; STARTED="$STARTED $TD"
+  within 10 grep -q listening "$WORK/tcpdump"
+}
 captured() { sleep 0.5; kill $TD; wait $TD 2>/dev/null || true; }
 seen() { tcpdump --count -n -r "$WORK/wire.pcap" "$@" 2>/dev/null | cut -d' ' -f1; }
 not() { ! "$@"; }
@@ -132,4 +137,4 @@ check() { # check WHAT COMMAND…: the command must succeed
   local what=$1; shift
   if "$@" >"$WORK/check" 2>&1; then echo "ok    $what"; else echo "FAIL  $what"; sed 's/^/      /' "$WORK/check"; FAILED=1; fi
 }
-FAILED=0
+export FAILED=0

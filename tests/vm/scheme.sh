@@ -78,7 +78,7 @@ check "a probe through an SA that the peer lacks is not answered" not on 1 "$(st
 check "a probe without a policy is blocked" not on 1 "ip xfrm policy delete src 10.99.0.1/32 dst 10.99.0.2/32 dir out mark $P mask 0xffffffff; ping -m $((P)) -c 2 -W 1 10.99.0.2"
 (LONGEST=60 on 1 'ip netns exec sb4097 ping -q -i 0.01 -c 800 -W 2 10.0.20.2' >"$WORK/load" || true) & LOAD=$!
 sleep 3
-for n in 1 2 3 4 5; do on 1 "$(policy update 1 2 $M 0x2001)"; on 2 "$(policy update 2 1 $M 0x2002)"; on 1 "$(policy update 1 2 $M 0x1001)"; on 2 "$(policy update 2 1 $M 0x1002)"; done
+for _ in 1 2 3 4 5; do on 1 "$(policy update 1 2 $M 0x2001)"; on 2 "$(policy update 2 1 $M 0x2002)"; on 1 "$(policy update 1 2 $M 0x1001)"; on 2 "$(policy update 2 1 $M 0x1002)"; done
 on 1 "$(policy update 1 2 $M 0x2001)"; wait $LOAD; cat "$WORK/load"
 check "11 switches lose no packet" grep -q ' 0% packet loss' "$WORK/load"
 # Forged packets
@@ -90,7 +90,7 @@ check "a stranger sent two packets" test "$(seen 'udp port 4789')" = 2
 check "both packets of the stranger were dropped" on 2 'nft list chain inet wire arriving | grep -q "saddr.*packets 2 "'
 # Unencrypted packets from a member's address: this host uses the address of machine 1 for a moment.
 on 1 'ip link set eth0 down'; ip addr add 10.99.0.1/24 dev wire; ip route replace 10.99.0.2 dev wire src 10.99.0.1; on 2 'ip neigh flush all' || true
-for n in 1 2 3; do eval "$FRAME"; done; sleep 0.5
+for _ in 1 2 3; do eval "$FRAME"; done; sleep 0.5
 ip route del 10.99.0.2; ip addr del 10.99.0.1/24 dev wire; on 1 'ip link set eth0 up; ip route add default via 10.99.0.254' || true; on 2 'ip neigh flush all' || true
 check "three unencrypted packets from a member's address arrived and were dropped" on 2 'nft list chain inet wire arriving | grep -q "missing counter packets 3 "'
 check "4097 still works" ping4097

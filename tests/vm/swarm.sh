@@ -3,7 +3,7 @@ BIN=${SWARM_BIN_DIR:-target/debug}
 MEM=${MEM:-768}
 
 # Loads the modules that networks need, and hides all others. So the kernel cannot encrypt until they are moved back.
-HIDE='modprobe -a vxlan veth bridge nf_tables nft_masq nft_chain_nat nft_ct nf_conntrack nft_meta_bridge; mv /lib/modules /lib/hidden'
+HIDE='modprobe -a vxlan veth bridge nf_tables nft_masq nft_chain_nat nft_ct nft_objref nf_conntrack nft_meta_bridge; mv /lib/modules /lib/hidden'
 
 daemon() { # daemon ID: starts swarmd. Its log is /run/swarmd.log in the machine
   on "$1" 'setsid swarmd </dev/null >>/run/swarmd.log 2>&1 &
@@ -38,6 +38,9 @@ vni() { on 1 "swarmctl network inspect --format '{{.VNI}}' $1" | tr -dc 0-9; }
 encrypts() { # encrypts ID PEER…: `info` shows verified encryption with these machines
   local id=$1 said peer; shift; said=$(on "$id" 'swarmctl info')
   for peer in "$@"; do grep -q "^Encryption: *vm$peer: encrypted and verified$" <<<"$said" || return 1; done
+}
+encrypts_with_others() { # encrypts_with_others ID: in a cluster of three
+  local peer; for peer in 1 2 3; do [ "$peer" = "$1" ] || encrypts "$1" "$peer" || return 1; done
 }
 
 clear_of() { printf 'udp port 4789 and udp[12:2]=%d and udp[14]=%d' $(($1 >> 8)) $(($1 & 255)); } # clear_of VNI: a tcpdump filter for the network's unencrypted packets

@@ -363,6 +363,9 @@ async fn keyboard(browser: &mut Browser) {
     browser.press("Enter").await;
     browser.until("document.querySelector('#details h2').textContent.startsWith('Endpoint')").await;
     browser.picture("endpoint").await;
+    // Every JavaScript object has a property of this name.
+    browser.value("location.hash = 'constructor'").await;
+    browser.until("document.querySelector('#details h2').textContent.endsWith('is gone')").await;
     browser.press("Escape").await;
     browser.until("document.querySelector('#details h2').textContent == 'Quorum'").await;
     browser.press("Escape").await;

@@ -6,8 +6,14 @@ import { count, h, perSecond, plain, show } from './dom.js';
 import { HostMap } from './map.js';
 import { serviceTable } from './services.js';
 
-const find = selector => document.querySelector(selector);
+/** Only for elements that index.html contains. @param {string} selector */
+const find = selector => /** @type {HTMLElement} */ (document.querySelector(selector));
+const searchBox = /** @type {HTMLInputElement} */ (find('#words'));
+const groupMenu = /** @type {HTMLSelectElement} */ (find('#group'));
+const namesMenu = /** @type {HTMLSelectElement} */ (find('#names'));
+const tabs = find('#tabs').querySelectorAll('button');
 const cluster = new Cluster();
+/** @type {View} */
 const view = { tab: null, search: '', group: '', names: null, toggled: new Set() };
 const map = new HostMap(find('#map'), title => {
   if (view.toggled.has(title)) view.toggled.delete(title);
@@ -33,6 +39,8 @@ function drawLink() {
   find('#source').textContent = plain(cluster.source || 'Swarm');
   show(find('#link'), h('span', { class: State }, words[State]));
   const trouble = {
+    live: '',
+    slow: '',
     stale: 'The cluster has no quorum, or this manager is lagging behind. Showing its last known state.',
     lost: `No connection to the cluster: ${Reason}. Retrying; showing the last known state.`,
     ended: '`swarmctl ui` is not responding. If it has exited, restart it and open the new URL.',
@@ -45,10 +53,12 @@ function drawLink() {
 function drawVitals() {
   const info = cluster.info.Cluster;
   if (!info) return;
+  /** @type {Map<string, number>} */
   const states = new Map();
   for (const { Status: { State } } of cluster.nodes.values()) states.set(State, (states.get(State) ?? 0) + 1);
   const hosts = [...states].map(([state, count]) => h('span', { class: state }, `${count} ${state}`));
   const isLost = info.ReachableManagers < Math.floor(info.Managers / 2) + 1;
+  /** @type {(name: string, value: Child, severity?: Severity | false, title?: string) => HTMLElement} */
   const vital = (name, value, severity, title) => h('div', { class: severity, title }, h('dt', {}, name), h('dd', {}, value));
   show(find('#vitals'),
     vital('Hosts', hosts),
@@ -72,8 +82,8 @@ function drawProblems() {
 // A cluster that is used only for its networks opens on the map.
 function drawTab() {
   view.tab ??= cluster.services.size ? 'services' : 'topology';
-  for (const button of find('#tabs').children) {
-    button.setAttribute('aria-pressed', button.value === view.tab);
+  for (const button of tabs) {
+    button.setAttribute('aria-pressed', String(button.value === view.tab));
     find(`#${button.value}`).hidden = button.value !== view.tab;
   }
   if (view.tab === 'services') show(find('#services table'), serviceTable(cluster, view.search));
@@ -84,8 +94,8 @@ function drawTab() {
 function drawGroups() {
   const keys = new Set([...cluster.nodes.values()].flatMap(node => Object.keys(node.Spec.Labels)));
   const options = [['', 'automatic'], ['role', 'role'], ...[...keys].sort(byName).map(key => [`label ${key}`, `label ${key}`])];
-  show(find('#group'), options.map(([value, name]) => h('option', { value }, name)));
-  find('#group').value = view.group;
+  show(groupMenu, options.map(([value, name]) => h('option', { value }, name)));
+  groupMenu.value = view.group;
 }
 
 function drawMap() {
@@ -99,14 +109,15 @@ function drawDetails() {
   show(find('#details'), details(cluster, chosen()));
 }
 
+/** @type {(events: ClusterEvent[], isAll?: boolean) => void} */
 function drawEvents(events, isAll) {
   const list = find('#events ol');
   if (isAll) list.replaceChildren();
   list.prepend(...events.map(eventLine).reverse());
-  while (list.children.length > cluster.events.length) list.lastElementChild.remove();
+  while (list.children.length > cluster.events.length) list.lastElementChild?.remove();
 }
 
-// A hidden page closes its stream, because browsers open only six connections to one server.
+/** A hidden page closes its stream, because browsers open only six connections to one server. @type {EventSource | null} */
 let stream = null;
 
 function connect() {
@@ -126,6 +137,7 @@ function connect() {
 // Several messages in a row are drawn once.
 let isDrawing = false;
 
+/** @type {(patch: Patch) => void} */
 function receive(patch) {
   const { Events = [], Whole, ...others } = patch;
   cluster.apply(patch);
@@ -136,40 +148,39 @@ function receive(patch) {
 }
 
 function listen() {
-  const words = find('#words');
-  words.addEventListener('input', () => { view.search = words.value; drawTab(); });
+  searchBox.addEventListener('input', () => { view.search = searchBox.value; drawTab(); });
   find('#search').addEventListener('submit', event => {
     event.preventDefault();
     if (view.tab === 'topology') map.focusFirst();
-    else find('#services a')?.focus();
+    else find('#services').querySelector('a')?.focus();
   });
-  for (const button of find('#tabs').children) button.addEventListener('click', () => { view.tab = button.value; drawTab(); });
-  find('#group').addEventListener('change', ({ target }) => { view.group = target.value; drawMap(); });
-  find('#names').addEventListener('change', ({ target }) => {
-    view.names = { names: true, counts: false }[target.value] ?? null;
+  for (const button of tabs) button.addEventListener('click', () => { view.tab = button.value; drawTab(); });
+  groupMenu.addEventListener('change', () => { view.group = groupMenu.value; drawMap(); });
+  namesMenu.addEventListener('change', () => {
+    view.names = { names: true, counts: false }[namesMenu.value] ?? null;
     drawMap();
   });
   addEventListener('hashchange', () => { drawTab(); drawDetails(); });
   new ResizeObserver(() => view.tab === 'topology' && drawMap()).observe(find('#map'));
   document.addEventListener('visibilitychange', connect);
   document.addEventListener('click', async ({ target }) => {
-    if (!target.dataset?.copy) return;
+    if (!(target instanceof HTMLElement) || !target.dataset.copy) return;
     await navigator.clipboard.writeText(target.dataset.copy);
     target.textContent = 'Copied';
   });
   document.addEventListener('keydown', onKey);
 }
 
+/** @type {(event: KeyboardEvent) => void} */
 function onKey(event) {
-  const words = find('#words');
-  if (event.key === '/' && !event.target.closest('input, select')) {
+  if (event.key === '/' && !(/** @type {Element} */ (event.target)).closest('input, select')) {
     event.preventDefault();
-    words.select();
+    searchBox.select();
   }
   if (event.key !== 'Escape') return;
   if (chosen()) location.hash = '';
-  else if (words.value) {
-    words.value = '';
+  else if (searchBox.value) {
+    searchBox.value = '';
     view.search = '';
     drawTab();
   }

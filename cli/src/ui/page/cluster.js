@@ -3,32 +3,38 @@
 const KEPT_EVENTS = 200;
 const order = new Intl.Collator('en', { numeric: true });
 
-// n2 comes before n10.
+/** n2 comes before n10. @type {(a: string, b: string) => number} */
 export const byName = (a, b) => order.compare(a, b);
 
+/** @type {(node: ClusterNode) => string} */
 export const hostname = node => node.Description.Hostname;
 
 export class Cluster {
-  constructor() {
-    this.clear();
-  }
+  source = '';
+  /** @type {Link} */
+  link = { State: 'live' };
+  /** @type {Partial<ClusterInfo>} */
+  info = {};
+  /** @type {Map<string, ClusterNode>} */
+  nodes = new Map();
+  /** @type {Map<string, string>} */
+  idsByHostname = new Map();
+  /** @type {Map<string, Network>} */
+  networks = new Map();
+  /** @type {Map<string, Endpoint>} */
+  endpoints = new Map();
+  /** @type {Map<string, Service>} */
+  services = new Map();
+  /** @type {ClusterEvent[]} */
+  events = [];
+  /** @type {Record<string, Rate>} */
+  traffic = {};
+  /** @type {Record<string, Usage | undefined>} */
+  usage = {};
 
-  clear() {
-    this.source = '';
-    this.link = { State: 'live' };
-    this.info = {};
-    this.nodes = new Map();
-    this.idsByHostname = new Map();
-    this.networks = new Map();
-    this.endpoints = new Map();
-    this.services = new Map();
-    this.events = [];
-    this.traffic = {};
-    this.usage = {};
-  }
-
+  /** @type {(patch: Patch) => void} */
   apply(patch) {
-    if (patch.Whole) this.clear();
+    if (patch.Whole) Object.assign(this, new Cluster());
     this.source = patch.Source ?? this.source;
     this.link = patch.Link ?? this.link;
     this.info = patch.Cluster ?? this.info;
@@ -42,27 +48,33 @@ export class Cluster {
     this.events = [...this.events, ...patch.Events ?? []].slice(-KEPT_EVENTS);
   }
 
-  // What `swarmctl doctor` would say. Managers of an older release do not have it.
+  /** What `swarmctl doctor` would say. Managers of an older release do not have it. @returns {Finding[]} */
   get findings() {
     return this.info.Cluster?.Findings ?? [];
   }
 
-  // The ids of the nodes that a finding is about.
+  /** The ids of the nodes that a finding is about. @type {(finding: Finding) => string[]} */
   concerned({ NodeID, OtherID, Also }) {
-    return [NodeID, OtherID, ...Also.map(name => this.idsByHostname.get(name))].filter(Boolean);
+    return [NodeID, OtherID, ...Also.map(name => this.idsByHostname.get(name) ?? '')].filter(Boolean);
   }
 
+  /** @type {(id: string) => string} */
   hostnameOf(id) {
     const node = this.nodes.get(id);
     return node ? hostname(node) : id;
   }
 
+  /** @type {(id: string) => string} */
   networkName(id) {
     return this.networks.get(id)?.Name ?? id;
   }
 
-  // Bytes per second in both directions, over the endpoints for which `wanted` returns true.
+  /**
+   * Bytes per second in both directions, over the endpoints for which `wanted` returns true.
+   * @type {(wanted: (endpoint: Endpoint, id: string) => boolean) => Rate}
+   */
   trafficWhere(wanted) {
+    /** @type {Rate} */
     const sum = [0, 0];
     for (const [id, rate] of Object.entries(this.traffic)) {
       const endpoint = this.endpoints.get(id);
@@ -71,13 +83,14 @@ export class Cluster {
     return sum;
   }
 
-  // Endpoints for which `wanted` returns true, by name.
+  /** Endpoints for which `wanted` returns true, by name. @type {(wanted: (endpoint: Endpoint) => boolean) => [string, Endpoint][]} */
   endpointsWhere(wanted) {
     const found = [...this.endpoints].filter(([, endpoint]) => wanted(endpoint));
     return found.sort(([, a], [, b]) => byName(a.Name, b.Name));
   }
 }
 
+/** @type {<T>(objects: Map<string, T>, changes?: Record<string, T | null>) => void} */
 function change(objects, changes = {}) {
   for (const [id, now] of Object.entries(changes)) {
     if (now) objects.set(id, now);
@@ -85,40 +98,53 @@ function change(objects, changes = {}) {
   }
 }
 
-// Normalizes case, surrounding whitespace and the encoding of accented letters.
+/** Normalizes case, surrounding whitespace and the encoding of accented letters. @type {(text: string) => string} */
 export const folded = text => String(text).trim().normalize('NFKC').toLowerCase();
 
+/** @type {WeakMap<object, string>} */
 const texts = new WeakMap();
 
-// What a search looks at: names, ids, addresses, labels and states of a node, a network or an endpoint, in lower case.
+/**
+ * What a search looks at: names, ids, addresses, labels and states of a node, a network or an endpoint, in lower case.
+ * @type {(object: ClusterNode | Network | Endpoint) => string}
+ */
 export function searchText(object) {
-  if (!texts.has(object)) texts.set(object, folded(words(object).join('\n')));
-  return texts.get(object);
+  const text = texts.get(object) ?? folded(words(object).join('\n'));
+  texts.set(object, text);
+  return text;
 }
 
+/** @type {(object: ClusterNode | Network | Endpoint) => (string | false)[]} */
 function words(object) {
-  const labels = Object.entries(object.Spec?.Labels ?? object.Labels ?? {}).map(([key, value]) => `${key}=${value}`);
-  if (object.Description) {
+  /** @param {Record<string, string>} all */
+  const labels = all => Object.entries(all).map(([key, value]) => `${key}=${value}`);
+  if ('Description' in object) {
     const { Spec, Status, ID, Description: { Hostname, Version } } = object;
-    return [Hostname, ID, Version, Spec.Role, Spec.Availability, Status.State, Status.Addr, Status.DataPathAddr, ...labels];
+    return [Hostname, ID, Version, Spec.Role, Spec.Availability, Status.State, Status.Addr, Status.DataPathAddr, ...labels(Spec.Labels)];
   }
-  if (object.IPAM) {
+  if ('IPAM' in object) {
     const subnets = object.IPAM.Config.map(config => config.Subnet);
-    return [object.Name, object.Id, object.Driver, object.Encrypted && 'encrypted', `vni ${object.VNI}`, ...subnets, ...labels];
+    const { Name, Id, Driver, Encrypted, VNI, Labels } = object;
+    return [Name, Id, Driver, Encrypted && 'encrypted', `vni ${VNI}`, ...subnets, ...labels(Labels)];
   }
   const { Name, SandboxID, MacAddress, Aliases, Addresses, Ports, VirtualAddresses } = object;
   return [Name, SandboxID, MacAddress, ...Aliases, ...Addresses, ...Ports, ...Object.values(VirtualAddresses)];
 }
 
-// Whether too few containers of a service run: `broken` if none does, otherwise `risk`.
+/** Whether too few containers of a service run: `broken` if none does, otherwise `risk`. @type {(service: Service) => Severity | null} */
 export function shortage({ Mode, Running, Wanted }) {
   if (Mode.endsWith('job') || Running >= Wanted) return null;
   return Running ? 'risk' : 'broken';
 }
 
-// The worst severity of each node, by ID: `broken` or `risk`. Healthy nodes are omitted.
+/**
+ * The worst severity of each node, by ID: `broken` or `risk`. Healthy nodes are omitted.
+ * @type {(cluster: Cluster) => Map<string, Severity>}
+ */
 export function severities(cluster) {
+  /** @type {Map<string, Severity>} */
   const unhealthy = new Map();
+  /** @type {(id: string, severity: Severity) => void} */
   const note = (id, severity) => {
     if (id && unhealthy.get(id) !== 'broken') unhealthy.set(id, severity);
   };
@@ -132,8 +158,8 @@ export function severities(cluster) {
   return unhealthy;
 }
 
-// Pairs of nodes between which something is wrong, as [id, id, severity].
+/** Pairs of nodes between which something is wrong. @type {(cluster: Cluster) => BrokenPath[]} */
 export const brokenPaths = cluster => cluster.findings.filter(({ OtherID }) => OtherID).flatMap(finding => {
   const [node, ...others] = cluster.concerned(finding);
-  return others.map(other => [node, other, finding.Severity]);
+  return others.map(other => /** @type {BrokenPath} */ ([node, other, finding.Severity]));
 });

@@ -8,18 +8,20 @@ const MAX_LISTED = 100;
 // Hosts that are named beside a problem.
 const MAX_HOSTS = 4;
 
+/** @type {(time: string) => Child} */
 const when = time => time && h('time', { datetime: time, title: time }, local(time));
 
-// In the browser's own time; with the date only if it is not today.
+/** In the browser's own time; with the date only if it is not today. @type {(time: string) => string} */
 function local(time) {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();
   return isToday ? date.toLocaleTimeString() : date.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
 }
 
+/** @type {(time: string) => HTMLElement} */
 const day = time => h('time', { datetime: time, title: time }, new Date(time).toLocaleDateString(undefined, { dateStyle: 'medium' }));
 
-// Names and values. Empty values are left out.
+/** Names and values. Empty values are left out. @type {(pairs: [string, Child][]) => HTMLElement | false} */
 function facts(pairs) {
   const there = pairs.filter(([, value]) => Array.isArray(value) ? value.length : value);
   return there.length > 0 && h('dl', {}, there.map(([name, value]) => {
@@ -27,12 +29,16 @@ function facts(pairs) {
   }));
 }
 
+/** @type {(all: Record<string, string>) => string[]} */
 const labels = all => Object.entries(all ?? {}).map(([key, value]) => value ? `${key}=${value}` : key);
 
+/** @type {(line: string) => HTMLElement} */
 const command = line => h('p', { class: 'command' }, h('code', {}, line), copier(line));
 
+/** @type {(line: string) => HTMLElement} */
 const copier = line => h('button', { type: 'button', 'data-copy': line, title: 'Copy this command' }, 'Copy');
 
+/** @type {(title: string, links: Child[]) => Elements} */
 function list(title, links) {
   if (!links.length) return null;
   const rest = links.length - MAX_LISTED;
@@ -43,27 +49,38 @@ function list(title, links) {
   ];
 }
 
+/** @type {(kind: string, name: string) => HTMLElement} */
 const heading = (kind, name) => h('header', {}, h('h2', {}, h('small', {}, kind), ' ', name),
   h('a', { href: '#', class: 'close', 'aria-label': 'Close the details' }, '×'));
 
-// `place`: host/ID, network/ID, endpoint/ID, service/ID or host/ID/network/ID.
+/** `place`: host/ID, network/ID, endpoint/ID, service/ID or host/ID/network/ID. @type {(cluster: Cluster, place: string) => Elements} */
 export function details(cluster, place) {
   const [kind, id, , network] = place.split('/');
-  const objects = { host: cluster.nodes, network: cluster.networks, endpoint: cluster.endpoints, service: cluster.services };
-  const object = objects[kind]?.get(id);
-  if (!object) return place ? [heading(kind, 'is gone'), h('p', {}, 'It is no longer in the cluster.')] : overview(cluster);
-  if (network) return cellDetails(cluster, id, network);
-  return { host: hostDetails, network: networkDetails, endpoint: endpointDetails, service: serviceDetails }[kind](cluster, id, object);
+  /** @type {<T>(objects: Map<string, T>, render: (cluster: Cluster, id: string, object: T) => Elements) => Elements} */
+  const panel = (objects, render) => {
+    const object = objects.get(id);
+    if (!object) return null;
+    return network ? cellDetails(cluster, id, network) : render(cluster, id, object);
+  };
+  const found = kind === 'host' && panel(cluster.nodes, hostDetails)
+    || kind === 'network' && panel(cluster.networks, networkDetails)
+    || kind === 'endpoint' && panel(cluster.endpoints, endpointDetails)
+    || kind === 'service' && panel(cluster.services, serviceDetails);
+  if (found) return found;
+  return place ? [heading(kind, 'is gone'), h('p', {}, 'It is no longer in the cluster.')] : overview(cluster);
 }
 
-// Empty if there is no traffic.
+/** Empty if there is no traffic. @type {(rate: Rate) => string | false} */
 const traffic = ([received, sent]) => received + sent > 0 && `${perSecond(received)} in, ${perSecond(sent)} out`;
 
+/** @type {(usage?: Usage) => [string, Child][]} */
 const usageFacts = usage => [['CPU of tasks', cpu(usage)], ['Memory of tasks', memory(usage)], ['Not measured', usage?.Error]];
 
+/** @type {(entry: [string, Endpoint], where?: string) => HTMLElement} */
 const endpointLink = ([id, { Name, Addresses }], where) => h('a', { href: `#endpoint/${id}` }, h('b', {}, Name),
   h('small', {}, [Addresses[0]?.split('/')[0], where].filter(Boolean).join(' · ')));
 
+/** @type {(cluster: Cluster, id: string, node: ClusterNode) => Elements} */
 function hostDetails(cluster, id, node) {
   const { Spec, Status, Description, Liveness, ManagerStatus } = node;
   const manager = ManagerStatus && [ManagerStatus.Leader ? 'leader' : ManagerStatus.Reachability, ManagerStatus.Trouble];
@@ -96,15 +113,16 @@ function hostDetails(cluster, id, node) {
   ];
 }
 
+/** @type {(cluster: Cluster, id: string, network: Network) => Elements} */
 function networkDetails(cluster, id, network) {
   const endpoints = cluster.endpointsWhere(endpoint => endpoint.NetworkID === id);
   const hosts = [...new Set(endpoints.map(([, endpoint]) => endpoint.NodeID))];
   const virtual = new Map(endpoints.flatMap(([, endpoint]) => Object.entries(endpoint.VirtualAddresses)));
-  const kinds = { Encrypted: 'encrypted', Internal: 'internal', Attachable: 'attachable', EnableIPv6: 'IPv6' };
+  const kinds = { encrypted: network.Encrypted, internal: network.Internal, attachable: network.Attachable, IPv6: network.EnableIPv6 };
   return [
     heading('Network', network.Name),
     facts([
-      ['Kind', [network.Driver, ...Object.keys(kinds).filter(key => network[key]).map(key => kinds[key])].join(', ')],
+      ['Kind', [network.Driver, ...Object.entries(kinds).filter(([, isSet]) => isSet).map(([kind]) => kind)].join(', ')],
       ['Subnets', network.IPAM.Config.map(({ Subnet, Gateway }) => `${Subnet}, gateway ${Gateway}`)],
       ['Traffic', traffic(cluster.trafficWhere(({ NetworkID }) => NetworkID === id))],
       ['VNI', network.VNI],
@@ -121,6 +139,7 @@ function networkDetails(cluster, id, network) {
   ];
 }
 
+/** @type {(cluster: Cluster, id: string, endpoint: Endpoint) => Elements} */
 function endpointDetails(cluster, id, endpoint) {
   return [
     heading('Endpoint', endpoint.Name),
@@ -140,8 +159,10 @@ function endpointDetails(cluster, id, endpoint) {
   ];
 }
 
+/** @type {(cluster: Cluster, id: string, service: Service) => Elements} */
 function serviceDetails(cluster, id, service) {
   const { Name, Mode, Running, Wanted, Completed, Image, Update, Ports, Labels, Tasks } = service;
+  /** @type {(task: Task) => Child} */
   const task = ({ ID, Name: name, Node, State, Message, Output }) => {
     const usage = cluster.usage[ID];
     const why = State === 'running' ? usage?.Error : [Message, Output].filter(Boolean).join(': ');
@@ -171,6 +192,7 @@ function serviceDetails(cluster, id, service) {
   ];
 }
 
+/** @type {(cluster: Cluster, host: string, network: string) => Elements} */
 function cellDetails(cluster, host, network) {
   const endpoints = cluster.endpointsWhere(endpoint => endpoint.NodeID === host && endpoint.NetworkID === network);
   return [
@@ -183,13 +205,15 @@ function cellDetails(cluster, host, network) {
   ];
 }
 
+/** @type {(id: string, node: ClusterNode) => HTMLElement} */
 function managerLink(id, node) {
-  const { Leader, Reachability, Member, Trouble } = node.ManagerStatus;
+  const { Leader, Reachability, Member, Trouble } = /** @type {ManagerStatus} */ (node.ManagerStatus);
   const notes = [Leader ? 'leader' : Reachability || 'unknown', Member !== 'voter' && Member, Trouble].filter(Boolean);
   return h('a', { href: `#host/${id}` }, h('b', {}, hostname(node)),
     h('small', { class: Reachability === 'unreachable' ? 'broken' : null }, notes.join(', ')));
 }
 
+/** @type {(cluster: Cluster) => Elements} */
 function overview(cluster) {
   const { Cluster: info, RootExpiresAt } = cluster.info;
   if (!info) return [];
@@ -214,6 +238,7 @@ function overview(cluster) {
   ];
 }
 
+/** @type {(info: ClusterView) => string} */
 export function quorum({ Managers, ReachableManagers, Survives }) {
   if (ReachableManagers < Math.floor(Managers / 2) + 1) {
     return `Lost: ${ReachableManagers} of ${Managers} managers are reachable. No changes are possible until a majority is back.`;
@@ -222,6 +247,7 @@ export function quorum({ Managers, ReachableManagers, Survives }) {
   return `${ReachableManagers} of ${Managers} managers are reachable; the cluster survives the loss of ${Survives ? more : 'none'}.`;
 }
 
+/** @type {(cluster: Cluster, finding: Finding) => HTMLElement} */
 export function problem(cluster, finding) {
   const { Severity, What, Breaks, Cure, Since } = finding;
   const hosts = cluster.concerned(finding).slice(0, MAX_HOSTS)
@@ -233,13 +259,14 @@ export function problem(cluster, finding) {
     Cure && fix(Cure));
 }
 
-// A command, or sentences with commands in backticks.
+/** A command, or sentences with commands in backticks. @type {(text: string) => Elements} */
 function fix(text) {
   if (!text.includes('`') && !text.endsWith('.')) return [h('p', {}, 'Fix:'), command(text)];
   const parts = text.split('`').map((part, index) => index % 2 ? [h('code', {}, part), ' ', copier(part)] : part);
   return h('p', {}, 'Fix: ', parts);
 }
 
+/** @type {Record<string, ((attributes: Record<string, string>) => string) | undefined>} */
 const SENTENCES = {
   'endpoint create': ({ network, node }) => `joined ${network} on ${node}`,
   'endpoint remove': ({ network, node }) => `left ${network} on ${node}`,
@@ -257,7 +284,7 @@ const SENTENCES = {
   'cluster no-leader': () => 'The cluster has no leader; no changes are possible',
 };
 
-// Shows unknown events, too, with everything they say.
+/** Shows unknown events, too, with everything they say. @type {(event: ClusterEvent) => HTMLElement} */
 export function eventLine({ Time, Type, Action, ID, Name, Attributes }) {
   const sentence = SENTENCES[`${Type} ${Action}`]?.(Attributes) ?? `${Type} ${Action}: ${changes(Attributes).join(', ')}`;
   const isBad = Attributes['state.new'] === 'down' || ['trouble', 'no-leader', 'fail', 'oom'].includes(Action);
@@ -266,7 +293,7 @@ export function eventLine({ Time, Type, Action, ID, Name, Attributes }) {
   return h('li', { class: isBad && 'broken' }, when(Time), h('span', {}, name, ' ', sentence));
 }
 
-// `state.old` and `state.new` become `state ready → down`.
+/** `state.old` and `state.new` become `state ready → down`. @type {(attributes: Record<string, string>) => string[]} */
 function changes(attributes) {
   return Object.entries(attributes).filter(([key]) => !key.endsWith('.old')).map(([key, value]) => {
     const name = key.replace(/\.new$/, '');

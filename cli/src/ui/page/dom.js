@@ -1,17 +1,19 @@
 // Builds elements. Texts are always inserted as text, never as HTML.
 
 // Characters that change how the text around them is shown. `swarmctl` escapes the same ones on a terminal.
+// eslint-disable-next-line no-control-regex -- matching them is the purpose
 const CONTROL = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 const BINARY_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
-export const plain = text => String(text).replace(CONTROL, c => `\\u{${c.codePointAt(0).toString(16)}}`);
+/** @type {(text: unknown) => string} */
+export const plain = text => String(text).replace(CONTROL, c => `\\u{${c.charCodeAt(0).toString(16)}}`);
 
-// `1 host`, `2 hosts`
+/** `1 host`, `2 hosts` @type {(number: number, noun: string) => string} */
 export const count = (number, noun) => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
-// `1.2 MB/s`
+/** `1.2 MB/s` @type {(bytes: number) => string} */
 export function perSecond(bytes) {
   let value = bytes;
   let unit = 0;
@@ -23,14 +25,17 @@ export function perSecond(bytes) {
   return `${hasDecimal ? value.toFixed(1) : Math.round(value)} ${UNITS[unit]}/s`;
 }
 
-// `1.5 GiB`
+/** `1.5 GiB` @type {(bytes: number) => string} */
 export function binarySize(bytes) {
   const unit = Math.max(0, BINARY_UNITS.findLastIndex((_, index) => bytes >= 1024 ** index));
   const value = bytes / 1024 ** unit;
   return `${Number(value.toFixed(value < 100 ? 1 : 0))} ${BINARY_UNITS[unit]}`;
 }
 
-// An element with attributes and children. `null`, `undefined`, `false` and '' are left out.
+/**
+ * An element with attributes and children. `null`, `undefined`, `false` and '' are left out.
+ * @type {(tag: string, attributes?: Attributes, ...children: Child[]) => HTMLElement}
+ */
 export function h(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
@@ -40,36 +45,49 @@ export function h(tag, attributes = {}, ...children) {
   return element;
 }
 
-const texts = children => children.flat(Infinity)
+/** The checker cannot follow `flat(Infinity)` through a recursive type. @type {(children: Child[]) => Exclude<Child, Child[]>[]} */
+const flatten = children => children.flatMap(child => Array.isArray(child) ? flatten(child) : child);
+
+/** @type {(children: Child[]) => (Node | string)[]} */
+const texts = children => flatten(children)
   .filter(child => child !== null && child !== undefined && child !== false && child !== '')
   .map(child => child instanceof Node ? child : plain(child));
 
+/** @type {(element: HTMLElement, box: { left?: number, top?: number, width?: number, height?: number }) => HTMLElement} */
 export function place(element, { left, top, width, height }) {
   const px = { left, top, width, height };
-  for (const [name, value] of Object.entries(px)) if (value !== undefined) element.style[name] = `${value}px`;
+  for (const [name, value] of Object.entries(px)) if (value !== undefined) element.style.setProperty(name, `${value}px`);
   return element;
 }
 
-// Puts these children into the parent. Those that look the same stay, with their focus and selected text.
+/**
+ * Puts these children into the parent. Those that look the same stay, with their focus and selected text.
+ * @type {(parent: Element, ...children: Elements[]) => void}
+ */
 export function show(parent, ...children) {
-  const wanted = children.flat(Infinity).filter(Boolean);
+  const wanted = flatten(children).filter(child => child instanceof Element);
   wanted.forEach((child, index) => {
     const there = parent.children[index];
     if (!there) parent.append(child);
     else if (!there.isEqualNode(child)) replace(there, child);
   });
-  while (parent.children.length > wanted.length) parent.lastElementChild.remove();
+  while (parent.children.length > wanted.length) parent.lastElementChild?.remove();
 }
 
-// Replaces an element. The focus goes to the element with the same `data-key`, or the same link.
+/**
+ * Replaces an element. The focus goes to the element with the same `data-key`, or the same link.
+ * @type {(old: Element, now: Element) => void}
+ */
 export function replace(old, now) {
-  const focused = old.contains(document.activeElement) ? document.activeElement : null;
+  const focused = old.contains(document.activeElement) ? /** @type {HTMLElement} */ (document.activeElement) : null;
   const { key } = focused?.dataset ?? {};
   const href = focused?.getAttribute('href');
   old.replaceWith(now);
   if (!focused) return;
-  const all = [now, ...now.querySelectorAll('[data-key], a[href]')];
+  const all = /** @type {HTMLElement[]} */ ([now, ...now.querySelectorAll('[data-key], a[href]')]);
+  /** @param {HTMLElement} element */
   const hasKey = element => element.dataset.key === key;
+  /** @param {HTMLElement} element */
   const hasLink = element => href && element.getAttribute('href') === href;
   all.find(key ? hasKey : hasLink)?.focus({ preventScroll: true });
 }

@@ -9,13 +9,25 @@ const MARGIN = 300;
 // Where the first endpoint of a cell is, below the row's top.
 const FIRST_ITEM = 23;
 const MAX_PATHS = 200;
+/** @type {Record<string, string | undefined>} */
 const STATES = { ready: 'Ready', pending: 'Pending', unknown: 'Unknown', down: 'Down', disconnected: 'Disconnected' };
 
+/** @typedef {{ row: string, column: string, item: number }} Position */
+/** @typedef {HTMLElement & { stop: Position }} Stop A link or button that arrow keys reach. */
+/** @typedef {Row & { index: number }} IndexedRow */
+
 export class HostMap {
-  // `box` scrolls. Everything is placed on a canvas inside of it.
+  /** `box` scrolls. Everything is placed on a canvas inside of it. @param {HTMLElement} box @param {(title: string) => void} toggle */
   constructor(box, toggle) {
     this.box = box;
+    /** @type {Map<string, HTMLElement>} */
     this.rows = new Map();
+    /** Set by `update`, which must be called before any other method. @type {ReturnType<typeof layout>} */
+    this.plan;
+    /** @type {Map<string, IndexedRow>} */
+    this.byKey = new Map();
+    /** Bytes per second, by node or network ID. @type {Map<string | undefined, number>} */
+    this.traffic = new Map();
     this.at = { row: '', column: 'host', item: 0 };
     this.heads = h('div', { class: 'heads', role: 'row', 'aria-rowindex': 1 });
     this.lines = h('div', { class: 'lines', role: 'presentation' });
@@ -28,19 +40,21 @@ export class HostMap {
       waiting = true;
     }, { passive: true });
     box.addEventListener('keydown', event => this.onKey(event));
-    box.addEventListener('focusin', ({ target }) => {
-      if (!target.stop) return;
+    box.addEventListener('focusin', event => {
+      const target = /** @type {HTMLElement | Stop} */ (event.target);
+      if (!('stop' in target)) return;
       this.at = target.stop;
       // Drawing here would replace the link between the two halves of a click.
-      for (const link of box.querySelectorAll('a[tabindex="0"], button[tabindex="0"]')) link.tabIndex = -1;
+      for (const link of box.querySelectorAll('a[tabindex="0"], button[tabindex="0"]')) link.setAttribute('tabindex', '-1');
       target.tabIndex = 0;
     });
     box.addEventListener('click', ({ target }) => {
-      const button = target.closest('button');
+      const button = /** @type {Stop | null} */ (/** @type {Element} */ (target).closest('button'));
       if (button) toggle(button.stop.row);
     });
   }
 
+  /** @type {(cluster: Cluster, view: View, selected: string) => void} */
   update(cluster, view, selected) {
     this.plan = layout(cluster, { ...view, width: this.box.clientWidth });
     const { rows, columns, size, names, height, width, hostWidth } = this.plan;
@@ -49,8 +63,8 @@ export class HostMap {
     if (!this.byKey.has(this.at.row) && this.at.row !== 'heads') {
       this.at = { row: rows[0]?.key ?? '', column: 'host', item: 0 };
     }
-    this.box.setAttribute('aria-rowcount', rows.length + 1);
-    this.box.setAttribute('aria-colcount', columns.length + 1);
+    this.box.setAttribute('aria-rowcount', String(rows.length + 1));
+    this.box.setAttribute('aria-colcount', String(columns.length + 1));
     this.box.classList.toggle('names', names);
     this.box.style.setProperty('--host-width', `${hostWidth}px`);
     place(this.canvas, { width, height });
@@ -64,7 +78,7 @@ export class HostMap {
     this.draw(true);
   }
 
-  // `isChanged`: rows that are there already may show something else now.
+  /** `isChanged`: rows that are there already may show something else now. @type {(isChanged?: boolean) => void} */
   draw(isChanged = false) {
     const { rows, columns, size } = this.plan;
     const { scrollTop, clientHeight, scrollLeft, clientWidth } = this.box;
@@ -88,6 +102,7 @@ export class HostMap {
     if (!isSame) this.drawHeads(visibleColumns);
   }
 
+  /** @type {(keys: string[], columns: Column[], isSame: boolean) => void} */
   drawRows(keys, columns, isSame) {
     const wanted = new Set(keys);
     for (const [key, element] of this.rows) {
@@ -99,7 +114,7 @@ export class HostMap {
     let next = null;
     for (const key of keys.toReversed()) {
       const old = this.rows.get(key);
-      const fresh = old && isSame ? old : this.row(this.byKey.get(key), columns);
+      const fresh = old && isSame ? old : this.row(/** @type {IndexedRow} */ (this.byKey.get(key)), columns);
       if (!old) this.canvas.insertBefore(fresh, next);
       else if (!old.isEqualNode(fresh)) replace(old, fresh);
       next = old?.isConnected ? old : fresh;
@@ -107,6 +122,7 @@ export class HostMap {
     }
   }
 
+  /** @type {(columns: Column[]) => void} */
   drawHeads(columns) {
     const { size, names } = this.plan;
     const corner = h('div', { class: 'corner', role: 'columnheader' }, 'Host');
@@ -117,7 +133,9 @@ export class HostMap {
         h('b', {}, network.Name), names && h('small', {}, notes.filter(Boolean).join(', ')));
       return place(h('div', { class: 'network', role: 'columnheader', 'aria-colindex': index + 2 }, link), { left, width });
     });
-    const lines = columns.filter(column => column.first).map(({ key, first, last, left, width }) => {
+    const lines = columns.flatMap(({ key, first, last, left, width }) => {
+      if (!first || !last) return [];
+      /** @param {Row} row */
       const below = row => names ? FIRST_ITEM : row.height / 2;
       const top = size.head + first.top + below(first);
       const end = size.head + last.top + below(last) + (this.items(last, key) - 1) * size.line;
@@ -128,6 +146,7 @@ export class HostMap {
     this.lines.replaceChildren(...lines);
   }
 
+  /** @type {(row: IndexedRow, columns: Column[]) => HTMLElement} */
   row(row, columns) {
     const { size } = this.plan;
     const cells = columns.filter(({ key }) => row.cells.has(key)).map(({ key, network, index, left, width }) => {
@@ -140,14 +159,15 @@ export class HostMap {
     return place(h('div', attributes, head, cells), { top: size.head + row.top, height: row.height });
   }
 
+  /** @type {(row: GroupContent) => HTMLElement} */
   groupHead({ key, title, open, hosts }) {
     const at = { row: key, column: 'host', item: 0 };
     const button = h('button', { ...this.focusable(at), type: 'button', 'aria-expanded': String(open) },
       h('b', {}, title), h('small', {}, hosts));
-    button.stop = at;
-    return h('div', { class: 'head', role: 'rowheader' }, button);
+    return h('div', { class: 'head', role: 'rowheader' }, Object.assign(button, { stop: at }));
   }
 
+  /** @type {(row: HostContent) => HTMLElement} */
   hostHead({ key, node }) {
     const { Status, Spec, ManagerStatus } = node;
     const unhealthy = this.plan.unhealthy.get(key);
@@ -164,14 +184,17 @@ export class HostMap {
     return h('div', { class: 'head', role: 'rowheader' }, link);
   }
 
-  // What a host or a network receives and sends.
+  /** What a host or a network receives and sends. @type {(key: string) => string | false} */
   rate(key) {
-    return this.traffic.has(key) && perSecond(this.traffic.get(key));
+    const bytes = this.traffic.get(key);
+    return bytes !== undefined && perSecond(bytes);
   }
 
+  /** @type {(row: HostContent, column: string, network: Network) => Child} */
   cell(row, column, network) {
-    const cell = row.cells.get(column);
+    const cell = row.cells.get(column) ?? [];
     const whole = `#host/${row.key}/network/${column}`;
+    /** @param {number} item */
     const at = item => ({ row: row.key, column, item });
     if (!this.plan.names) {
       const label = `${count(cell.length, 'endpoint')} of ${network.Name} on ${hostname(row.node)}`;
@@ -187,23 +210,27 @@ export class HostMap {
     return links;
   }
 
-  // A link that arrow keys reach. Only the current one is reached by Tab.
+  /**
+   * A link that arrow keys reach. Only the current one is reached by Tab.
+   * @type {(at: Position, href: string, attributes: Attributes, ...children: Child[]) => Stop}
+   */
   stop(at, href, attributes, ...children) {
     const current = href === this.selected ? 'true' : null;
     const link = h('a', { ...this.focusable(at), href, 'aria-current': current, ...attributes }, ...children);
-    link.stop = at;
-    return link;
+    return Object.assign(link, { stop: at });
   }
 
+  /** @type {(at: Position) => Attributes} */
   focusable(at) {
     return { 'data-key': keyOf(at), tabindex: keyOf(at) === keyOf(this.at) ? 0 : -1 };
   }
 
-  // Lines between hosts that do not reach each other.
+  /** Lines between hosts that do not reach each other. @type {(paths: BrokenPath[]) => void} */
   drawPaths(paths) {
     const svg = document.createElementNS('http://www.w3.org/2000/svg', 'svg');
-    svg.setAttribute('width', 20);
-    svg.setAttribute('height', this.plan.height);
+    svg.setAttribute('width', '20');
+    svg.setAttribute('height', String(this.plan.height));
+    /** @param {string} id */
     const middle = id => {
       const row = this.byKey.get(id);
       return row && this.plan.size.head + row.top + (this.plan.names ? FIRST_ITEM : row.height / 2);
@@ -219,16 +246,17 @@ export class HostMap {
     this.paths.replaceChildren(svg);
   }
 
-  // The number of links in a cell. `row` is undefined for column headers.
+  /** The number of links in a cell. `row` is undefined for column headers. @type {(row: Row | undefined, column: string) => number} */
   items(row, column) {
     if (column === 'host') return row ? 1 : 0;
     if (!row) return 1;
     if (!row.cells.has(column) || row.kind === 'group') return 0;
     if (!this.plan.names) return 1;
-    const { named, more } = namedIn(row.cells.get(column));
+    const { named, more } = namedIn(row.cells.get(column) ?? []);
     return named.length + (more ? 1 : 0);
   }
 
+  /** @type {(event: KeyboardEvent) => void} */
   onKey(event) {
     const next = !event.ctrlKey && !event.altKey && !event.metaKey && this.next(event.key);
     if (!next) return;
@@ -236,11 +264,14 @@ export class HostMap {
     this.focus(next);
   }
 
+  /** @type {(key: string) => Position | null} */
   next(key) {
     const { rows, columns } = this.plan;
     const { column, item } = this.at;
     const index = this.byKey.get(this.at.row)?.index ?? -1;
+    /** @param {number} at */
     const rowKey = at => rows[at]?.key ?? 'heads';
+    /** @param {number} start @param {number} step */
     const inColumn = (start, step) => {
       for (let at = start; at >= -1 && at < rows.length; at += step) {
         const items = this.items(rows[at], column);
@@ -248,6 +279,7 @@ export class HostMap {
       }
       return null;
     };
+    /** @param {number} step */
     const inRow = step => {
       const order = ['host', ...columns.map(one => one.key)];
       for (let at = order.indexOf(column) + step; at >= 0 && at < order.length; at += step) {
@@ -269,6 +301,7 @@ export class HostMap {
     }
   }
 
+  /** @type {(at: Position) => void} */
   focus(at) {
     const { size, columns, hostWidth } = this.plan;
     this.at = at;
@@ -285,7 +318,7 @@ export class HostMap {
       this.box.scrollLeft = Math.min(Math.max(this.box.scrollLeft, furthest), left);
     }
     this.draw();
-    const links = [...this.box.querySelectorAll('[data-key]')];
+    const links = /** @type {Stop[]} */ ([...this.box.querySelectorAll('[data-key]')]);
     links.find(({ stop }) => keyOf(stop) === keyOf(at))?.focus({ preventScroll: true });
   }
 
@@ -295,9 +328,10 @@ export class HostMap {
   }
 }
 
+/** @type {(at: Position) => string} */
 const keyOf = ({ row, column, item }) => `${row} ${column} ${item}`;
 
-// The first row that ends below `top`.
+/** The first row that ends below `top`. @type {(rows: Row[], top: number) => number} */
 function firstBelow(rows, top) {
   let [low, high] = [0, rows.length];
   while (low < high) {

@@ -9,20 +9,29 @@ const MAX_HOSTS = 3;
 // In percent of a limit.
 const NEAR_LIMIT = 90;
 
+/** @type {(service: Service) => string} */
 const stackOf = service => service.Labels[STACK_LABEL] ?? '';
+/** @type {(service: Service) => string[]} */
 const hostsOf = service => [...new Set(service.Tasks.map(task => task.Node))].sort(byName);
-const rank = service => ({ broken: 0, risk: 1 }[shortage(service)] ?? 2);
+/** @type {(service: Service) => number} */
+const rank = service => ({ broken: 0, risk: 1, none: 2 }[shortage(service) ?? 'none']);
+/** @type {(value: unknown) => value is number} */
+const isKnown = value => Number.isFinite(value);
 
-// The head and one body for each stack. Stacks and services with missing replicas come first.
+/**
+ * The head and one body for each stack. Stacks and services with missing replicas come first.
+ * @type {(cluster: Cluster, search: string) => Elements}
+ */
 export function serviceTable(cluster, search) {
   const words = folded(search).split(/\s+/).filter(Boolean);
   const services = [...cluster.services.values()].filter(service => {
     const text = folded([service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...hostsOf(service)].join('\n'));
     return words.every(word => text.includes(word));
   });
-  services.sort((a, b) => rank(a) - rank(b) || !stackOf(a) - !stackOf(b) || byName(a.Name, b.Name));
+  services.sort((a, b) => rank(a) - rank(b) || Number(!stackOf(a)) - Number(!stackOf(b)) || byName(a.Name, b.Name));
+  /** @type {Map<string, Service[]>} */
   const stacks = new Map(services.map(service => [stackOf(service), []]));
-  for (const service of services) stacks.get(stackOf(service)).push(service);
+  for (const service of services) stacks.get(stackOf(service))?.push(service);
   const hint = words.length ? 'No service matches the search.' : 'No services yet. Deploy a stack with `swarmctl stack deploy`.';
   return [
     h('thead', {}, h('tr', {}, COLUMNS.map(title => h('th', { scope: 'col' }, title)))),
@@ -34,11 +43,12 @@ export function serviceTable(cluster, search) {
   ];
 }
 
+/** @type {(service: Service, usage?: Usage) => HTMLElement} */
 function row(service, usage) {
   const { ID, Name, Mode, Running, Completed, Wanted, Image, Ports, Update } = service;
   const href = `#service/${ID}`;
   const hosts = hostsOf(service);
-  const cpuShare = usage?.CPULimitPercent && 100 * usage.CPUPercent / usage.CPULimitPercent;
+  const cpuShare = usage?.CPULimitPercent && 100 * (usage.CPUPercent ?? 0) / usage.CPULimitPercent;
   return h('tr', { class: shortage(service) },
     h('th', { scope: 'row' }, h('a', { href, 'aria-current': href === location.hash ? 'true' : null }, Name)),
     h('td', { class: 'number' }, Mode.endsWith('job') ? `${Completed}/${Wanted} completed` : `${Running}/${Wanted}`,
@@ -50,18 +60,24 @@ function row(service, usage) {
     h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', '))));
 }
 
+/** @type {(percent: number | null | undefined, name: string) => HTMLElement | null} */
 function meter(percent, name) {
-  if (!Number.isFinite(percent)) return null;
+  if (!isKnown(percent)) return null;
   const value = Math.round(percent);
   return h('meter', { value, max: 100, high: NEAR_LIMIT, title: `${name}: ${value}% of the limit` });
 }
 
-// `null` if the value is unknown. A total that lacks a task ends in `+`.
+/**
+ * `null` if the value is unknown. A total that lacks a task ends in `+`.
+ * @type {(value: unknown, limit: unknown, error: string | undefined, format: (value: number) => string) => string | null}
+ */
 function amount(value, limit, error, format) {
-  if (!Number.isFinite(value)) return null;
-  return error ? `${format(value)}+` : [value, limit].filter(Number.isFinite).map(format).join(' / ');
+  if (!isKnown(value)) return null;
+  return error ? `${format(value)}+` : [value, limit].filter(isKnown).map(format).join(' / ');
 }
 
+/** @type {(usage?: Partial<Usage>) => string | null} */
 export const cpu = (usage = {}) => amount(usage.CPUPercent, usage.CPULimitPercent, usage.Error, value => `${Number(value.toFixed(1))}%`);
 
+/** @type {(usage?: Partial<Usage>) => string | null} */
 export const memory = (usage = {}) => amount(usage.MemoryBytes, usage.MemoryLimitBytes, usage.Error, binarySize);

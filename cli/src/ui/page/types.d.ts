@@ -1,0 +1,201 @@
+// Declares the types that the JSDoc comments of the page use. Only the type checker reads this file; it is not served.
+
+// The JSON that `swarmctl` sends, with only the fields that the page uses. Comments name the Rust types in cli/src/live/model.rs and
+// cli/src/render. Times are in RFC 3339 format, and an unset string is empty.
+
+/** `Patch`: what has changed. In the maps, which are keyed by ID, `null` stands for a removed object. */
+interface Patch {
+  Whole?: true;
+  Source?: string;
+  Link?: Link;
+  Cluster?: ClusterInfo;
+  Nodes?: Record<string, ClusterNode | null>;
+  Networks?: Record<string, Network | null>;
+  Endpoints?: Record<string, Endpoint | null>;
+  Services?: Service[];
+  Events?: ClusterEvent[];
+  Traffic?: Record<string, Rate>;
+  Usage?: Record<string, Usage | undefined>;
+}
+
+/** `Link`. The page sets `ended` itself when it loses the stream. */
+interface Link {
+  State: 'live' | 'slow' | 'stale' | 'lost' | 'ended';
+  Reason?: string;
+}
+
+/** `ClusterObject` */
+interface ClusterInfo {
+  Cluster: ClusterView | null;
+  RootExpiresAt: string;
+}
+
+/** `ClusterView` */
+interface ClusterView {
+  Managers: number;
+  ReachableManagers: number;
+  Survives: number;
+  Leader: string;
+  Warnings: string[];
+  Findings: Finding[];
+  CertExpiry: string;
+  KeyRotation: string;
+  Autolock: boolean;
+  RootRotation: { Nodes: number; Renewed: number } | null;
+}
+
+/** `FindingObject` */
+interface Finding {
+  Severity: Severity;
+  NodeID: string;
+  OtherID: string;
+  /** Hostnames. */
+  Also: string[];
+  What: string;
+  Breaks: string;
+  Cure: string;
+  Since: string;
+}
+
+type Severity = 'broken' | 'risk';
+
+/** `NodeObject` */
+interface ClusterNode {
+  ID: string;
+  CreatedAt: string;
+  Spec: { Labels: Record<string, string>; Role: string; Availability: string };
+  Description: { Hostname: string; Version: string };
+  Status: { State: string; Message: string; Since: string; Addr: string; DataPathAddr: string };
+  Liveness: { Gossip: string; RoundTrip: string; Session: string; SessionManagerID: string };
+  TLSStatus: string;
+  ManagerStatus: ManagerStatus | null;
+}
+
+/** `ManagerStatus` */
+interface ManagerStatus {
+  Leader: boolean;
+  Reachability: string;
+  Trouble: string;
+  Member: string;
+}
+
+/** `NetworkObject` */
+interface Network {
+  Name: string;
+  Id: string;
+  Created: string;
+  Driver: string;
+  EnableIPv6: boolean;
+  IPAM: { Config: { Subnet: string; Gateway: string }[] };
+  Internal: boolean;
+  Attachable: boolean;
+  Ingress: boolean;
+  Encrypted: boolean;
+  VNI: number;
+  Options: Record<string, string>;
+  Labels: Record<string, string>;
+}
+
+/** `EndpointObject` */
+interface Endpoint {
+  Name: string;
+  NodeID: string;
+  NetworkID: string;
+  SandboxID: string;
+  Addresses: string[];
+  MacAddress: string;
+  Aliases: string[];
+  Ports: string[];
+  VirtualAddresses: Record<string, string>;
+  CreatedAt: string;
+}
+
+/** `ServiceObject` */
+interface Service {
+  ID: string;
+  Name: string;
+  Mode: string;
+  Running: number;
+  Wanted: number;
+  Completed: number;
+  Image: string;
+  Update: string;
+  Ports: string[];
+  Labels: Record<string, string>;
+  Tasks: Task[];
+}
+
+/** `TaskRow` */
+interface Task {
+  ID: string;
+  Name: string;
+  /** The hostname, or the ID of an unknown node. */
+  Node: string;
+  State: string;
+  Message: string;
+  Output: string;
+}
+
+/** `EventObject` */
+interface ClusterEvent {
+  Time: string;
+  Type: string;
+  Action: string;
+  ID: string;
+  Name: string;
+  Attributes: Record<string, string>;
+}
+
+/** `Usage` */
+interface Usage {
+  CPUPercent: number | null;
+  CPULimitPercent: number | null;
+  MemoryBytes: number | null;
+  MemoryLimitBytes: number | null;
+  MemoryPercent: number | null;
+  Error: string;
+}
+
+/** In bytes per second. */
+type Rate = [received: number, sent: number];
+
+// The types that several files of the page share.
+
+type Cluster = import('./cluster.js').Cluster;
+type BrokenPath = [nodeID: string, otherID: string, severity: Severity];
+
+/** Empty values are left out, and arrays are flattened. */
+type Child = Node | string | number | false | null | undefined | Child[];
+type Elements = Element | false | null | Elements[];
+type Attributes = Record<string, string | number | false | null | undefined>;
+
+/** What the user has chosen. An empty `group` and `names: null` leave the choice to layout.js. */
+interface View {
+  tab: string | null;
+  search: string;
+  group: string;
+  names: boolean | null;
+  /** The titles of the groups that the user has opened or closed. */
+  toggled: Set<string>;
+}
+
+/** The endpoints of one network on one host. */
+type Cell = { id: string; endpoint: Endpoint }[];
+
+/** `key` is a node's ID or a group's title. `cells` is keyed by network ID. */
+type HostContent = { kind: 'host'; key: string; node: ClusterNode; cells: Map<string, Cell> };
+type GroupContent = { kind: 'group'; key: string; title: string; open: boolean; hosts: number; cells: Map<string, number> };
+type Row = (HostContent | GroupContent) & { top: number; height: number; bottom: number };
+
+interface Column {
+  /** The network's ID. */
+  key: string;
+  network: Network;
+  index: number;
+  left: number;
+  width: number;
+  nameWidth: number;
+  /** The first and the last row with an endpoint. */
+  first?: Row;
+  last?: Row;
+}
