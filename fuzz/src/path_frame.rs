@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use swarm_health::NodeRef;
 use swarm_health::data_path::{DataPath, ETHERTYPE, Here, Life, Peer};
-use swarm_model::{Id, mac_for_node};
+use swarm_model::{Id, mac_for_id};
 
 /// The length of an answer: an Ethernet header and a message.
 const ANSWER_BYTES: usize = 24;
@@ -22,7 +22,7 @@ pub fn path_frame(bytes: &[u8]) {
     path.follow((0, 0), here, [(other, peer)].into());
     path.examine(1);
     path.tick(1, &|_| Life::default());
-    let mut frame = [mac_for_node(own).0, mac_for_node(other).0].concat();
+    let mut frame = [mac_for_id(own).0, mac_for_id(other).0].concat();
     frame.extend(ETHERTYPE.to_be_bytes());
     frame.extend(bytes);
     let answer = path.receive(2, &frame).and_then(|received| received.answer);

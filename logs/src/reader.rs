@@ -157,8 +157,7 @@ impl Lister {
 }
 
 fn is_final(task: &v1::Task) -> bool {
-    let state = task.status.as_ref().map(v1::TaskStatus::state);
-    matches!(state, Some(TaskState::Complete | TaskState::Failed | TaskState::Shutdown))
+    task.status.as_ref().is_some_and(|status| swarm_model::TaskState::from(status.state()).is_final())
 }
 
 fn has_started(task: &v1::Task) -> bool {

@@ -1,7 +1,7 @@
 //! Conversions of endpoints.
 
 use crate::convert::{ConvertError, ID, MAC, NAME, aliases, each, parse, parse_all};
-use crate::v1;
+use crate::{network_labels, v1};
 use swarm_model as model;
 
 impl From<&model::Endpoint> for v1::Endpoint {
@@ -19,6 +19,7 @@ impl From<&model::Endpoint> for v1::Endpoint {
             ports: endpoint.ports.iter().map(Into::into).collect(),
             virtuals: endpoint.virtuals.iter().map(Into::into).collect(),
             readiness: v1::Readiness::from(endpoint.readiness).into(),
+            labels: endpoint.labels.as_deref().map(Into::into),
         }
     }
 }
@@ -67,6 +68,7 @@ impl TryFrom<v1::Endpoint> for model::Endpoint {
             ports: each("ports", endpoint.ports)?,
             virtuals: each("virtuals", endpoint.virtuals)?,
             readiness,
+            labels: network_labels(endpoint.labels.as_ref())?,
         })
     }
 }

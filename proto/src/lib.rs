@@ -13,6 +13,7 @@ mod health;
 mod job;
 mod methods;
 mod network;
+mod network_labels;
 mod node;
 mod pages;
 mod pair;
@@ -29,6 +30,7 @@ pub use convert::{ConvertError, aliases, optional, parse, parse_all, required};
 pub use enums::{enum_field, enum_field_or, enum_field_or_none};
 pub use error_reason::ErrorReason;
 pub use methods::methods_on_2377;
+pub use network_labels::network_labels;
 pub use pages::{Paged, all_pages};
 pub use pair::incarnation;
 /// What the cluster knows about a node that left.

@@ -7,6 +7,7 @@ use crate::v1::streams_client::StreamsClient;
 use crate::v1::{StreamEnd, StreamEof, StreamFrame, StreamOpen, StreamOpened};
 use futures::stream::{BoxStream, StreamExt};
 use prost::bytes::{BufMut, BytesMut};
+use std::sync::Once;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
@@ -123,6 +124,16 @@ impl Stream {
     }
 }
 
+/// Once bulk data flows, makes glibc reuse the buffers of frames instead of returning each to the kernel, which costs a page fault per 4 KiB.
+/// It keeps up to twice the size of the largest block that was freed (mallopt(3), "dynamic mmap threshold").
+fn prepare_allocator_for(data: &Bytes) {
+    const KEPT_BLOCK_BYTES: usize = 16 * CHUNK_BYTES;
+    static ONCE: Once = Once::new();
+    if data.len() >= CHUNK_BYTES {
+        ONCE.call_once(|| drop(std::hint::black_box(Vec::<u8>::with_capacity(KEPT_BLOCK_BYTES))));
+    }
+}
+
 fn queue() -> (StreamSender, RequestFrames) {
     let (sender, receiver) = mpsc::channel(QUEUED_FRAMES);
     (StreamSender(sender), ReceiverStream::new(receiver))
@@ -139,6 +150,7 @@ impl StreamSender {
 
     /// Sends data of any length, in frames of at most [`CHUNK_BYTES`].
     pub async fn data(&self, mut data: Bytes) -> Result<(), Status> {
+        prepare_allocator_for(&data);
         while !data.is_empty() {
             self.send(Frame::Data(data.split_to(data.len().min(CHUNK_BYTES)))).await?;
         }
@@ -200,6 +212,10 @@ impl StreamReceiver {
         match self.frames.next().await {
             Some(Ok(StreamFrame { kind: Some(Frame::End(end)) })) if end.code != 0 => {
                 Err(Status::new(Code::from(end.code), end.error))
+            }
+            Some(Ok(StreamFrame { kind: Some(Frame::Data(data)) })) => {
+                prepare_allocator_for(&data);
+                Ok(Frame::Data(data))
             }
             Some(Ok(frame)) => frame.kind.ok_or_else(unexpected_frame),
             // Only a transport error has a source.

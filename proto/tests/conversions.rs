@@ -188,7 +188,7 @@ prop_compose! {
             Readiness::Stopping])) -> Endpoint {
         let (id, network, node, sandbox) = ids;
         let virtuals = virtuals.into_iter().map(|(alias, ip)| VirtualAddress { alias, ip }).collect();
-        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness }
+        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None }
     }
 }
 prop_compose! {

@@ -29,6 +29,7 @@ mod networks;
 mod overlay_end;
 mod peers;
 mod planning;
+mod policies;
 mod published;
 mod report;
 mod rig;
@@ -99,6 +100,12 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         "requests through a published port against Docker's and a manual NAT rule",
         published::rows,
     ),
+    (
+        "client-ip",
+        "requests through the routing mesh with and without the client's address",
+        published::client_ip,
+    ),
+    ("policy", "TCP under a network policy, and the time until a new caller is allowed", policies::rows),
     ("lost", "a host with a published port is cut off", host_failure::rows),
     ("tables", "100,000 forwarding and as many neighbor entries", kernel_tables::rows),
     ("scale-down", "10,000 tasks are scaled down to 1 against Docker's own swarm", scale_down::rows),

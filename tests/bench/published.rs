@@ -7,7 +7,7 @@ use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn, short};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use nix::libc::linger;
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::Linger;
@@ -17,7 +17,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use swarm_tests::service::{Service, call};
 use swarm_tests::space::Space;
-use swarm_tests::{Host, eventually};
+use swarm_tests::world::OUTSIDE;
+use swarm_tests::{Host, Sandbox, eventually};
 
 const PAIRS: usize = 7;
 const CLIENTS: usize = 4;
@@ -57,6 +58,34 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     manager.docker(&format!("network rm {NETWORK}"))?;
     eprintln!("bench: {CLIENTS} clients at once, {} s each time", short(TIME.as_secs_f64()));
     Ok(rows)
+}
+
+/// Compares two endpoints on another node than the called one, of which one has `swarm.keep-client-ip`.
+pub fn client_ip(rig: &Rig) -> Result<Vec<Row>> {
+    let [near, far, ..] = rig.cluster()? else { bail!("two hosts are needed") };
+    near.ctl(&format!("network create {NETWORK}"))?.ok()?;
+    let attach = |name, port, flags| far.attach(name, &format!("--network {NETWORK} -p {port}:80 {flags}"));
+    let sandboxes =
+        [attach("keeping", PORT, "--label swarm.keep-client-ip=true")?, attach("hiding", PORT + 1, "")?];
+    let _services = [
+        Service::begin(&sandboxes[0].net(), 80, "keeping")?,
+        Service::begin(&sandboxes[1].net(), 80, "hiding")?,
+    ];
+    let (wire, keeping) = (rig.world.wire.net(), at(&near.ip)?);
+    let hiding = SocketAddr::new(keeping.ip(), PORT + 1);
+    eventually("only one endpoint sees the client", || {
+        let seen = [call(&wire, keeping)?.seen, call(&wire, hiding)?.seen];
+        ensure!(seen.map(|ip| ip.to_string() == OUTSIDE) == [true, false], "{seen:?}");
+        Ok(())
+    })?;
+    let (mut with, mut without) = (Measured::default(), Measured::default());
+    // Single samples differ by far more than the 5 % that the goal allows.
+    in_turn(8 * PAIRS, |_| with.add(&wire, keeping), |_| without.add(&wire, hiding))?;
+    sandboxes.into_iter().try_for_each(Sandbox::remove)?;
+    near.ctl(&format!("network rm {NETWORK}"))?.ok()?;
+    let row = Row::new("Published port with `swarm.keep-client-ip`: request rate", with.rate.range("/s"));
+    let ratio = with.rate.median() / without.rate.median();
+    Ok(vec![row.beside("without the label", without.rate.range("/s"), ratio).ratio_at_least(0.95)])
 }
 
 fn requests(
@@ -152,7 +181,7 @@ fn client(to: SocketAddr) -> Result<Vec<Duration>> {
         stream.set_read_timeout(Some(LIMIT))?;
         let mut answer = String::new();
         BufReader::new(&stream).read_line(&mut answer)?;
-        anyhow::ensure!(!answer.is_empty(), "{to} said nothing");
+        ensure!(!answer.is_empty(), "{to} said nothing");
         // Closes with a reset. Otherwise thousands of ports would stay in TIME_WAIT, and finding a free one would
         // take longer than the request.
         setsockopt(&stream, Linger, &linger { l_onoff: 1, l_linger: 0 })?;

@@ -160,5 +160,6 @@ fn endpoint(number: u32, at: u32) -> Result<NewEndpoint> {
         existed: false,
         readiness: Default::default(),
         virtuals: Vec::new(),
+        labels: None,
     })
 }

@@ -144,7 +144,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-fn tcp(
+pub fn tcp(
     what: &str,
     ours: &[OverlayEnd<'_>; 2],
     (peer, theirs): (&str, &[OverlayEnd<'_>; 2]),

@@ -62,6 +62,28 @@ fn container_that_stops_with_its_engine_has_not_completed() {
 }
 
 #[test]
+fn task_gets_no_connections_between_a_crash_and_its_restart() {
+    scenario(Setup::hosts(1), |w| {
+        let (_engines, h1) = (form(w, 1)?, w.host(1));
+        h1.ctl("network create back")?.ok()?;
+        create(h1, "web", "--network back --restart-delay 1h")?;
+        let wait_until_ready_is = |expected: bool| {
+            eventually("the endpoint has its readiness", || {
+                let shown = h1.ctl("network inspect -v --format json back")?.ok()?;
+                ensure!(
+                    shown.contains("Readiness") && shown.contains(r#""Readiness":"ready""#) == expected,
+                    "{shown}"
+                );
+                Ok(())
+            })
+        };
+        wait_until_ready_is(true)?;
+        h1.sh("docker exec -d $(docker ps -q) sh -c 'mkdir -p /tmp/done'")?.ok()?;
+        wait_until_ready_is(false)
+    });
+}
+
+#[test]
 fn job_that_ends_while_its_engine_is_lost_does_not_run_again() {
     scenario(Setup::hosts(1).never_retried(), |w| {
         // Docker's packages run containerd as a service of its own. One that restarts with the engine loses the exit code.

@@ -160,6 +160,7 @@ impl World {
             existed: false,
             readiness: Default::default(),
             virtuals: Vec::new(),
+            labels: None,
         }
     }
 

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_model::{
-    DATA_PATH_LEVEL, EndpointId, Id, MacAddr, NetworkId, Node, NodeAssignment, NodeId, Vni, mac_for_node,
+    DATA_PATH_LEVEL, EndpointId, Id, MacAddr, NetworkId, Node, NodeAssignment, NodeId, Vni, mac_for_id,
 };
 use swarm_overlay::esp::GuardSet;
 use swarm_overlay::{OverlayNs, Scope};
@@ -140,6 +140,7 @@ impl World {
                 existed: false,
                 readiness: Default::default(),
                 virtuals: Vec::new(),
+                labels: None,
             };
             let command = CreateEndpoints { node: worker.node, endpoints: vec![probe] };
             let entry = Entry { request: None, now_ms, command: Command::CreateEndpoints(command) };
@@ -210,7 +211,7 @@ fn checked_nodes(worker: &Worker, truth: &State) -> BTreeMap<MacAddr, Option<IpA
     let is_assigned = |id: &NetworkId| own.contains(id) || is_predefined(id);
     let others = truth.nodes().filter(|node| node.id != worker.node && answers(node));
     let shared = others.filter(|node| networks(&node.id).iter().any(is_assigned));
-    shared.map(|node| (mac_for_node(node.id), Some(node.data_path_addr))).collect()
+    shared.map(|node| (mac_for_id(node.id), Some(node.data_path_addr))).collect()
 }
 
 /// Checks a host's tables without using `Desired`. For each of the host's networks, the tables must have the host's own

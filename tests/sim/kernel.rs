@@ -33,8 +33,8 @@ impl Kernel {
             | Act::DeleteBridge
             | Act::SetVxlan(_)
             | Act::DeleteVxlan => self.segment(op.scope).change_device(&op.act),
-            Act::LoadRules { gateway_settings, allowed, admitted } => {
-                let rules = Rules::new(op.scope, *gateway_settings, admitted.is_some());
+            Act::LoadRules { gateway_settings, filter, allowed, admitted } => {
+                let rules = Rules::new(op.scope, *gateway_settings, *filter);
                 self.segment(op.scope).0.admitted.clone_from(admitted);
                 self.segment(op.scope).load_rules(rules, allowed)
             }
@@ -126,7 +126,7 @@ impl SegmentModel<'_> {
     }
 
     fn delete_rules(self) -> Done {
-        (self.0.rules, self.0.admitted) = (None, None);
+        (self.0.rules, self.0.admitted) = Default::default();
         self.0.strays.clear();
         self.0.ports_mut().for_each(|port| port.allowed.clear());
         Ok(())

@@ -140,6 +140,11 @@ impl WorkerConfig {
         self.state_dir.join("worker/staged-volumes")
     }
 
+    /// Exists once a standalone container on this node has had a network policy.
+    pub(crate) fn policy_marker(&self) -> PathBuf {
+        self.state_dir.join("worker/has-container-policies")
+    }
+
     /// The containers that this node has created for tasks.
     pub(crate) fn task_containers_file(&self) -> PathBuf {
         self.state_dir.join("worker/task-containers")

@@ -84,7 +84,9 @@ const FLAG_HINTS: &[Hint] = &[
     (&["init", "update", "ca"], &["--external-ca"], "to use your own root CA, run `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"),
     (&["update"], &["--image", "--replicas", "--force", "--env-add", "--env-rm"], "to update a service, use `swarmctl service update`"),
     (&["service update"], &["--rollback"], "use `swarmctl service rollback SERVICE`"),
+    (&["service update"], &["--label-rm"], UPDATE_ELSEWHERE),
 ];
+const UPDATE_ELSEWHERE: &str = "change the stack file and deploy again, or use `docker -H unix:///run/swarmd/docker.sock service update FLAGS SERVICE`";
 const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 
 /// Tips for any other unknown argument of a command. They apply only if clap finds no flag with a similar spelling.
@@ -95,7 +97,7 @@ const FALLBACK_HINTS: &[(&[&str], &str)] = &[
     (&["service ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service ps SERVICE`"),
     (&["service logs"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service logs SERVICE`"),
     (&["stack ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock stack ps STACK`"),
-    (&["service update"], "change the stack file and deploy again, or use `docker -H unix:///run/swarmd/docker.sock service update FLAGS SERVICE`"),
+    (&["service update"], UPDATE_ELSEWHERE),
 ];
 const STACK_FILE: &str = "the only argument is the stack's name; pass each stack file with `-c FILE`";
 

@@ -9,6 +9,7 @@ pub mod job;
 pub mod network;
 pub mod node;
 pub mod output;
+pub mod policy;
 pub mod sandbox;
 pub mod service;
 pub mod shell;
@@ -125,6 +126,9 @@ pub enum Command {
     /// Manage networks
     #[command(subcommand)]
     Network(network::NetworkCommand),
+    /// List and test network policies
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
     /// Manage nodes
     #[command(subcommand)]
     Node(node::NodeCommand),

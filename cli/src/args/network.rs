@@ -1,9 +1,11 @@
 //! Arguments of `network …`.
 
 use super::output::{InspectOutput, ListOutput};
-use super::values::{aux_address, driver, filter, ipv6, label, path, reference, trimmed, yes_or_no};
+use super::values::{
+    aux_address, driver, filter, ipv4_subnet, ipv6, label, path, reference, trimmed, yes_or_no,
+};
 use clap::{ArgAction, Args, Subcommand};
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use swarm_model::{Alias, DnsName, Driver, typed};
@@ -17,6 +19,8 @@ pub enum NetworkCommand {
     Ls(NetworkLsArgs),
     /// Display detailed information on one or more networks
     Inspect(NetworkInspectArgs),
+    /// Add a subnet to a cluster network, and print its subnets
+    Update(NetworkUpdateArgs),
     /// Remove one or more networks
     #[command(visible_alias = "remove")]
     Rm(NetworkRmArgs),
@@ -93,6 +97,19 @@ pub struct NetworkInspectArgs {
     /// Network names or IDs
     #[arg(value_name = "NETWORK", required = true, value_parser = reference)]
     pub networks: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct NetworkUpdateArgs {
+    /// IPv4 subnet to add, or only its size, as in 0.0.0.0/24
+    #[arg(long, value_name = "CIDR", value_parser = ipv4_subnet)]
+    pub subnet_add: Ipv4Net,
+    /// Accept a subnet to which the manager's host has a route
+    #[arg(short, long)]
+    pub force: bool,
+    /// Network name or ID
+    #[arg(value_parser = reference)]
+    pub network: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,7 @@
 //! Arguments of `run`, `attach`, `detach`, `ps`, `rm` and `exec`.
 
 use super::output::ListOutput;
-use super::values::{env, hostname, ipv6, path, positive, reference, trimmed};
+use super::values::{env, hostname, ipv6, label, path, positive, reference, trimmed};
 use clap::Args;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv6Addr};
@@ -30,6 +30,9 @@ pub struct RunArgs {
     /// this host only
     #[arg(short, long, value_name = "PORTS")]
     pub publish: Vec<Publication>,
+    /// Set swarm.allow-from, swarm.allow-from.mode, swarm.keep-client-ip or swarm.prefer-local (repeatable)
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    pub labels: Vec<(String, String)>,
     /// Hostname of the sandbox [default: the sandbox name]
     #[arg(long, value_name = "NAME", value_parser = hostname)]
     pub hostname: Option<String>,
@@ -75,6 +78,9 @@ pub struct AttachArgs {
     /// Publish a port on every node or on this host only, in the same formats as `run` (repeatable)
     #[arg(short, long, value_name = "PORTS")]
     pub publish: Vec<Publication>,
+    /// Set swarm.allow-from, swarm.allow-from.mode, swarm.keep-client-ip or swarm.prefer-local (repeatable)
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    pub labels: Vec<(String, String)>,
 }
 
 #[derive(Debug, Args)]

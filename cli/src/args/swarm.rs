@@ -239,6 +239,9 @@ pub struct UnlockKeyArgs {
 #[derive(Debug, Args)]
 #[group(id = "setting", required = true, multiple = true)]
 pub struct UpdateArgs {
+    /// Add an address pool to allocate subnets from (repeatable)
+    #[arg(long = "default-addr-pool-add", value_name = "CIDR", value_parser = ipv4_subnet, value_delimiter = ',')]
+    pub added_addr_pools: Vec<Ipv4Net>,
     /// Require the unlock key after a manager restarts
     #[arg(long, value_name = "true|false", value_parser = yes_or_no, action = ArgAction::Set)]
     pub autolock: Option<bool>,

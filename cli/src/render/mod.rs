@@ -10,6 +10,7 @@ pub mod network;
 pub mod node;
 pub mod overview;
 pub mod plain;
+pub mod policy;
 mod pretty;
 #[cfg(test)]
 mod reference;

@@ -19,7 +19,11 @@ const TOPICS: [(&str, &str, &[&str]); 7] = [
         ],
     ),
     ("Nodes", "[Operations](../guides/operations.md), [Managers](../concepts/managers.md)", &["node"]),
-    ("Networks", "[Networks](../concepts/networks.md)", &["network"]),
+    (
+        "Networks",
+        "[Networks](../concepts/networks.md), [Network policies](../guides/network-policies.md)",
+        &["network", "policy"],
+    ),
     (
         "Services",
         "[Services](../concepts/services.md), [Stack files](stack-files.md)",

@@ -9,6 +9,7 @@ mod new_file;
 mod node;
 mod output;
 mod passphrase;
+mod policy;
 mod sandbox;
 mod service;
 mod shell;
@@ -78,6 +79,7 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Info(args) => swarm::info::run(target, args).await,
         Command::Node(command) => node::dispatch(target, command).await,
         Command::Network(command) => network::dispatch(target, command).await,
+        Command::Policy(command) => policy::dispatch(target, command).await,
         Command::Job(command) => job::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,

@@ -553,6 +553,14 @@ answers! {
         "busy" => Err(Status::failed_precondition("volume \"busy\" is in use; scale\nit to 0")),
         _ => control_answer(daemon, v1::ForgetVolumeResponse {}),
     };
+    update_network(UpdateNetworkRequest) -> UpdateNetworkResponse =
+        |daemon, _| control_answer(daemon, v1::UpdateNetworkResponse { network: Some(data::network()), warnings: Vec::new() });
+    list_policies(ListPoliciesRequest) -> ListPoliciesResponse =
+        |daemon, _| control_answer(daemon, v1::ListPoliciesResponse { policies: vec![data::policy()], warnings: Vec::new() });
+    test_policy(TestPolicyRequest) -> TestPolicyResponse = |daemon, request| {
+        let verdict = if request.port == 5432 { v1::PolicyVerdict::Allowed } else { v1::PolicyVerdict::Denied };
+        control_answer(daemon, v1::TestPolicyResponse { verdict: verdict.into(), rule: "web:5432".into(), warnings: Vec::new() })
+    };
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =
         |daemon, _| control_answer(daemon, v1::ListEndpointsResponse { endpoints: daemon.cluster().endpoints });
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse = |daemon, _| {

@@ -476,3 +476,21 @@ pub fn volumes() -> Vec<v1::Volume> {
         v1::Volume { service: String::new(), ..volume("shop_dumps", 0, "n2", v1::VolumeStatus::Outdated) },
     ]
 }
+
+pub fn policy() -> v1::NetworkPolicy {
+    let rule =
+        |rule: &str, allowed| v1::PolicyRule { rule: rule.into(), allowed, matches_nothing: allowed == 0 };
+    v1::NetworkPolicy {
+        name: "shop_db".into(),
+        is_audit: false,
+        rules: vec![rule("web:5432", 1_204), rule("stack=monitoring:9187", 0)],
+        denied: 3,
+        denied_callers: vec![v1::DeniedCaller {
+            name: "shop_cron.1.u1k2".into(),
+            address: "10.0.1.7".into(),
+            port: "5432/tcp".into(),
+            packets: 3,
+            age_ms: 120_000,
+        }],
+    }
+}

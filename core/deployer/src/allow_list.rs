@@ -18,8 +18,16 @@ use swarm_state::State;
 
 /// swarmd acts on labels with these prefixes, such as `swarm.socket` and `swarm.publish`.
 const RESERVED_LABEL_PREFIXES: [&str; 2] = ["swarm.", "com.docker.swarm."];
-const ALLOWED_LABELS: [&str; 4] =
-    ["swarm.leave-volumes", "swarm.schedule", "swarm.schedule.timeout", "swarm.schedule.timezone"];
+const ALLOWED_LABELS: [&str; 8] = [
+    "swarm.allow-from",
+    "swarm.allow-from.mode",
+    "swarm.keep-client-ip",
+    "swarm.prefer-local",
+    "swarm.leave-volumes",
+    "swarm.schedule",
+    "swarm.schedule.timeout",
+    "swarm.schedule.timezone",
+];
 const ALLOWED_NETWORK_OPTIONS: [&str; 3] = ["encrypted", "mtu", "vip"];
 
 /// Accepts references to networks, secrets and configs that no longer exist, because an earlier version can have them.

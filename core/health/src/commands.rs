@@ -311,6 +311,15 @@ pub fn show_service_logs(service: &str) -> String {
     format!("swarmctl service logs --tail 20 {service}")
 }
 
+/// The new subnet comes from the default address pools.
+pub fn add_subnet(network: &str, prefix: u32) -> String {
+    format!("swarmctl network update --subnet-add 0.0.0.0/{prefix} {}", quote(network))
+}
+
+pub fn add_address_pool() -> String {
+    "swarmctl update --default-addr-pool-add CIDR".into()
+}
+
 pub fn run_job(service: &str) -> String {
     format!("swarmctl job run {service}")
 }

@@ -37,8 +37,8 @@ pub mod trace;
 pub use area::Area;
 pub use board::Board;
 pub use cluster::{
-    Answers, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem, ManagerFacts, NodeFacts,
-    SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, SharedName,
+    AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
+    ManagerFacts, NodeFacts, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, SharedName,
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;

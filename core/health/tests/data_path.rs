@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_health::data_path::{AddressTest, DataPath, Effect, Here, Life, Peer};
 use swarm_health::{Finding, NodeRef, join_both_ends};
-use swarm_model::{MacAddr, NodeId, mac_for_node};
+use swarm_model::{MacAddr, NodeId, mac_for_id};
 
 const SECOND: u64 = 1_000;
 /// What VXLAN adds to a packet over IPv4.
@@ -88,7 +88,7 @@ impl Cluster {
         });
         let mut cluster = Self {
             nodes: nodes.collect(),
-            by_mac: (0..size).map(|number| (mac_for_node(node_ref(number).id), number)).collect(),
+            by_mac: (0..size).map(|number| (mac_for_id(node_ref(number).id), number)).collect(),
             due: BTreeSet::new(),
             packets: BTreeMap::new(),
             count: 0,
@@ -198,7 +198,7 @@ impl Cluster {
     }
 
     fn number_of(&self, id: &NodeId) -> usize {
-        self.by_mac[&mac_for_node(*id)]
+        self.by_mac[&mac_for_id(*id)]
     }
 
     /// Runs until `done` returns true, and returns how long that took. `None` if it did not happen within `time`.
@@ -558,7 +558,7 @@ proptest! {
         let mut cluster = Cluster::new(2, 1, 0);
         let path = &mut cluster.nodes[0].path;
         let _ = path.receive(1, &bytes);
-        let mut frame = [mac_for_node(node_ref(0).id).0, mac_for_node(node_ref(1).id).0].concat();
+        let mut frame = [mac_for_id(node_ref(0).id).0, mac_for_id(node_ref(1).id).0].concat();
         frame.extend([0x88, 0xb5, version % 3, kind % 4]);
         frame.extend(bytes);
         let answer = path.receive(2, &frame).and_then(|received| received.answer);

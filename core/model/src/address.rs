@@ -1,6 +1,6 @@
 //! MAC addresses, and how an endpoint's MAC is derived from its IP address.
 
-use crate::NodeId;
+use crate::Id;
 use alloc::string::{String, ToString};
 use core::fmt;
 use core::net::IpAddr;
@@ -15,7 +15,7 @@ pub struct MacAddr(pub [u8; 6]);
 /// does), or `02:43` and the last four bytes of an IPv6 address. Locally administered, unicast.
 ///
 /// The MAC depends only on the address, so a neighbor entry stays right when the address moves to another host. An address has
-/// another MAC if a user chose one (`--mac`), or if it is the IPv6 address beside an IPv4 one. Then each host announces a change
+/// another MAC if a user chose one (`--mac`), on a network with a policy, or if it is the IPv6 address beside an IPv4 one. Then each host announces a change
 /// of the MAC to its sandboxes, by gratuitous ARP or an unsolicited neighbor advertisement.
 pub fn mac_for_ip(ip: IpAddr) -> MacAddr {
     match ip {
@@ -30,10 +30,9 @@ pub fn mac_for_ip(ip: IpAddr) -> MacAddr {
     }
 }
 
-/// The MAC address of a node on the network over which nodes check their data path. 46 bits of a hash (FNV-1a) of the id, locally
-/// administered, unicast.
-pub fn mac_for_node(node: NodeId) -> MacAddr {
-    let hash = node.as_str().bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+/// A MAC address that only the node or endpoint with this ID gets: 46 bits of a hash (FNV-1a) of the ID, locally administered, unicast.
+pub fn mac_for_id<K>(id: Id<K>) -> MacAddr {
+    let hash = id.as_str().bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
     let [_, _, first, rest @ ..] = hash.to_be_bytes();
@@ -110,12 +109,11 @@ impl<'de> Deserialize<'de> for MacAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Id;
 
     #[test]
     fn nodes_have_different_unicast_macs() {
         let macs: alloc::collections::BTreeSet<MacAddr> =
-            (0..=255).map(|n| mac_for_node(Id::from_random([n; 16]))).collect();
+            (0..=255).map(|n| mac_for_id(crate::NodeId::from_random([n; 16]))).collect();
         assert_eq!(macs.len(), 256);
         assert!(macs.iter().all(|mac| mac.is_unicast() && mac.0[0] & 2 != 0), "{macs:?}");
     }

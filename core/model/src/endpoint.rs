@@ -1,6 +1,9 @@
 //! An endpoint: a name, addresses and a MAC on one network.
 
-use crate::{DnsName, EndpointId, MacAddr, NetworkId, NodeId, PublishedPort, SandboxId};
+use crate::{
+    DnsName, EndpointId, MacAddr, NetworkId, NetworkLabels, NodeId, Policy, PublishedPort, SandboxId,
+};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
@@ -42,6 +45,9 @@ pub struct Endpoint {
     /// Set by the endpoint's node. Since `READINESS_LEVEL`.
     #[serde(default, skip_serializing_if = "Readiness::is_ready")]
     pub readiness: Readiness,
+    /// Only the part that applies on this network. Since `POLICY_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Arc<NetworkLabels>>,
 }
 
 /// Whether an endpoint should get new connections. If it is not ready, other endpoints of the same name get them first.
@@ -113,6 +119,18 @@ impl Endpoint {
     pub fn is_router(&self) -> bool {
         let has_name = self.name.as_str().strip_prefix(ROUTER_PREFIX) == Some(self.node.short());
         has_name && self.ports.is_empty() && self.aliases.is_empty()
+    }
+
+    pub fn policy(&self) -> Option<&Policy> {
+        self.labels.as_ref()?.policy.as_ref()
+    }
+
+    pub fn keeps_client_ip(&self) -> bool {
+        self.labels.as_ref().is_some_and(|labels| labels.keeps_client_ip)
+    }
+
+    pub fn prefers_local(&self) -> bool {
+        self.labels.as_ref().is_some_and(|labels| labels.prefers_local)
     }
 
     /// Its name, then its aliases.

@@ -2,8 +2,12 @@
 
 /// The highest feature level this version knows. It rises with every release that adds commands to the log, because a manager
 /// below the cluster's level could not read them.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
+/// The first level at which endpoints have labels: network policies, and the client's address through the routing mesh.
+pub const POLICY_LEVEL: u32 = 11;
+/// The first level at which address pools, and networks other than `ingress`, can grow.
+pub const GROWTH_LEVEL: u32 = 11;
 /// The first level with records of slots and local volumes, and with tasks that wait on their node for permission to start.
 pub const SLOTS_LEVEL: u32 = 10;
 /// The first level with retired addresses, and at which nodes acknowledge their load-balancing rules.

@@ -21,6 +21,7 @@ mod esp;
 mod grants;
 mod id;
 mod job;
+mod label_error;
 mod level;
 mod local;
 mod lock;
@@ -28,6 +29,7 @@ mod log_text;
 mod name;
 mod name_server;
 mod network;
+mod network_labels;
 mod new_name;
 mod nft_rule;
 mod node;
@@ -38,6 +40,7 @@ pub mod pem;
 mod placement;
 mod plain;
 mod platform;
+mod policy;
 mod port;
 mod read_socket;
 mod reference;
@@ -61,7 +64,7 @@ mod volume_move;
 mod wipe;
 
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
-pub use address::{MacAddr, ParseMacError, mac_for_ip, mac_for_node};
+pub use address::{MacAddr, ParseMacError, mac_for_id, mac_for_ip};
 pub use assignment::{
     Assignment, Change, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment, Peer,
     RevisionGapError, WorkerSettings,
@@ -79,13 +82,14 @@ pub use id::{
     ServiceId, SessionId, TaskId, TokenId, UserId,
 };
 pub use job::{JobRun, JobRuns, JobSchedule, RunEnd, RunFailure, RunResult, SCHEDULE_LABEL};
+pub use label_error::LabelError;
 pub use level::{
     BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, COMPLETION_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_PATH_LEVEL,
     DEPLOYER_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL,
-    HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TEXT_LEVEL,
-    VOLUME_MOVES_LEVEL,
+    GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL,
+    READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL,
+    TEXT_LEVEL, VOLUME_MOVES_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -98,6 +102,10 @@ pub use name_server::{NAME_SERVER, NETAVARK_OWNER, SEARCH_DOMAIN, name_server_fo
 pub use network::{
     Driver, HOST_NETWORKS, IpamConfig, Network, NetworkSpec, Scope, SpecError, Subnet, Vni, overlaps,
 };
+pub use network_labels::{
+    KEEP_CLIENT_IP_LABEL, NETWORK_LABELS, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, PREFER_LOCAL_LABEL,
+    misspelled_network_label, needs_policy_level,
+};
 pub use new_name::{ReservedName, check_network_name, check_new_name, is_localhost};
 pub use nft_rule::without_counters;
 pub use node::{
@@ -107,6 +115,7 @@ pub use one_off::{ONE_OFF_LABEL, OneOff, is_one_off};
 pub use placement::{Comparison, Constraint, ConstraintError, NodeProperty, PlacementRules};
 pub use plain::{Escaped, TextError, check_pairs, check_text, escape_json, is_control_character};
 pub use platform::Platform;
+pub use policy::{ALLOW_FROM_LABEL, Callers, MAX_POLICY_RULES, POLICY_MODE_LABEL, Policy, PolicyRule};
 pub use port::{
     HostBinding, HostPort, MAX_PORTS, Protocol, Publication, PublishError, PublishMode, PublishedPort,
 };

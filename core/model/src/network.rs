@@ -142,6 +142,11 @@ impl Network {
     pub fn name(&self) -> &DnsName {
         &self.spec.name
     }
+
+    /// True if the network gets another subnet from the pools when it is full.
+    pub fn grows_by_itself(&self) -> bool {
+        self.predefined || !self.spec.given_subnets().any(|subnet| subnet.addr().is_ipv4())
+    }
 }
 
 /// Why a spec is invalid, whatever the state of the cluster.

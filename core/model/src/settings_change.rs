@@ -1,6 +1,8 @@
 //! Changes of the settings of an existing cluster.
 
 use crate::ClusterSettings;
+use alloc::vec::Vec;
+use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
 /// `None` leaves a setting as it is.
@@ -25,6 +27,12 @@ pub struct SettingsChange {
     /// Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_scheduling_paused: Option<bool>,
+    /// Since `GROWTH_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added_addr_pools: Vec<Ipv4Net>,
+    /// Only with `added_addr_pools`: the routes of the proposer's host that subnets from the old and new pools must not overlap.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub avoid: Vec<IpNet>,
 }
 
 impl SettingsChange {
@@ -34,7 +42,15 @@ impl SettingsChange {
     }
 
     pub fn applied_to(&self, settings: &ClusterSettings) -> ClusterSettings {
+        // Pools are appended, because the allocator's cursor counts through them in order.
+        let mut default_addr_pools = settings.default_addr_pools.clone();
+        for pool in &self.added_addr_pools {
+            if !default_addr_pools.contains(pool) {
+                default_addr_pools.push(*pool);
+            }
+        }
         ClusterSettings {
+            default_addr_pools,
             cert_expiry_ms: self.cert_expiry_ms.unwrap_or(settings.cert_expiry_ms),
             cert_grace_ms: self.cert_grace_ms.unwrap_or(settings.cert_grace_ms),
             key_rotation_ms: self.key_rotation_ms.unwrap_or(settings.key_rotation_ms),

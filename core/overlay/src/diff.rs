@@ -174,20 +174,19 @@ impl Steps {
             return;
         }
         match want.rules {
-            Some(Rules { gateway_settings, .. }) => {
+            Some(Rules { gateway_settings, filter, .. }) => {
                 let (allowed, admitted) = (want.allowed().collect(), want.admitted.clone());
-                self.devices.push(Act::LoadRules { gateway_settings, allowed, admitted });
+                self.devices.push(Act::LoadRules { gateway_settings, filter, allowed, admitted });
             }
             None => self.device_removals.push(Act::DeleteRules),
         }
     }
 
-    /// A router is admitted before its forwarding entry exists, and a target before its port, so that no first packet is lost.
+    /// A router is admitted before its forwarding entry exists, and a target before its port, so that no first packet is lost. Likewise, a
+    /// port exists only while it is protected.
     fn admissions(&mut self, have: &Segment, want: &Segment) {
-        if let Some((have, want)) = have.admitted.as_ref().zip(want.admitted.as_ref()) {
-            self.removals.extend(have.difference(want).copied().map(Act::Revoke));
-            self.devices.extend(want.difference(have).copied().map(Act::Admit));
-        }
+        self.removals.extend(have.admitted.difference(&want.admitted).into_iter().map(Act::Revoke));
+        self.devices.extend(want.admitted.difference(&have.admitted).into_iter().map(Act::Admit));
     }
 
     fn port_check_elements(&mut self, have: &Segment, want: &Segment, changed_ports: &BTreeSet<&PortName>) {

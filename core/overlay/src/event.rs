@@ -5,7 +5,7 @@
 //! as a contradiction. The reconciler ignores them for a short time after its own steps.
 
 use crate::esp::GuardElement;
-use crate::{Admission, Allowed, FOR_SANDBOXES, FdbEntry, PortName, Route, Segment};
+use crate::{Allowed, FOR_SANDBOXES, FdbEntry, FilterElement, PortName, Route, Segment};
 use alloc::string::String;
 use core::net::IpAddr;
 use ipnet::IpNet;
@@ -98,9 +98,9 @@ pub enum Event {
         element: Allowed,
         gone: bool,
     },
-    /// An element of the filter of `ingress`.
+    /// An element of the bridge's filter.
     Admission {
-        element: Admission,
+        element: FilterElement,
         gone: bool,
     },
     /// An element of one of the guard's sets.
@@ -145,10 +145,7 @@ pub fn contradicts(event: &Event, want: &Segment) -> bool {
             contradicts_entry(event, want)
         }
         Event::Element { element, gone } => is_missing_or_unwanted(want.allows(element), *gone),
-        Event::Admission { element, gone } => want
-            .admitted
-            .as_ref()
-            .is_some_and(|admitted| is_missing_or_unwanted(admitted.contains(element), *gone)),
+        Event::Admission { element, gone } => is_missing_or_unwanted(want.admitted.contains(element), *gone),
         Event::GuardElement { element, gone } => want
             .guard
             .as_ref()

@@ -6,16 +6,27 @@
 
 use crate::differences::differences;
 use crate::op::FastPathStep;
-use crate::segment::{FastPath, FastPort};
-use crate::{Act, Port, PortMemo, PortName, Segment, SharedMap, Vxlan};
+use crate::policy::PolicyElement;
+use crate::segment::{FastPath, FastPort, FastPortRole};
+use crate::{Act, Filter, FilterElement, Port, PortMemo, PortName, Segment, SharedMap, Vxlan};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::MacAddr;
 
 impl FastPort {
-    fn of(port: &Arc<Port>) -> Self {
-        Self { mac: port.link.mac, addresses: port.allowed.clone() }
+    fn of((port, role): &(Arc<Port>, FastPortRole)) -> Self {
+        Self { mac: port.link.mac, addresses: port.allowed.clone(), role: *role }
+    }
+}
+
+fn role_of(segment: &Segment, name: PortName, port: &Port) -> FastPortRole {
+    if segment.admitted.contains(&FilterElement::Policy(PolicyElement::Protected(name))) {
+        FastPortRole::Protected
+    } else if segment.admitted.contains(&FilterElement::OwnRouter(name, port.link.mac)) {
+        FastPortRole::Router
+    } else {
+        FastPortRole::Plain
     }
 }
 
@@ -26,14 +37,20 @@ impl FastPath {
     /// directly to its other end.
     pub(crate) fn of(segment: &Segment, remote: SharedMap<MacAddr, ()>, memo: &mut PortMemo) -> Self {
         let ports = segment.ports.iter().filter(|(name, _)| !name.is_exposed());
+        let is_ingress = segment.rules.is_some_and(|rules| rules.filter == Some(Filter::Ingress));
+        let admission = |element: FilterElement| {
+            if let FilterElement::Ingress(admission) = element { Some(admission) } else { None }
+        };
         Self {
             current: true,
             room: room_for(segment.ports.len() + remote.len()),
             ports: ports
-                .map(|(name, port)| (*name, memo.fast.get(*name, port.clone(), FastPort::of)))
+                .map(|(name, port)| {
+                    (*name, memo.fast.get(*name, (port.clone(), role_of(segment, *name, port)), FastPort::of))
+                })
                 .collect(),
             remote,
-            admitted: segment.admitted.clone(),
+            admitted: is_ingress.then(|| segment.admitted.iter().filter_map(admission).collect()),
         }
     }
 

@@ -18,7 +18,8 @@
 //! Incoming packets are checked on input, after fragments are reassembled, because a first fragment may end before
 //! the VNI.
 
-use crate::rules::{Expected, Fnv, RulesDigest, comment, table_removal};
+use crate::fnv::Fnv;
+use crate::rules::{Expected, RulesDigest, comment, table_removal};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};

@@ -4,6 +4,7 @@
 //! each change. So a change of one endpoint takes the same time on a small and on a large network.
 
 use crate::host_facts::is_host;
+use crate::policy::{AllowedCallers, PolicyIndex};
 use crate::{FdbEntry, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -41,6 +42,7 @@ struct NetworkIndex {
     balanced: BTreeSet<EndpointId>,
     /// The routers of other hosts. Only meaningful on `ingress`.
     routers: BTreeSet<EndpointId>,
+    policies: PolicyIndex,
     /// The other nodes, each with the number of its endpoints.
     others: BTreeMap<NodeId, usize>,
     /// The entries for nodes with an IPv4 address. A host sends VXLAN packets only to addresses of its own
@@ -114,10 +116,11 @@ impl IndexedAssignment {
             _ => return None,
         };
         // This host needs the network's other nodes from when it gets its first endpoint there until it loses
-        // its last one. Endpoints with published ports or virtual IPs concern all sandboxes.
-        let stays_on_network =
-            self.by_network.get(&endpoint.network)?.own.iter().any(|other| *other != endpoint.id);
-        let is_plain = endpoint.ports.is_empty() && endpoint.virtuals.is_empty();
+        // its last one. Endpoints with published ports or virtual IPs concern all sandboxes, and a policy may name any endpoint.
+        let network = self.by_network.get(&endpoint.network)?;
+        let stays_on_network = network.own.iter().any(|other| *other != endpoint.id);
+        let is_plain =
+            endpoint.ports.is_empty() && endpoint.virtuals.is_empty() && !network.policies.has_receivers();
         (endpoint.node == self.node && stays_on_network && is_plain).then_some(endpoint.id)
     }
 
@@ -158,13 +161,16 @@ impl IndexedAssignment {
     fn add(&mut self, id: &EndpointId) {
         let Some(endpoint) = self.assigned.endpoints.get(id) else { return };
         let location = self.location_of(endpoint);
-        self.by_network.entry(endpoint.network).or_default().add(endpoint, location);
+        let network = self.by_network.entry(endpoint.network).or_default();
+        network.policies.add(endpoint, endpoint.node == self.node, &self.assigned.endpoints);
+        network.add(endpoint, location);
     }
 
     fn remove(&mut self, id: &EndpointId) {
         let Some(endpoint) = self.assigned.endpoints.get(id) else { return };
         let location = self.location_of(endpoint);
         let Some(network) = self.by_network.get_mut(&endpoint.network) else { return };
+        network.policies.remove(endpoint);
         network.remove(endpoint, location);
         if network.own.is_empty() && network.others.is_empty() {
             self.by_network.remove(&endpoint.network);
@@ -197,7 +203,8 @@ impl IndexedAssignment {
         for endpoint in self.assigned.endpoints.values().filter(|endpoint| is_wanted(&endpoint.network)) {
             endpoints.entry(endpoint.network).or_default().push((endpoint, self.location_of(endpoint)));
         }
-        endpoints.into_iter().map(|(network, all)| (network, NetworkIndex::of(&all))).collect()
+        let index = |all: &[_]| NetworkIndex::of(all, &self.assigned.endpoints);
+        endpoints.into_iter().map(|(network, all)| (network, index(&all))).collect()
     }
 
     /// This host's endpoints.
@@ -227,10 +234,25 @@ impl IndexedAssignment {
         nodes.filter_map(|node| self.assigned.peers.get(node))
     }
 
-    /// The MACs of other hosts' routers on the network `ingress`.
-    pub(crate) fn remote_routers(&self, ingress: &NetworkId) -> impl Iterator<Item = MacAddr> {
+    pub(crate) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// True if an endpoint of this host has a policy on the network.
+    pub fn has_own_policy(&self, network: &NetworkId) -> bool {
+        self.by_network.get(network).is_some_and(|network| network.policies.has_receivers())
+    }
+
+    /// Empty unless the receiver is an endpoint of this host with a policy.
+    pub(crate) fn allowed_callers(&self, receiver: &Endpoint) -> AllowedCallers {
+        let network = self.by_network.get(&receiver.network);
+        network.and_then(|network| network.policies.callers_of(&receiver.id)).cloned().unwrap_or_default()
+    }
+
+    /// The routers of other hosts on the network `ingress`.
+    pub(crate) fn remote_routers(&self, ingress: &NetworkId) -> impl Iterator<Item = &Endpoint> {
         let all = self.by_network.get(ingress).into_iter().flat_map(|network| &network.routers);
-        all.filter_map(|id| Some(self.assigned.endpoints.get(id)?.mac))
+        all.filter_map(|id| self.assigned.endpoints.get(id))
     }
 
     /// `vtep`: this host's outer address.
@@ -241,11 +263,12 @@ impl IndexedAssignment {
 }
 
 impl NetworkIndex {
-    fn of(endpoints: &[(&Endpoint, Location)]) -> Self {
+    fn of(endpoints: &[(&Endpoint, Location)], assigned: &BTreeMap<EndpointId, Endpoint>) -> Self {
         let mut index = Self::default();
         let mut reachable = Vec::new();
         for (endpoint, location) in endpoints {
             index.add_without_entries(endpoint, location);
+            index.policies.add(endpoint, matches!(location, Location::Here), assigned);
             if let Location::Elsewhere(Some(vtep)) = location {
                 reachable.push((*endpoint, *vtep));
             }
@@ -256,13 +279,15 @@ impl NetworkIndex {
         index
     }
 
-    /// Adds the endpoint to everything but the [`RemoteEntries`].
+    /// Adds the endpoint to everything but the [`RemoteEntries`] and the policies.
     fn add_without_entries(&mut self, endpoint: &Endpoint, location: &Location) {
         if !endpoint.ports.is_empty() || !endpoint.virtuals.is_empty() {
             self.balanced.insert(endpoint.id);
         }
         match location {
-            Location::Here => drop(self.own.insert(endpoint.id)),
+            Location::Here => {
+                self.own.insert(endpoint.id);
+            }
             Location::Elsewhere(_) => {
                 *self.others.entry(endpoint.node).or_default() += 1;
                 if endpoint.is_router() {

@@ -11,11 +11,9 @@
 //!
 //! `worker/fast-path/bpf/forward.c` forwards a subset of the frames that these rules accept.
 
-use crate::names::VXLAN;
-use crate::sandbox::Local;
-use alloc::collections::BTreeSet;
+use crate::names::{SET_V4, VXLAN};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use swarm_model::{HostPort, MacAddr};
@@ -24,6 +22,14 @@ use swarm_model::{HostPort, MacAddr};
 pub const SET_ROUTERS: &str = "routers";
 /// The nftables set of [`Admission::Target`].
 pub const SET_TARGETS: &str = "targets";
+/// The nftables set of [`FilterElement::OwnRouter`].
+pub const SET_OWN_ROUTER: &str = "own_router";
+
+pub(crate) const SETS: [(&str, &str); 3] = [
+    (SET_ROUTERS, "ether_addr"),
+    (SET_TARGETS, "ether_addr . inet_proto . inet_service"),
+    (SET_OWN_ROUTER, "ifname . ether_addr"),
+];
 
 /// One element of the filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,32 +62,24 @@ impl fmt::Display for Admission {
     }
 }
 
-/// The elements for a host with these endpoints on `ingress`.
-pub(crate) fn admissions(
-    locals: &[Local<'_>],
-    remote_routers: impl Iterator<Item = MacAddr>,
-) -> BTreeSet<Admission> {
-    let mut admitted: BTreeSet<Admission> = remote_routers.map(Admission::Router).collect();
-    for Local { endpoint, .. } in locals {
-        admitted.extend(endpoint.is_router().then_some(Admission::Router(endpoint.mac)));
-        let targets =
-            endpoint.ports.iter().map(|port| HostPort { protocol: port.protocol, port: port.target });
-        admitted.extend(targets.map(|target| Admission::Target(endpoint.mac, target)));
-    }
-    admitted
+/// The exception from the port check: a router sends with its clients' addresses.
+pub(crate) fn router_source_rule() -> String {
+    format!("ether type ip iifname . ether saddr @{SET_OWN_ROUTER} accept")
 }
 
-/// The rules of the bridge's forward hook. `port_check`: the name of the set with each port's MAC and IPv4 address.
-pub(crate) fn rules(port_check: &str) -> [String; 12] {
-    [
+/// The rules of the bridge's forward hook.
+pub(crate) fn rules() -> Vec<String> {
+    Vec::from([
         format!("ether type arp ether saddr @{SET_ROUTERS} accept"),
         format!("ether type arp ether daddr @{SET_ROUTERS} accept"),
         // Only the router of this host gets these, because all other ports are isolated.
         format!("ether type arp ether daddr ff:ff:ff:ff:ff:ff iifname != \"{VXLAN}\" accept"),
         // The routing mesh uses only IPv4.
         "ether type != ip drop".into(),
+        // Replies have a client's address as their destination.
+        format!("oifname . ether daddr @{SET_OWN_ROUTER} accept"),
         // The bridge floods a frame if it has forgotten the destination's port. Other endpoints must not see it.
-        format!("oifname != \"{VXLAN}\" oifname . ether daddr . ip daddr != @{port_check} drop"),
+        format!("oifname != \"{VXLAN}\" oifname . ether daddr . ip daddr != @{SET_V4} drop"),
         format!("ether daddr @{SET_ROUTERS} accept"),
         format!("ether saddr != @{SET_ROUTERS} drop"),
         // Only the receiver's host has the target ports.
@@ -92,19 +90,5 @@ pub(crate) fn rules(port_check: &str) -> [String; 12] {
         // Errors about a connection, as for its path MTU, and the echo requests of `swarmctl trace`.
         "icmp type { destination-unreachable, time-exceeded, parameter-problem, echo-request } accept".into(),
         "drop".into(),
-    ]
-}
-
-/// The text that declares both sets inside a table.
-pub(crate) fn sets(admitted: &BTreeSet<Admission>) -> String {
-    let declare = |(name, key): (&str, &str)| {
-        let all: Vec<String> =
-            admitted.iter().filter(|admission| admission.set() == name).map(ToString::to_string).collect();
-        let elements =
-            if all.is_empty() { String::new() } else { format!("    elements = {{ {} }}\n", all.join(", ")) };
-        format!("  set {name} {{\n    type {key}\n{elements}  }}\n")
-    };
-    [(SET_ROUTERS, "ether_addr"), (SET_TARGETS, "ether_addr . inet_proto . inet_service")]
-        .map(declare)
-        .concat()
+    ])
 }

@@ -16,6 +16,8 @@ pub mod engine_dns;
 pub mod esp;
 mod event;
 mod fast_path;
+mod filter;
+mod fnv;
 mod forwarding;
 pub mod gateway;
 mod guard;
@@ -31,6 +33,7 @@ mod op;
 pub mod other_firewalls;
 pub mod path_check;
 pub mod paths;
+pub mod policy;
 mod port;
 mod quote;
 pub mod resolv_conf;
@@ -49,6 +52,7 @@ pub use announce::frame as announcement;
 pub use desired::{Desired, out_of_reach};
 pub use diff::{Observed, delta, diff, diff_segment};
 pub use event::{Event, contradicts};
+pub use filter::{Filter, FilterElement, FilterElements};
 pub use forwarding::{
     FOR_SANDBOXES, FORWARDING_TABLE, FormerValues, Forwarding, ForwardingSettings, InterfaceSetting,
 };
@@ -63,7 +67,9 @@ pub use op::{Act, FastPathStep, Op};
 pub use port::PortMemo;
 pub use rules::{Allowed, GatewaySettings, Rules, RulesDigest};
 pub use sandbox::{LocalSandbox, SandboxKind};
-pub use segment::{Bridge, FastPath, FastPort, FdbEntry, Inside, Port, PortLink, Route, Segment, Vxlan};
+pub use segment::{
+    Bridge, FastPath, FastPort, FastPortRole, FdbEntry, Inside, Port, PortLink, Route, Segment, Vxlan,
+};
 pub use shared_map::SharedMap;
 pub use tap::HOST_NETNS;
 pub use traffic::{InterfaceCounters, NetworkTraffic, Traffic, TrafficTotals};

@@ -17,6 +17,10 @@ pub const GATEWAY_BRIDGE: &str = "swarm_gwbridge";
 pub const GATEWAY_IFNAME: &str = "gw0";
 /// The name of the nftables tables with the port check and, on the gateway, with forwarding and masquerade.
 pub const TABLE: &str = "swarmd";
+/// The set for the port check of IPv4.
+pub const SET_V4: &str = "v4";
+/// The set for the port check of IPv6.
+pub const SET_V6: &str = "v6";
 /// Prefix of the names of ports on [`GATEWAY_BRIDGE`].
 pub const GATEWAY_PORT_PREFIX: &str = "gw-";
 /// Prefix of the names of exposed ports, and of their ends in the host's namespace.

@@ -4,7 +4,8 @@ use crate::esp::{GUARD_TABLE, Guard};
 use crate::names::{GATEWAY_BRIDGE, ROUTE_METRIC, ROUTE_PROTOCOL, TABLE, VXLAN};
 use crate::segment::FastPort;
 use crate::{
-    Admission, Allowed, Bridge, FdbEntry, GatewaySettings, Inside, PortLink, PortName, Route, Scope, Vxlan,
+    Admission, Allowed, Bridge, FdbEntry, Filter, FilterElement, FilterElements, GatewaySettings, Inside,
+    PortLink, PortName, Route, Scope, Vxlan,
 };
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -35,9 +36,9 @@ pub enum Act {
     /// Replaces the scope's tables called [`TABLE`], including their elements.
     LoadRules {
         gateway_settings: Option<GatewaySettings>,
+        filter: Option<Filter>,
         allowed: Vec<Allowed>,
-        /// Only for `ingress`.
-        admitted: Option<BTreeSet<Admission>>,
+        admitted: FilterElements,
     },
     DeleteRules,
     /// Makes the guard's table equal to this one.
@@ -60,9 +61,9 @@ pub enum Act {
     DeleteRoute(PortName, Inside, Route),
     Allow(Allowed),
     Forbid(Allowed),
-    /// Adds an element to the filter of `ingress`.
-    Admit(Admission),
-    Revoke(Admission),
+    /// Adds an element to the bridge's filter.
+    Admit(FilterElement),
+    Revoke(FilterElement),
     PutFdb(MacAddr, IpAddr),
     /// Removes a MAC from the tables it is in.
     DeleteFdb(MacAddr, FdbEntry),
@@ -94,6 +95,14 @@ impl Act {
                 | Self::Revoke(_)
                 | Self::DeleteFdb(..)
                 | Self::DeleteNeighbour(_)
+        )
+    }
+
+    /// True if a failure of this step may leave a port without its policy.
+    pub fn enforces_policy(&self) -> bool {
+        matches!(
+            self,
+            Self::LoadRules { filter: Some(Filter::Policy), .. } | Self::Admit(FilterElement::Policy(_))
         )
     }
 

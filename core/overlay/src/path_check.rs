@@ -8,7 +8,7 @@ use crate::host_facts::can_send_to;
 use crate::mtu::{MtuOptions, mtu_towards, overlay_mtu};
 use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, Vxlan};
 use alloc::collections::BTreeMap;
-use swarm_model::{NodeAssignment, NodeId, Vni, mac_for_node};
+use swarm_model::{NodeAssignment, NodeId, Vni, mac_for_id};
 
 /// This host's segment of the network. `None` if this host does not answer checks, or if no peer that it can send to does.
 pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Segment> {
@@ -18,7 +18,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     });
     let entry = |vtep| FdbEntry { vtep: Some(vtep), bridged: true };
     let fdb: SharedMap<_, _> =
-        others.map(|peer| (mac_for_node(peer.node), entry(peer.data_path_addr))).collect();
+        others.map(|peer| (mac_for_id(peer.node), entry(peer.data_path_addr))).collect();
     if fdb.is_empty() {
         return None;
     }
@@ -34,7 +34,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     };
     Some(Segment {
         namespace: true,
-        bridge: Some(Bridge { mac: mac_for_node(facts.node), ..Bridge::of_network(mtu) }),
+        bridge: Some(Bridge { mac: mac_for_id(facts.node), ..Bridge::of_network(mtu) }),
         vxlan: Some(vxlan),
         fdb,
         ..Segment::default()

@@ -3,7 +3,7 @@
 use crate::memo::Memo;
 use crate::names::{GATEWAY_IFNAME, NetnsPath};
 use crate::sandbox::Local;
-use crate::segment::FastPort;
+use crate::segment::{FastPort, FastPortRole};
 use crate::{Inside, LocalSandbox, Port, PortLink, PortName, Route, SandboxKind, tap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -190,7 +190,7 @@ pub struct PortMemo {
     pub(crate) endpoints: Memo<EndpointPort, Port>,
     pub(crate) macvlans: Memo<MacvlanPort, Port>,
     pub(crate) gateways: Memo<GatewayPort, Port>,
-    pub(crate) fast: Memo<Arc<Port>, FastPort>,
+    pub(crate) fast: Memo<(Arc<Port>, FastPortRole), FastPort>,
 }
 
 impl PortMemo {

@@ -5,7 +5,7 @@
 //! Every other EtherType, VLAN tags included, is dropped. So are router advertisements and redirects, because no
 //! endpoint is a router.
 //!
-//! **On `ingress`** a second chain filters what the bridge forwards: see [`ingress`].
+//! **On `ingress`, and where an endpoint has a policy,** further chains filter what the bridge forwards: see [`Filter`].
 //!
 //! **On the gateway** sandboxes reach each other only through published ports. Everything that leaves to the external
 //! network is masqueraded. For that the host tracks all its connections; its own VXLAN packets are exempted
@@ -16,10 +16,12 @@
 //! sandbox to another through the host's address is translated inside the bridge and never leaves it. So sandboxes
 //! are kept apart by another rule: each may send frames to the gateway only.
 
+pub use crate::names::{SET_V4, SET_V6};
+
+use crate::fnv::Fnv;
 use crate::names::{GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, TABLE, VXLAN};
 use crate::typed_rule::{Action, Condition, Rule};
-use crate::{Admission, PortName, Scope, ingress};
-use alloc::collections::BTreeSet;
+use crate::{Filter, FilterElements, PortName, Scope, ingress};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -63,31 +65,26 @@ pub enum Translation {
 pub struct Rules {
     /// Only for the gateway. `None` on other bridges, and if observed tables match none of our versions.
     pub gateway_settings: Option<GatewaySettings>,
+    pub filter: Option<Filter>,
     pub digest: RulesDigest,
 }
 
 impl Rules {
     pub fn of(scope: Scope, gateway_settings: Option<GatewaySettings>) -> Self {
-        Self::new(scope, gateway_settings, false)
+        Self::new(scope, gateway_settings, None)
     }
 
-    /// `is_ingress`: the tables include the filter of `ingress`.
-    pub fn new(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> Self {
+    pub fn new(scope: Scope, gateway_settings: Option<GatewaySettings>, filter: Option<Filter>) -> Self {
         // The choice of translation is left to the kernel, so one digest stands for both.
-        let digest = expected_with(scope, gateway_settings, is_ingress, Translation::Rewrite).digest;
-        Self { gateway_settings, digest }
+        let digest = expected_with(scope, gateway_settings, filter, Translation::Rewrite).digest;
+        Self { gateway_settings, filter, digest }
     }
 
     /// Stands for existing tables that are not as they should be.
     pub fn wrong() -> Self {
-        Self { gateway_settings: None, digest: RulesDigest(0) }
+        Self { gateway_settings: None, filter: None, digest: RulesDigest(0) }
     }
 }
-
-/// The set for the port check of IPv4.
-pub const SET_V4: &str = "v4";
-/// The set for the port check of IPv6.
-pub const SET_V6: &str = "v6";
 
 const SOURCE: [&str; 7] = [
     "ether type ip iifname . ether saddr . ip saddr @v4 accept",
@@ -101,13 +98,18 @@ const SOURCE: [&str; 7] = [
 ];
 
 /// The port check. Its first rule accepts frames that do not come from a sandbox's port.
-fn source_rules(scope: Scope, gateway_settings: Option<GatewaySettings>) -> impl Iterator<Item = String> {
+fn source_rules(
+    scope: Scope,
+    gateway_settings: Option<GatewaySettings>,
+    filter: Option<Filter>,
+) -> impl Iterator<Item = String> {
     let not_from_port = match scope {
         Scope::Gateway => format!("iifname != \"{GATEWAY_PORT_PREFIX}*\" accept"),
         Scope::Overlay(_) | Scope::Macvlan => format!("iifname \"{VXLAN}\" accept"),
     };
     let towards = gateway_settings.into_iter().flat_map(towards_gateway);
-    core::iter::once(not_from_port).chain(towards).chain(SOURCE.into_iter().map(String::from))
+    let router = (filter == Some(Filter::Ingress)).then(ingress::router_source_rule);
+    core::iter::once(not_from_port).chain(towards).chain(router).chain(SOURCE.into_iter().map(String::from))
 }
 
 /// Ports of the gateway may send frames to the gateway only, even if the bridge would pass them on to other ports.
@@ -225,21 +227,23 @@ pub struct Expected {
 }
 
 /// The tables are intact if they match the result for either [`Translation`].
-pub fn expected(scope: Scope, gateway_settings: Option<GatewaySettings>, is_ingress: bool) -> [Expected; 2] {
+pub fn expected(
+    scope: Scope,
+    gateway_settings: Option<GatewaySettings>,
+    filter: Option<Filter>,
+) -> [Expected; 2] {
     [Translation::Rewrite, Translation::Nat]
-        .map(|translation| expected_with(scope, gateway_settings, is_ingress, translation))
+        .map(|translation| expected_with(scope, gateway_settings, filter, translation))
 }
 
 fn expected_with(
     scope: Scope,
     gateway_settings: Option<GatewaySettings>,
-    is_ingress: bool,
+    filter: Option<Filter>,
     translation: Translation,
 ) -> Expected {
-    let mut rules: Vec<String> = source_rules(scope, gateway_settings).collect();
-    if is_ingress {
-        rules.extend(ingress::rules(SET_V4));
-    }
+    let mut rules: Vec<String> = source_rules(scope, gateway_settings, filter).collect();
+    rules.extend(filter.into_iter().flat_map(Filter::chains).flat_map(|(_, rules)| rules));
     if let Some(gateway_settings) = gateway_settings {
         rules.extend(gateway_rules(gateway_settings, translation).into_iter().map(|(_, rule)| rule));
     }
@@ -257,15 +261,15 @@ pub fn comment(digest: RulesDigest, number: usize) -> String {
 
 /// The text that creates the tables, together with `allowed`. It fails if the tables exist. To replace them, load it in one
 /// transaction with [`removal`], so that no frame slips through between the old check and the new one, and no frame of an
-/// allowed port is lost. Only `ingress` has `admitted`.
+/// allowed port is lost.
 pub fn creation(
     scope: Scope,
-    gateway_settings: Option<GatewaySettings>,
+    Rules { gateway_settings, filter, .. }: Rules,
     allowed: &[Allowed],
-    admitted: Option<&BTreeSet<Admission>>,
+    admitted: &FilterElements,
     translation: Translation,
 ) -> String {
-    let digest = expected_with(scope, gateway_settings, admitted.is_some(), translation).digest;
+    let digest = expected_with(scope, gateway_settings, filter, translation).digest;
     let mut out = String::new();
     // Rules are numbered in the order of these calls, which must be the order in the text.
     let mut number = 0;
@@ -274,26 +278,24 @@ pub fn creation(
         number += 1;
         line
     };
-    let source: String = source_rules(scope, gateway_settings).map(&mut commented_line).collect();
+    let source: String = source_rules(scope, gateway_settings, filter).map(&mut commented_line).collect();
+    let sets = filter.map(|filter| filter.declarations(admitted)).unwrap_or_default();
     // Writing to a String cannot fail.
     let _ = write!(
         out,
-        "create table bridge {TABLE}\ntable bridge {TABLE} {{\n  set {SET_V4} {{\n    \
+        "create table bridge {TABLE}\ntable bridge {TABLE} {{\n{sets}  set {SET_V4} {{\n    \
          type ifname . ether_addr . ipv4_addr\n{}  }}\n  \
          set {SET_V6} {{\n    typeof iifname . ether saddr . @nh,64,128\n{}  }}\n  chain source {{\n    \
-         type filter hook prerouting priority -300; policy accept;\n{source}  }}\n}}\n",
+         type filter hook prerouting priority -300; policy accept;\n{source}  }}\n",
         elements(allowed, IpAddr::is_ipv4),
         elements(allowed, IpAddr::is_ipv6),
     );
-    if let Some(admitted) = admitted {
-        let (sets, rules) =
-            (ingress::sets(admitted), ingress::rules(SET_V4).map(&mut commented_line).concat());
-        let _ = write!(
-            out,
-            "table bridge {TABLE} {{\n{sets}  chain mesh {{\n    \
-             type filter hook forward priority 0; policy accept;\n{rules}  }}\n}}\n"
-        );
+    for (index, (name, rules)) in filter.into_iter().flat_map(Filter::chains).enumerate() {
+        let hook = if index == 0 { "    type filter hook forward priority 0; policy accept;\n" } else { "" };
+        let rules: String = rules.into_iter().map(&mut commented_line).collect();
+        let _ = write!(out, "  chain {name} {{\n{hook}{rules}  }}\n");
     }
+    out.push_str("}\n");
     if let Some(gateway_settings) = gateway_settings {
         let rules = gateway_rules(gateway_settings, translation).into_iter();
         let rules: Vec<_> = rules.map(|(chain, rule)| (chain, commented_line(rule))).collect();
@@ -335,25 +337,6 @@ fn elements(allowed: &[Allowed], family: fn(&IpAddr) -> bool) -> String {
     };
     let list: alloc::vec::Vec<String> = allowed.iter().filter(|a| family(&a.ip)).map(element).collect();
     if list.is_empty() { String::new() } else { format!("    elements = {{ {} }}\n", list.join(", ")) }
-}
-
-/// FNV-1a with 32 bits. It is a short name for a text, and does not protect against forgery.
-pub(crate) struct Fnv(u32);
-
-impl Fnv {
-    pub(crate) fn new() -> Self {
-        Self(0x811c_9dc5)
-    }
-
-    pub(crate) fn value(&self) -> u32 {
-        self.0
-    }
-
-    pub(crate) fn add(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-        }
-    }
 }
 
 /// One element of the port check.

@@ -7,7 +7,7 @@
 
 use crate::guard::Guard;
 use crate::rules::Allowed;
-use crate::{Admission, Forwarding, NetnsPath, PortName, Rules, SharedMap};
+use crate::{Admission, FilterElements, Forwarding, NetnsPath, PortName, Rules, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::net::IpAddr;
@@ -28,8 +28,8 @@ pub struct Segment {
     /// Elements of the port check without a port here, or with another MAC than the port's. Only observed, never
     /// desired.
     pub strays: BTreeSet<Allowed>,
-    /// The elements of the filter of `ingress`. `None` on every other bridge.
-    pub admitted: Option<BTreeSet<Admission>>,
+    /// The elements of the filter, if `rules` has one.
+    pub admitted: FilterElements,
     /// Forwarding entries for endpoints of other hosts.
     pub fdb: SharedMap<MacAddr, FdbEntry>,
     /// The guard of the data path. It belongs to the gateway's segment, because VXLAN packets leave from the daemon's
@@ -240,4 +240,15 @@ pub struct FastPort {
     pub mac: MacAddr,
     /// The source addresses that need not pass the port check.
     pub addresses: BTreeSet<IpAddr>,
+    pub role: FastPortRole,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FastPortRole {
+    #[default]
+    Plain,
+    /// It sends from and receives at any IPv4 address.
+    Router,
+    /// It has a policy, so only the segments of established TCP connections bypass the bridge.
+    Protected,
 }

@@ -32,14 +32,14 @@ impl Observed {
 impl Segment {
     fn apply_to_rules(&mut self, op: &Op, elements: &mut BTreeSet<Allowed>) {
         match &op.act {
-            Act::LoadRules { gateway_settings, allowed, admitted } => {
-                self.rules = Some(Rules::new(op.scope, *gateway_settings, admitted.is_some()));
+            Act::LoadRules { gateway_settings, filter, allowed, admitted } => {
+                self.rules = Some(Rules::new(op.scope, *gateway_settings, *filter));
                 self.admitted.clone_from(admitted);
                 *elements = allowed.iter().copied().collect();
             }
             Act::DeleteRules | Act::DeleteNamespace => {
                 self.rules = None;
-                self.admitted = None;
+                self.admitted = Default::default();
                 elements.clear();
             }
             Act::Allow(allowed) => {
@@ -49,14 +49,10 @@ impl Segment {
                 elements.remove(allowed);
             }
             Act::Admit(admission) => {
-                if let Some(all) = &mut self.admitted {
-                    all.insert(*admission);
-                }
+                self.admitted.extend([*admission]);
             }
             Act::Revoke(admission) => {
-                if let Some(all) = &mut self.admitted {
-                    all.remove(admission);
-                }
+                self.admitted.remove(admission);
             }
             _ => {}
         }

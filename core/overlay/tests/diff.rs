@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use swarm_model::{Id, MacAddr, MacvlanMode, Parent, Vni};
+use swarm_overlay::policy::{PolicyElement, RuleId};
 use swarm_overlay::*;
 
 fn scopes() -> [Scope; 3] {
@@ -117,10 +118,30 @@ fn admitted() -> impl Strategy<Value = Option<std::collections::BTreeSet<Admissi
     proptest::option::of(btree_set(one, 0..3))
 }
 
+/// A filter and its elements.
+fn filter() -> impl Strategy<Value = (Option<Filter>, FilterElements)> {
+    let caller =
+        |(receiver, mac, rule)| PolicyElement::Caller { receiver, mac, port: None, rule: RuleId(rule) };
+    let element = prop_oneof![
+        port_name().prop_map(PolicyElement::Protected),
+        port_name().prop_map(PolicyElement::Enforced),
+        (port_name(), mac(), 1u32..3).prop_map(caller)
+    ];
+    prop_oneof![
+        admitted().prop_map(|admitted| (
+            admitted.as_ref().map(|_| Filter::Ingress),
+            admitted.into_iter().flatten().map(FilterElement::Ingress).collect()
+        )),
+        btree_set(element.prop_map(FilterElement::Policy), 1..4)
+            .prop_map(|all| (Some(Filter::Policy), all.into_iter().collect()))
+    ]
+}
+
 /// The program of the fast path, which may be outdated.
 fn fast_path(damage: Damage) -> impl Strategy<Value = Option<FastPath>> {
-    let port =
-        (mac(), btree_set(ip(), 0..3)).prop_map(|(mac, addresses)| Arc::new(FastPort { mac, addresses }));
+    let role = prop_oneof![Just(FastPortRole::Plain), Just(FastPortRole::Protected)];
+    let port = (mac(), btree_set(ip(), 0..3), role)
+        .prop_map(|(mac, addresses, role)| Arc::new(FastPort { mac, addresses, role }));
     let path =
         (any::<bool>(), 1u32..3, btree_map(port_name(), port, 0..4), btree_set(mac(), 0..4), admitted());
     proptest::option::of(path.prop_map(move |(current, room, ports, remote, admitted)| FastPath {
@@ -142,9 +163,11 @@ fn seen() -> impl Strategy<Value = Segment> {
         any::<bool>(),
         proptest::option::of(bridge()),
         proptest::option::of(vxlan()),
-        proptest::option::of(
-            any::<u32>().prop_map(|of| Rules { gateway_settings: None, digest: RulesDigest(of) }),
-        ),
+        proptest::option::of(any::<u32>().prop_map(|of| Rules {
+            gateway_settings: None,
+            filter: None,
+            digest: RulesDigest(of),
+        })),
         btree_map(port_name(), port(Damage::Possible), 0..4),
         (btree_set(stray, 0..3), btree_map(mac(), fdb, 0..4), btree_map(ip(), mac(), 0..4)),
         fast_path(Damage::Possible),
@@ -160,7 +183,7 @@ fn seen() -> impl Strategy<Value = Segment> {
                 rules,
                 ports,
                 strays,
-                admitted: None,
+                admitted: Default::default(),
                 fdb: fdb.into_iter().collect(),
                 guard,
                 neighbours: neighbours.into_iter().collect(),
@@ -203,9 +226,9 @@ fn possible(mut segment: Segment) -> Segment {
 /// Any state that can be desired of this scope.
 fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
     let entries =
-        (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), fast_path(Damage::None), admitted());
+        (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), fast_path(Damage::None), filter());
     (bridge(), vxlan(), btree_map(port_name(), port(Damage::None), 0..4), entries, 4789u16..4791).prop_map(
-        move |(bridge, vxlan, ports, (fdb, neighbours, fast_path, admitted), data_path_port)| {
+        move |(bridge, vxlan, ports, (fdb, neighbours, fast_path, filter), data_path_port)| {
             let of_port = |mut path: FastPath| {
                 path.ports.retain(|name, _| ports.contains_key(name));
                 path
@@ -222,10 +245,10 @@ fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
                 data_path_port,
             });
             let bridged = |(mac, vtep)| (mac, FdbEntry { vtep: Some(vtep), bridged: true });
-            let admitted = admitted.filter(|_| !gateway);
+            let (filter, admitted) = if gateway { Default::default() } else { filter };
             Segment {
                 namespace: true,
-                rules: Some(Rules::new(scope, gateway_settings, admitted.is_some())),
+                rules: Some(Rules::new(scope, gateway_settings, filter)),
                 admitted,
                 bridge: Some(Bridge { up: true, tuned: true, address, ..bridge }),
                 vxlan: (!gateway).then_some(Vxlan { nolearning: true, up: true, on_bridge: true, ..vxlan }),

@@ -24,6 +24,7 @@ fn endpoint(number: u8, name: &str, aliases: &[&str], addresses: &[&str]) -> End
         ports: Vec::new(),
         virtuals: Vec::new(),
         readiness: Default::default(),
+        labels: None,
     }
 }
 

@@ -50,6 +50,7 @@ fn run(zone: &mut Zone, number: u8, full_name: &str, discovery: Discovery) {
         ports: Vec::new(),
         virtuals: virtuals.filter(|_| discovery == Discovery::VirtualAddress).collect(),
         readiness: Default::default(),
+        labels: None,
     });
 }
 

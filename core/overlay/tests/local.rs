@@ -209,6 +209,7 @@ fn desired(networks: &[&LocalNetwork], sandboxes: &[&[usize]]) -> Desired {
                 ports: Vec::new(),
                 virtuals: Vec::new(),
                 readiness: Default::default(),
+                labels: None,
             };
             endpoints.insert(of, endpoint);
             interfaces.insert(of, Arc::from(format!("eth{nth}")));

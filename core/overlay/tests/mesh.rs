@@ -72,6 +72,7 @@ impl World {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         };
         if node == 1 {
             let netns = format!("/run/sb-{sandbox}").into();
@@ -127,7 +128,7 @@ impl World {
     }
 
     fn tables(&self, doubted: &[u8]) -> Tables {
-        self.mesh().tables(&|node| doubted.iter().any(|number| id(1, *number) == *node))
+        self.mesh().tables(&|node| doubted.iter().any(|number| id(1, *number) == *node), &Default::default())
     }
 }
 
@@ -497,14 +498,14 @@ fn false_resets_are_dropped_in_every_translating_table() {
     world.publish(2, 6, 8080);
     world.router();
     let desired = world.desired();
-    let gateway_settings = desired.segment(Scope::Gateway).unwrap().rules.unwrap().gateway_settings;
+    let gateway_rules = desired.segment(Scope::Gateway).unwrap().rules.unwrap();
     let inside = world.tables(&[]).inside;
     assert_eq!(inside.len(), 2, "the router's and the caller's");
     let texts = inside.values().map(|table| table.text()).chain([rules::creation(
         Scope::Gateway,
-        gateway_settings,
+        gateway_rules,
         &[],
-        None,
+        &Default::default(),
         rules::Translation::Rewrite,
     )]);
     for text in texts {
@@ -580,6 +581,8 @@ fn ingress_admits_all_routers_and_the_target_ports_of_this_host() {
         |network| desired.segment(Scope::Overlay(OverlayNs::of(id(2, network)))).unwrap().admitted.clone();
     let mac = |sandbox| mac_for_ip(IpAddr::from([10, 0, 0, sandbox]));
     let target = Admission::Target(mac(5), HostPort { protocol: Protocol::Tcp, port: 80 });
-    assert_eq!(admitted(0), Some([Admission::Router(mac(8)), Admission::Router(mac(9)), target].into()));
-    assert_eq!(admitted(1), None);
+    let expected = [Admission::Router(mac(8)), Admission::Router(mac(9)), target].map(FilterElement::Ingress);
+    let own_router = FilterElement::OwnRouter(PortName::of_endpoint(id(4, 8)), mac(8));
+    assert_eq!(admitted(0), expected.into_iter().chain([own_router]).collect());
+    assert!(admitted(1).is_empty());
 }

@@ -5,8 +5,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, READ_SOCKET_LEVEL,
-    STREAMS_LEVEL, ServiceSpec, SlotId, TaskId, has_read_socket, is_one_off,
+    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, POLICY_LEVEL,
+    READ_SOCKET_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, TaskId, has_read_socket, is_one_off,
+    needs_policy_level,
 };
 
 /// How many nodes a sentence names for each reason.
@@ -29,6 +30,7 @@ pub enum Obstacle {
     CannotBindPorts,
     NoReadSocket,
     NoOneOffs,
+    NoNetworkLabels,
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
@@ -113,7 +115,12 @@ impl Blocked {
             Prospect::NoMatch if matches!(obstacle, Obstacle::CannotBindPorts) => {
                 "; upgrade swarmd there and deploy again. Until then the old task keeps its ports"
             }
-            Prospect::NoMatch if matches!(obstacle, Obstacle::NoReadSocket | Obstacle::NoOneOffs) => {
+            Prospect::NoMatch
+                if matches!(
+                    obstacle,
+                    Obstacle::NoReadSocket | Obstacle::NoOneOffs | Obstacle::NoNetworkLabels
+                ) =>
+            {
                 "; upgrade swarmd there"
             }
             Prospect::NoMatch => {
@@ -154,6 +161,7 @@ impl Obstacle {
             Self::HostRights(_)
             | Self::CannotBindPorts
             | Self::NoReadSocket
+            | Self::NoNetworkLabels
             | Self::NoOneOffs
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
@@ -181,6 +189,9 @@ impl Obstacle {
             Self::Memory => does_not("have enough unreserved memory"),
             Self::Port(port) => has(&format!("port {port} in use")),
             Self::CannotBindPorts => has("a swarmd that is too old to bind a port to one address"),
+            Self::NoNetworkLabels => {
+                has("a swarmd that is too old for the labels swarm.allow-from and swarm.keep-client-ip")
+            }
             Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
             Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
             Self::Full(count) => {
@@ -229,6 +240,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     if node.features < READ_SOCKET_LEVEL && has_read_socket(&spec.labels) {
         return Some(Obstacle::NoReadSocket);
+    }
+    if node.features < POLICY_LEVEL && needs_policy_level(&spec.labels) {
+        return Some(Obstacle::NoNetworkLabels);
     }
     if node.features < STREAMS_LEVEL && is_one_off(&spec.labels) {
         return Some(Obstacle::NoOneOffs);

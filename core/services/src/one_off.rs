@@ -12,8 +12,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
 use swarm_model::{
-    Discovery, Labels, ONE_OFF_LABEL, OneOff, SOCKET_LABEL, STACK_LABEL, ServiceId, ServiceMode,
-    ServiceSpec as StoredSpec, volume_name,
+    ALLOW_FROM_LABEL, Discovery, Labels, ONE_OFF_LABEL, OneOff, POLICY_MODE_LABEL, SOCKET_LABEL, STACK_LABEL,
+    ServiceId, ServiceMode, ServiceSpec as StoredSpec, volume_name,
 };
 use swarm_spec::{
     ContainerSpec, Driver, Healthcheck, Mount, MountType, RestartCondition, RestartPolicy, ServiceSpec,
@@ -88,7 +88,7 @@ pub fn one_off_job(
 
 fn labels(of_service: &Labels, stack: Option<&str>, origin: &OneOff) -> Labels {
     let inherited = of_service.iter().map(|(key, value)| match key.as_str() {
-        SOCKET_LABEL => (key.clone(), value.clone()),
+        SOCKET_LABEL | ALLOW_FROM_LABEL | POLICY_MODE_LABEL => (key.clone(), value.clone()),
         _ => (format!("{INHERITED_LABEL_PREFIX}{key}"), value.clone()),
     });
     let stack = stack.map(|stack| (STACK_LABEL.to_owned(), stack.to_owned()));

@@ -95,9 +95,11 @@ impl State {
                 | Event::NodeChanged(_)
                 | Event::NodeRemoved(_)
                 | Event::NetworkCreated(_)
-                | Event::NetworkGrown(_)
                 | Event::NetworkClosingChanged(_)
                 | Event::NetworkRemoved { was_predefined: false, .. } => {}
+                Event::NetworkGrown(network) => {
+                    networks.insert(*network);
+                }
                 Event::RoleChanged(node) | Event::TaskChanged { node, .. } => {
                     nodes.insert(*node);
                 }
@@ -184,7 +186,7 @@ struct AffectedObjects {
     settings: bool,
     role: bool,
     managers: bool,
-    /// Networks that the node joined or left, and predefined networks that were created, have grown or were removed.
+    /// Networks that the node joined or left or that have grown, and predefined networks that were created or removed.
     networks: BTreeSet<NetworkId>,
     endpoints: BTreeSet<EndpointId>,
     peers: BTreeSet<NodeId>,
@@ -199,11 +201,8 @@ impl AffectedObjects {
     /// Notes a network that the event adds to the assignment, removes from it or changes, with everything on the network.
     fn note_networks(&mut self, state: &State, node: &NodeId, event: &Event) {
         let network = match event {
-            Event::NetworkCreated(network) | Event::NetworkGrown(network)
-                if state.indices.predefined.contains(network) =>
-            {
-                *network
-            }
+            Event::NetworkCreated(network) if state.indices.predefined.contains(network) => *network,
+            Event::NetworkGrown(network) if state.is_assigned(node, network) => *network,
             Event::NetworkRemoved { network, was_predefined: true } => *network,
             Event::PresenceChanged { network, node: changed_node } if changed_node == node => *network,
             _ => return,

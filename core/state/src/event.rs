@@ -46,7 +46,7 @@ pub enum Event {
         network: NetworkId,
         node: NodeId,
     },
-    /// The endpoint has other names.
+    /// The endpoint has other names or labels.
     EndpointNamed {
         endpoint: EndpointId,
         network: NetworkId,

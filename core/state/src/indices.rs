@@ -29,6 +29,8 @@ pub struct Indices {
     pub networks_of: BTreeMap<NodeId, BTreeSet<NetworkId>>,
     /// The endpoints that publish a port. No empty sets.
     pub ports: BTreeMap<HostPort, BTreeSet<EndpointId>>,
+    /// The endpoints that have a policy. No empty sets.
+    pub protected: BTreeMap<NetworkId, BTreeSet<EndpointId>>,
     /// The virtual IP of each alias that has one.
     pub virtuals: BTreeMap<(NetworkId, DnsName), SharedAddress>,
     pub virtual_ips: BTreeMap<(NetworkId, IpAddr), DnsName>,
@@ -174,6 +176,9 @@ impl Indices {
         for port in &endpoint.ports {
             self.ports.entry(port.host_port()).or_default().insert(id);
         }
+        if endpoint.policy().is_some() {
+            self.protected.entry(network).or_default().insert(id);
+        }
         for vip in &endpoint.virtuals {
             self.virtual_ips.insert((network, vip.ip.into()), vip.alias.clone());
             let entry = self.virtuals.entry((network, vip.alias.clone()));
@@ -199,6 +204,7 @@ impl Indices {
         for port in endpoint.ports.iter().map(|port| port.host_port()) {
             remove_from_set(&mut self.ports, port, id);
         }
+        remove_from_set(&mut self.protected, network, id);
         endpoint.virtuals.iter().for_each(|vip| self.remove_virtual(network, &vip.alias, id));
         let was_last = self.remove_presence(network, node, id);
         if was_last {

@@ -16,6 +16,7 @@ mod invariants;
 mod legacy;
 mod limits;
 pub mod losses;
+mod network_labels;
 mod pairs;
 mod pool;
 mod query;
@@ -46,8 +47,8 @@ pub use entry::services::{
 };
 pub use entry::volumes::{AdvanceMove, BeginMove, MoveStep, NoteImport};
 pub use entry::{
-    AddKeyGeneration, AdmitNode, Command, CreateCluster, CreateEndpoints, CreateNetwork, Entry,
-    LeaderRecords, NameEndpoint, NewEndpoint, NoteIncarnation, RegisterNode, ReplaceManagers,
+    AddKeyGeneration, AddSubnet, AdmitNode, Command, CreateCluster, CreateEndpoints, CreateNetwork, Entry,
+    LabelEndpoint, LeaderRecords, NameEndpoint, NewEndpoint, NoteIncarnation, RegisterNode, ReplaceManagers,
     RotateJoinSecret, SetLock, SetReadiness, UpdateNode, Verb,
 };
 pub use event::Event;
@@ -59,6 +60,7 @@ pub use limits::{
     MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
 pub use pool::routes_to_avoid;
+pub use query::address_usage::AddressUsage;
 pub use query::services::endpoints_of_task;
 pub use refusal::{EndpointRef, Refusal, RefusalKind};
 pub use reply::{Applied, Reply};

@@ -84,3 +84,5 @@ pub const MAX_MESSAGE_BYTES: usize = 1024;
 pub const MAX_ENDPOINTS_NAMED: usize = 10;
 /// How long an ended token is kept, so that a node that shows it is told why it was rejected.
 pub const ENDED_TOKEN_MS: u64 = 7 * 24 * 3_600_000;
+/// Subnets of a network other than `ingress`, beyond which it does not grow. Each container has a route for each.
+pub const MAX_SUBNETS: usize = 256;

@@ -146,13 +146,13 @@ pub enum Refusal {
     #[error("subnet {subnet} overlaps {route}, a route of the manager's host; choose another one")]
     SubnetOverlapsRoute { subnet: IpNet, route: IpNet },
     #[error(
-        "no free subnet of length /{prefix} is left in the default address pools ({}); remove unused networks, or specify `--subnet`",
+        "no free subnet of length /{prefix} is left in the default address pools ({}); remove unused networks, specify `--subnet`, or add a pool with `swarmctl update --default-addr-pool-add CIDR`",
         SubnetList(.pools)
     )]
     SubnetsExhausted { prefix: u8, pools: Vec<IpNet> },
     #[error(
         "every free subnet of length /{prefix} in the default address pools ({}) overlaps a route of the manager's host; \
-         specify `--subnet`, or another `--default-addr-pool` at `swarmctl init`",
+         specify `--subnet`, or add a pool with `swarmctl update --default-addr-pool-add CIDR`",
         SubnetList(.pools)
     )]
     SubnetsAllRouted { prefix: u8, pools: Vec<IpNet> },
@@ -198,7 +198,7 @@ pub enum Refusal {
     AddressReserved { ip: IpAddr, network: DnsName },
     #[error("address {ip} of network \"{network}\" is used by endpoint \"{user}\" on host \"{host}\"")]
     AddressTaken { ip: IpAddr, network: DnsName, user: DnsName, host: String },
-    #[error("no free address is left in network \"{network}\" ({})", SubnetList(.subnets))]
+    #[error("no free address is left in network \"{network}\" ({}); add a subnet with `swarmctl network update --subnet-add CIDR {network}`", SubnetList(.subnets))]
     AddressesExhausted { network: DnsName, subnets: Vec<IpNet> },
     #[error(
         "no free address is left in network \"{network}\": recently released addresses ({resting}) are not reused yet; try \
@@ -265,7 +265,7 @@ pub enum Refusal {
     #[error(
         "no free address is left in network \"{network}\" ({}): each node and each sandbox that publishes a port takes one, \
          and the network cannot grow while the default pools are exhausted or a manager runs an older release; remove unused \
-         networks, or create a cluster with larger pools (`swarmctl init --default-addr-pool`)",
+         networks, or add a pool with `swarmctl update --default-addr-pool-add CIDR`",
         SubnetList(.subnets)
     )]
     IngressFull { network: DnsName, subnets: Vec<IpNet> },

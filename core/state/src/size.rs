@@ -6,7 +6,10 @@ use crate::{NewEndpoint, Refusal};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::fmt::Display;
-use swarm_model::{DnsName, EarlierVersion, Engine, IpamConfig, NetworkSpec, Service, ServiceSpec};
+use swarm_model::{
+    Callers, DnsName, EarlierVersion, Engine, IpamConfig, NetworkLabels, NetworkSpec, PolicyRule, Service,
+    ServiceSpec,
+};
 
 /// Ids, numbers and field names of one object, with their encoding.
 const FIXED: usize = 512;
@@ -47,7 +50,16 @@ fn of_ipam(config: &IpamConfig) -> usize {
 }
 
 pub fn of_endpoint(new: &NewEndpoint) -> usize {
-    of_names(&new.name, &new.aliases) + new.ports.len() * PORT
+    of_names(&new.name, &new.aliases) + new.ports.len() * PORT + new.labels.as_deref().map_or(0, of_labels)
+}
+
+pub fn of_labels(labels: &NetworkLabels) -> usize {
+    let rules = labels.policy.iter().flat_map(|policy| &policy.rules);
+    let of_rule = |rule: &PolicyRule| {
+        let (Callers::Sibling(name) | Callers::Stack(name) | Callers::Service(name)) = &rule.callers;
+        PORT + name.as_str().len()
+    };
+    3 * ADDRESS + labels.stack.as_ref().map_or(0, |stack| stack.len()) + rules.map(of_rule).sum::<usize>()
 }
 
 /// The size of an endpoint with these names.

@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    /// Gives an endpoint other names. Besides the names, only its sandbox and its virtual IPs may have changed.
+    /// Gives an endpoint other names. Besides the names, only its sandbox, its labels and its virtual IPs may have changed.
     pub(crate) fn rename_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
         let Some(before) = self.tables.endpoints.get(&id).map(|row| Arc::clone(&row.endpoint)) else {
@@ -196,8 +196,12 @@ impl State {
         events.extend(self.stack_events(self.service(&service.id), Some(&service)));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
         self.indices.spec_bytes += size::of_versions(&service);
-        let before = self.tables.services.insert(service.id, Arc::new(service));
-        self.indices.spec_bytes -= before.map_or(0, |before| size::of_versions(&before));
+        let (id, labels) = (service.id, self.labels_of_tasks(&service));
+        let Some(before) = self.tables.services.insert(id, Arc::new(service)) else { return };
+        self.indices.spec_bytes -= size::of_versions(&before);
+        if self.labels_of_tasks(&before) != labels {
+            self.label_tasks(id, events);
+        }
     }
 
     /// Removes a service. Its tasks stay.

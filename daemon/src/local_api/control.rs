@@ -72,6 +72,9 @@ pass_on! {
     list_networks(ListNetworksRequest) -> ListNetworksResponse;
     get_network(GetNetworkRequest) -> GetNetworkResponse;
     remove_network(RemoveNetworkRequest) -> RemoveNetworkResponse;
+    update_network(UpdateNetworkRequest) -> UpdateNetworkResponse;
+    list_policies(ListPoliciesRequest) -> ListPoliciesResponse;
+    test_policy(TestPolicyRequest) -> TestPolicyResponse;
     prune_networks(PruneNetworksRequest) -> PruneNetworksResponse;
     examine(ExamineRequest) -> ExamineResponse;
     ask_node(AskNodeRequest) -> AskNodeResponse;

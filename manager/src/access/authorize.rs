@@ -179,21 +179,20 @@ pub fn permits(method: Method, caller_role: CallerRole) -> bool {
             Manager | Worker | Anonymous => true,
             LocalOperator | User(_) => false,
         },
-        Renew | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | OfferNetworks
-        | FollowPackets | FetchFile | ReadCatalog | AttachStream | AwaitStreamEnd | Survey => {
-            match caller_role {
-                Manager | Worker => true,
-                LocalOperator | Anonymous | User(_) => false,
-            }
-        }
-        GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListJoinTokens
-        | ListUsers | ListVolumes | ListServices | ListTasks | ReadStats | GetDrain | Examine | AskNode
-        | WatchEvents | OpenStream => match caller_role {
+        Renew | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | LabelEndpoint
+        | OfferNetworks | FollowPackets | FetchFile | ReadCatalog | AttachStream | AwaitStreamEnd
+        | Survey => match caller_role {
+            Manager | Worker => true,
+            LocalOperator | Anonymous | User(_) => false,
+        },
+        GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListPolicies
+        | TestPolicy | ListJoinTokens | ListUsers | ListVolumes | ListServices | ListTasks | ReadStats
+        | GetDrain | Examine | AskNode | WatchEvents | OpenStream => match caller_role {
             LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
             Worker | Anonymous | User(_) => false,
         },
         // Operators may change everything about a node except its role: see `permits_role`.
-        UpdateNode | CreateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
+        UpdateNode | CreateNetwork | UpdateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
             LocalOperator | Manager | User(Operator | Admin) => true,
             Worker | Anonymous | User(_) => false,
         },
@@ -270,9 +269,10 @@ pub fn permits_details(caller_role: CallerRole) -> bool {
 /// Whether this kind of caller may send this request to a node.
 pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> bool {
     match question {
-        question::Kind::Examine(_) | question::Kind::ReadTraffic(_) | question::Kind::MeasureUsage(_) => {
-            permits(Method::Examine, caller_role)
-        }
+        question::Kind::Examine(_)
+        | question::Kind::ReadTraffic(_)
+        | question::Kind::MeasureUsage(_)
+        | question::Kind::ReadPolicyCounts(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits_details(caller_role),
         // Only a manager itself issues tickets.
         question::Kind::DialBack(_) => false,
@@ -297,15 +297,16 @@ fn needs_certificate_only(method: Method) -> bool {
         Append | Vote | PreVote | InstallSnapshot | TransferLeader | Survey | Greet => true,
         GetRootCa | Issue | Renew | RenewExpired | UpdateCluster | RotateRoot | GetCluster | GetJoinToken
         | RotateJoinToken | ListNodes | GetNode | UpdateNode | RemoveNode | CreateNetwork | ListNetworks
-        | GetNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | CreateService | UpdateService
-        | RemoveService | RunJob | StopJob | RebalanceService | ListServices | ListTasks | ResolveImage
-        | CheckChanges | CreateFile | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes
-        | ForgetVolume | Backup | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens
-        | RevokeJoinToken | CreateUser | ListUsers | RemoveUser | ReadStats | GetDrain | Examine
-        | AskNode | WatchEvents | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint
-        | OfferNetworks | FollowPackets | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex
-        | Heard | Weigh | Propose | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream
-        | AttachStream | AwaitStreamEnd => false,
+        | GetNetwork | UpdateNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | ListPolicies
+        | TestPolicy | CreateService | UpdateService | RemoveService | RunJob | StopJob
+        | RebalanceService | ListServices | ListTasks | ResolveImage | CheckChanges | CreateFile
+        | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
+        | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
+        | ListUsers | RemoveUser | ReadStats | GetDrain | Examine | AskNode | WatchEvents | Session
+        | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | LabelEndpoint | OfferNetworks
+        | FollowPackets | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh
+        | Propose | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream | AttachStream
+        | AwaitStreamEnd => false,
     }
 }
 

@@ -26,8 +26,8 @@ methods! {
         GetCluster, GetJoinToken, RotateJoinToken,
         UpdateCluster, RotateRoot,
         ListNodes, GetNode, UpdateNode, RemoveNode,
-        CreateNetwork, ListNetworks, GetNetwork, RemoveNetwork, PruneNetworks,
-        ListEndpoints,
+        CreateNetwork, ListNetworks, GetNetwork, UpdateNetwork, RemoveNetwork, PruneNetworks,
+        ListEndpoints, ListPolicies, TestPolicy,
         CreateService, UpdateService, RemoveService, ListServices, ListTasks, ResolveImage, CheckChanges,
         RunJob, StopJob, RebalanceService,
         CreateFile, UpdateFile, RemoveFile, ListFiles,
@@ -42,7 +42,7 @@ methods! {
     }
     Streams { OpenStream, AttachStream, AwaitStreamEnd }
     Dispatcher { Session, Leave }
-    Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, OfferNetworks, FollowPackets, FetchFile, ReadCatalog }
+    Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, LabelEndpoint, OfferNetworks, FollowPackets, FetchFile, ReadCatalog }
     Membership { JoinRaft, LeaveRaft, ReadIndex, Heard, Weigh, Propose, Greet }
     Recovery { Survey, PassQuestion, CollectFindings, AwaitProgrammed }
     Raft { Append, Vote, PreVote, InstallSnapshot, TransferLeader }
@@ -69,7 +69,9 @@ impl Method {
             Self::CreateNetwork => "create networks",
             Self::ListNetworks | Self::GetNetwork => "view networks",
             Self::RemoveNetwork | Self::PruneNetworks => "remove networks",
+            Self::UpdateNetwork => "update networks",
             Self::ListEndpoints => "view endpoints",
+            Self::ListPolicies | Self::TestPolicy => "view network policies",
             Self::CreateService => "create services",
             Self::UpdateService => "update services",
             Self::RemoveService => "remove services",
@@ -102,7 +104,7 @@ impl Method {
             Self::GetRootCa | Self::Issue | Self::Renew | Self::RenewExpired => "request a certificate",
             Self::Session => "open a node's session",
             Self::Leave => "make a node leave the cluster",
-            Self::CreateEndpoints | Self::ReleaseEndpoints | Self::NameEndpoint => {
+            Self::CreateEndpoints | Self::ReleaseEndpoints | Self::NameEndpoint | Self::LabelEndpoint => {
                 "change a node's endpoints"
             }
             Self::OfferNetworks => "list the networks that a node may attach to",

@@ -78,6 +78,9 @@ impl AuditSummary for v1::UpdateClusterRequest {
             self.task_history.map(|limit| format!("task history {limit}")),
             self.is_scheduling_paused
                 .map(|is_paused| format!("{} scheduling", if is_paused { "pause" } else { "resume" })),
+            (!self.added_addr_pools.is_empty()).then(|| {
+                format!("add address pools {}", list(self.added_addr_pools.iter().map(String::as_str)))
+            }),
         ];
         named.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
@@ -189,6 +192,12 @@ impl AuditSummary for v1::CreateNetworkRequest {
     }
 }
 
+impl AuditSummary for v1::UpdateNetworkRequest {
+    fn audit_summary(&self) -> String {
+        format!("network {}, add subnet {}", self.reference, self.added_subnet)
+    }
+}
+
 impl AuditSummary for v1::RemoveNetworkRequest {
     fn audit_summary(&self) -> String {
         format!("network {}", self.reference)
@@ -232,6 +241,12 @@ impl AuditSummary for v1::ReleaseEndpointsRequest {
 impl AuditSummary for v1::NameEndpointRequest {
     fn audit_summary(&self) -> String {
         format!("endpoint {} is {}", self.id, self.name)
+    }
+}
+
+impl AuditSummary for v1::LabelEndpointRequest {
+    fn audit_summary(&self) -> String {
+        format!("endpoint {}", self.id)
     }
 }
 

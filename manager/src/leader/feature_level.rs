@@ -9,9 +9,9 @@ use crate::peers::survey;
 use crate::rpc::ManagerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
-use swarm_model::{Lineage, LineageRelation, Node, NodeId};
+use swarm_model::{GROWTH_LEVEL, Lineage, LineageRelation, Node, NodeId};
 use swarm_raft::Status;
-use swarm_state::{Command, LeaderRecords, State};
+use swarm_state::{Command, LeaderRecords, State, routes_to_avoid};
 
 /// The managers that respond, and the recorded feature level of each node that reads the log. While these stay the
 /// same, asking the managers again seldom tells anything new.
@@ -46,11 +46,15 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
             features: response.features,
         });
     }
-    let Some((level, leader_records)) =
+    let Some((level, mut leader_records)) =
         ctx.replica.read(|state| next_feature_level(state, &reports, own_level))
     else {
         return;
     };
+    let settings = ctx.replica.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
+    if let Some(settings) = settings.filter(|_| level >= GROWTH_LEVEL) {
+        leader_records.routes = routes_to_avoid(&(ctx.host_routes)(), &[], &settings);
+    }
     match ctx.propose_own(Command::SetFeatureLevel { level, leader_records: Some(leader_records) }).await {
         Ok(_) => tracing::info!(level, "every manager supports this feature level"),
         Err(e) => tracing::debug!(level, reason = %e, "could not raise the feature level yet"),
@@ -84,7 +88,8 @@ pub fn next_feature_level(
     let level = lowest_level.min(own);
     let Lineage { epoch, past } = latest_lineage(cluster.lineage(), reports);
     let features = state.nodes().map(|node| (node.id, level_of(node))).collect();
-    (cluster.feature_level < level).then_some((level, LeaderRecords { epoch, features, past }))
+    (cluster.feature_level < level)
+        .then_some((level, LeaderRecords { epoch, features, past, routes: Vec::new() }))
 }
 
 fn latest_lineage(own: Lineage, reports: &[ManagerReport]) -> Lineage {

@@ -11,8 +11,10 @@ use swarm_model::{
 };
 use swarm_proto::v1::attachments_server::Attachments;
 use swarm_proto::v1::question::Kind;
-use swarm_proto::{ConvertError, aliases, optional, parse, parse_all, required, v1};
-use swarm_state::{Command, CreateEndpoints, NameEndpoint, NewEndpoint, Refusal, Reply, State};
+use swarm_proto::{ConvertError, aliases, network_labels, optional, parse, parse_all, required, v1};
+use swarm_state::{
+    Command, CreateEndpoints, LabelEndpoint, NameEndpoint, NewEndpoint, Refusal, Reply, State,
+};
 use tonic::{Request, Response, Status};
 
 const ID: &str = "an id: 25 characters of 0-9a-z";
@@ -87,6 +89,31 @@ impl Attachments for AttachmentsService {
             let rename = name_command(calling_node(&permit)?, permit.request())?;
             match self.ctx.proposer.propose(permit.map(|_| Command::NameEndpoint(rename)), id).await?.reply {
                 Reply::Endpoints { revision, .. } => Ok(Response::new(v1::NameEndpointResponse { revision })),
+                other => Err(unexpected(&other)),
+            }
+        };
+        audit_record.close(call).await
+    }
+
+    async fn label_endpoint(
+        &self,
+        request: Request<v1::LabelEndpointRequest>,
+    ) -> Result<Response<v1::LabelEndpointResponse>, Status> {
+        let audit_record = self.ctx.audit.open(ApiListener::Tls, Method::LabelEndpoint, &request);
+        let call = async {
+            let permit =
+                self.ctx.access.admit(ApiListener::Tls, Method::LabelEndpoint, request).await?.permit;
+            let params = permit.request();
+            let id = request_id(&params.request_id)?;
+            let label = Box::new(LabelEndpoint {
+                node: calling_node(&permit)?,
+                endpoint: parse("id", &params.id, ID)?,
+                labels: required("labels", params.labels.as_ref())?.try_into()?,
+            });
+            match self.ctx.proposer.propose(permit.map(|_| Command::LabelEndpoint(label)), id).await?.reply {
+                Reply::Endpoints { revision, .. } => {
+                    Ok(Response::new(v1::LabelEndpointResponse { revision }))
+                }
                 other => Err(unexpected(&other)),
             }
         };
@@ -275,6 +302,7 @@ fn resolve(state: &State, requested: &v1::NewEndpoint) -> Result<NewEndpoint, No
             existed: requested.existed && level >= RESTARTS_LEVEL,
             readiness: if level >= READINESS_LEVEL { requested.readiness().into() } else { Readiness::Ready },
             virtuals: Vec::new(),
+            labels: network_labels(requested.labels.as_ref())?,
         })
     };
     convert().map_err(NotResolved::Field)

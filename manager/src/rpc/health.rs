@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_health::host::MANAGER_DISK_FULL;
 use swarm_health::{
-    Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding, ManagerFacts, NodeFacts,
-    NodeRef, QUESTIONS_LEVEL, SharedName, merge,
+    AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding,
+    ManagerFacts, NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, merge,
 };
 use swarm_model::{DnsName, Node, NodeId, NodeState};
 use swarm_state::State;
@@ -140,6 +140,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
             ),
             root_until_ms: ctx.peers.credentials.root_until_ms(),
             full_networks: refused.iter().filter_map(|name| full_network(state, name)).collect(),
+            shortages: shortages(state),
             services: unhealthy_services(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
             managers,
@@ -151,6 +152,13 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
         facts.nodes.iter_mut().for_each(|node| node.is_alive = alive.contains(&node.node.id));
     }
     facts
+}
+
+fn shortages(state: &State) -> Vec<AddressShortage> {
+    let fixed = state.open_networks().filter(|network| !state.can_grow(network));
+    let networks = fixed.map(|network| (Some(network.name().as_str()), state.network_usage(network)));
+    let all = networks.chain([(None, state.pool_usage())]);
+    all.filter_map(|(network, usage)| AddressShortage::find(network, usage.used, usage.capacity)).collect()
 }
 
 /// The name and the subnets of this network, if it is still full.

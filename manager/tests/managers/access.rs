@@ -1,11 +1,11 @@
 //! Calls every method of every service as every kind of caller.
 
-use crate::harness::{Host, WorkerHost};
+use crate::harness::{Host, WorkerHost, request_id};
 use crate::poll::until;
 use crate::sessions::Session;
 use std::path::Path;
 use swarm_identity::{Credentials, Dialler, NodeIdentity, RootCa, Subject, UserIdentity, Validity};
-use swarm_identity::{admission, new_key_and_csr, random};
+use swarm_identity::{admission, new_key_and_csr};
 use swarm_model::Role;
 use swarm_proto::v1;
 use swarm_proto::v1::control_client::ControlClient;
@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 17] = [
+const VIEWER_METHODS: [&str; 19] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -31,6 +31,8 @@ const VIEWER_METHODS: [&str; 17] = [
     "Control/ListNetworks",
     "Control/GetNetwork",
     "Control/ListEndpoints",
+    "Control/ListPolicies",
+    "Control/TestPolicy",
     "Control/ListJoinTokens",
     "Control/ListUsers",
     "Control/ListVolumes",
@@ -68,11 +70,12 @@ const DEPLOYER_METHODS: [&str; 24] = [
     "Control/StopJob",
     "Control/RebalanceService",
 ];
-const OPERATOR_METHODS: [&str; 5] = [
+const OPERATOR_METHODS: [&str; 6] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
+    "Control/UpdateNetwork",
     "Control/ListFiles",
 ];
 
@@ -209,7 +212,7 @@ async fn repeated_token_request_shows_no_second_secret() {
     let host = Host::first().await;
     let request = v1::CreateJoinTokenRequest {
         role: v1::Role::Worker.into(),
-        request_id: random::new_id::<swarm_model::NodeId>().to_string(),
+        request_id: request_id(),
         ..Default::default()
     };
     let mut control = host.control().await;

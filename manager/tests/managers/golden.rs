@@ -196,6 +196,7 @@ fn endpoint(n: u64, network: u64) -> NewEndpoint {
         existed: false,
         readiness: Default::default(),
         virtuals: Vec::new(),
+        labels: None,
     }
 }
 
@@ -242,6 +243,7 @@ fn commands() -> Vec<Command> {
         Command::SetFeatureLevel {
             level: FEATURE_LEVEL,
             leader_records: Some(LeaderRecords {
+                routes: Vec::new(),
                 epoch: Epoch::default(),
                 features: (1..=4).map(|n| (id(n), FEATURE_LEVEL)).collect(),
                 past: Vec::new(),

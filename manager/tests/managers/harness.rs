@@ -29,6 +29,10 @@ pub fn now_ms() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
+pub fn request_id() -> String {
+    random::new_id::<NodeId>().to_string()
+}
+
 /// One manager with its listener, state directory and runtime.
 pub struct Host {
     pub manager: Manager,
@@ -286,7 +290,7 @@ pub fn admission_request(hostname: &str) -> (NodeKey, v1::IssueRequest) {
         hostname: hostname.to_owned(),
         version: "1.0".to_owned(),
         features: swarm_model::FEATURE_LEVEL,
-        request_id: random::new_id::<swarm_model::NodeId>().to_string(),
+        request_id: request_id(),
         ..v1::IssueRequest::default()
     };
     (key, request)

@@ -1,16 +1,12 @@
 //! A cluster of one manager: the control API, references, rejections, restarts.
 
-use crate::harness::{Host, WorkerHost, admission_request, control_of, spec};
+use crate::harness::{Host, WorkerHost, admission_request, control_of, request_id, spec};
 use crate::poll::until;
-use swarm_identity::{admission, random};
-use swarm_model::{NodeId, Role};
+use swarm_identity::admission;
+use swarm_model::Role;
 use swarm_proto::v1;
 use swarm_proto::v1::ca_client::CaClient;
 use tonic::Code;
-
-fn request_id() -> String {
-    random::new_id::<NodeId>().to_string()
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_cluster_reports_its_only_manager() {

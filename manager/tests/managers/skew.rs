@@ -79,7 +79,8 @@ fn services_of_level_9_give_the_same_state_and_migrate_without_a_new_task() {
         |state: &State| state.nodes().map(|node| state.assigned(&node.id).tasks).collect::<Vec<_>>();
     let before = assigned(&state);
     let features = state.nodes().map(|node| (node.id, FEATURE_LEVEL)).collect();
-    let leader_records = Some(LeaderRecords { epoch: Epoch::default(), features, past: Vec::new() });
+    let leader_records =
+        Some(LeaderRecords { routes: Vec::new(), epoch: Epoch::default(), features, past: Vec::new() });
     let now_ms = state.tasks().map(|task| task.reported_ms).max().unwrap();
     let (index, command) =
         (state.revision() + 1, Command::SetFeatureLevel { level: FEATURE_LEVEL, leader_records });
@@ -182,6 +183,7 @@ fn upgraded_and_newer_managers_agree_from_the_new_level_on() {
     let rise = |managers: &[u64]| Command::SetFeatureLevel {
         level: new_level,
         leader_records: Some(LeaderRecords {
+            routes: Vec::new(),
             epoch: Epoch::from_u64(1),
             features: features(managers),
             past: vec![],

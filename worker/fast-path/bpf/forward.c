@@ -7,7 +7,8 @@
 // program, or with empty maps, the network works the same, only slower.
 //
 // On `ingress` it also leaves to the bridge every frame that it cannot tell to pass the filter there
-// (`core/overlay/src/ingress.rs`).
+// (`core/overlay/src/ingress.rs`). From and to a port with a policy, it takes only the TCP segments that every policy
+// accepts (`core/overlay/src/policy/table.rs`).
 //
 // Each network has a program and maps of its own, so no frame can get from one network into another.
 // `src/records.rs` writes the maps and must match the structures here.
@@ -26,11 +27,24 @@
 // The flag "more fragments" and the fragment offset.
 #define IP_FRAGMENT 0x3fff
 
+#define TCP_FLAGS_OFFSET 13
+#define TCP_SYN 0x02
+#define TCP_ACK 0x10
+
+enum role {
+	PLAIN,
+	// Frames from other hosts were checked there.
+	VXLAN,
+	// It sends from and receives at any IPv4 address.
+	ROUTER,
+	// It has a policy.
+	PROTECTED,
+};
+
 // The source addresses that a device may use.
 struct source {
 	__u8 mac[ETH_ALEN];
-	// Frames from other hosts were checked there.
-	__u8 is_vxlan;
+	__u8 role;
 	// The network is `ingress`.
 	__u8 is_filtered;
 	// Unused addresses are zero.
@@ -119,7 +133,9 @@ static __always_inline int may_send(const struct source *source, const struct et
 	if (eth->h_proto == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip = (const void *)(eth + 1);
 
-		return (const void *)(ip + 1) <= end && ip->saddr && ip->saddr == source->ipv4;
+		if ((const void *)(ip + 1) > end)
+			return 0;
+		return source->role == ROUTER || (ip->saddr && ip->saddr == source->ipv4);
 	}
 	if (eth->h_proto == bpf_htons(ETH_P_IPV6)) {
 		const struct ipv6hdr *ip = (const void *)(eth + 1);
@@ -162,12 +178,54 @@ static __always_inline int passes_filter(const struct ethhdr *eth, const void *e
 		__u32 ifindex = to->ifindex;
 		const struct source *receiver = bpf_map_lookup_elem(&sources, &ifindex);
 
-		if (!receiver || receiver->ipv4 != ip->daddr)
+		if (!receiver || (receiver->role != ROUTER && receiver->ipv4 != ip->daddr))
 			return 0;
 	}
 	if (!is_admitted(eth->h_source, 0, 0))
 		return is_admitted(eth->h_dest, 0, 0);
 	return to->is_vxlan || is_admitted(eth->h_dest, ip->protocol, ports[1]);
+}
+
+// True for a TCP segment that opens no connection. False also if that takes a closer look.
+static __always_inline int continues_tcp(const struct ethhdr *eth, const void *end)
+{
+	const __u8 *tcp;
+
+	if (eth->h_proto == bpf_htons(ETH_P_IP)) {
+		const struct iphdr *ip = (const void *)(eth + 1);
+
+		tcp = (const void *)(ip + 1);
+		if ((const void *)(tcp + TCP_FLAGS_OFFSET + 1) > end || ip->protocol != IPPROTO_TCP)
+			return 0;
+		if (ip->ihl != sizeof(*ip) / 4 || (ip->frag_off & bpf_htons(IP_FRAGMENT)))
+			return 0;
+	} else if (eth->h_proto == bpf_htons(ETH_P_IPV6)) {
+		const struct ipv6hdr *ip = (const void *)(eth + 1);
+
+		tcp = (const void *)(ip + 1);
+		if ((const void *)(tcp + TCP_FLAGS_OFFSET + 1) > end || ip->nexthdr != IPPROTO_TCP)
+			return 0;
+	} else {
+		return 0;
+	}
+	return (tcp[TCP_FLAGS_OFFSET] & (TCP_SYN | TCP_ACK)) != TCP_SYN;
+}
+
+// True if the policy filter has to see the frame.
+static __always_inline int concerns_policy(const struct ethhdr *eth, const void *end, const struct source *sender,
+					   const struct destination *to)
+{
+	__u32 ifindex = to->ifindex;
+
+	if (continues_tcp(eth, end))
+		return 0;
+	if (sender->role == PROTECTED)
+		return 1;
+	if (to->is_vxlan)
+		return 0;
+	const struct source *receiver = bpf_map_lookup_elem(&sources, &ifindex);
+
+	return !receiver || receiver->role == PROTECTED;
 }
 
 static __always_inline void count(void *map, __u32 key, __u32 bytes)
@@ -191,14 +249,14 @@ int forward(struct __sk_buff *skb)
 	if ((const void *)(eth + 1) > end || skb->vlan_present)
 		return TC_ACT_UNSPEC;
 	struct source *source = bpf_map_lookup_elem(&sources, &from);
-	if (!source || (!source->is_vxlan && !may_send(source, eth, end)))
+	if (!source || (source->role != VXLAN && !may_send(source, eth, end)))
 		return TC_ACT_UNSPEC;
 	__builtin_memcpy(mac.bytes, eth->h_dest, ETH_ALEN);
 	struct destination *to = bpf_map_lookup_elem(&destinations, &mac);
 	// A bridge does not send a frame back where it came from.
 	if (!to || to->ifindex == from)
 		return TC_ACT_UNSPEC;
-	if (source->is_filtered && !passes_filter(eth, end, to))
+	if (source->is_filtered ? !passes_filter(eth, end, to) : concerns_policy(eth, end, source, to))
 		return TC_ACT_UNSPEC;
 	// The helpers that redirect check no MTU.
 	if (bpf_check_mtu(skb, to->ifindex, &mtu, 0, 0))
@@ -207,7 +265,7 @@ int forward(struct __sk_buff *skb)
 		count(&counters, TO_OTHER_HOST, length);
 		return bpf_redirect(to->ifindex, 0);
 	}
-	count(&counters, source->is_vxlan ? FROM_OTHER_HOST : WITHIN_HOST, length);
+	count(&counters, source->role == VXLAN ? FROM_OTHER_HOST : WITHIN_HOST, length);
 	count(&received, to->ifindex, length);
 	// Before Linux 6.15 the sandbox would drop the frame, because its MAC is not that of the device it arrived at.
 	bpf_skb_change_type(skb, PACKET_HOST);

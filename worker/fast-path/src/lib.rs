@@ -7,4 +7,4 @@ mod program;
 mod records;
 
 pub use program::{FastPathError, LoadedPrograms, Program};
-pub use records::{Admitted, Amount, Destination, Source, Traffic};
+pub use records::{Admitted, Amount, Destination, Role, Source, Traffic};

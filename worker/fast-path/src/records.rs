@@ -12,14 +12,24 @@ pub(crate) type AdmittedBytes = [u8; 10];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     /// A port: only from these addresses. Unused ones are unspecified.
-    Port { mac: MacAddr, ipv4: Ipv4Addr, ipv6: [Ipv6Addr; 2] },
+    Port { mac: MacAddr, role: Role, ipv4: Ipv4Addr, ipv6: [Ipv6Addr; 2] },
     /// The VXLAN device: anything, because the sender's host has checked it.
     Vxlan,
 }
 
+/// `enum role` in the program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Plain = 0,
+    Router = 2,
+    Protected = 3,
+}
+
+const VXLAN_ROLE: u8 = 1;
+
 impl Source {
     /// A port with these addresses. If there are more than the map has room for, the port's packets from the others take the bridge.
-    pub fn of_port(mac: MacAddr, addresses: impl IntoIterator<Item = IpAddr>) -> Self {
+    pub fn of_port(mac: MacAddr, role: Role, addresses: impl IntoIterator<Item = IpAddr>) -> Self {
         let (mut ipv4, mut ipv6) = (Ipv4Addr::UNSPECIFIED, [Ipv6Addr::UNSPECIFIED; 2]);
         for address in addresses {
             match address {
@@ -32,16 +42,16 @@ impl Source {
                 }
             }
         }
-        Self::Port { mac, ipv4, ipv6 }
+        Self::Port { mac, role, ipv4, ipv6 }
     }
 
     pub(crate) fn to_bytes(self, is_filtered: bool) -> SourceBytes {
-        let (mac, is_vxlan, ipv4, [first, second]) = match self {
-            Self::Port { mac, ipv4, ipv6 } => (mac.0, 0, ipv4, ipv6),
-            Self::Vxlan => ([0; 6], 1, Ipv4Addr::UNSPECIFIED, [Ipv6Addr::UNSPECIFIED; 2]),
+        let (mac, role, ipv4, [first, second]) = match self {
+            Self::Port { mac, role, ipv4, ipv6 } => (mac.0, role as u8, ipv4, ipv6),
+            Self::Vxlan => ([0; 6], VXLAN_ROLE, Ipv4Addr::UNSPECIFIED, [Ipv6Addr::UNSPECIFIED; 2]),
         };
         let parts =
-            [&mac[..], &[is_vxlan, is_filtered.into()], &ipv4.octets(), &first.octets(), &second.octets()];
+            [&mac[..], &[role, is_filtered.into()], &ipv4.octets(), &first.octets(), &second.octets()];
         let mut bytes = [0; 44];
         bytes.iter_mut().zip(parts.concat()).for_each(|(to, from)| *to = from);
         bytes
@@ -143,8 +153,8 @@ mod tests {
         let mac = MacAddr([2, 0x42, 10, 0, 1, 2]);
         let addresses = ["10.0.1.2", "fd00::2", "10.0.1.3", "fe80::2", "fd00::3"];
         let addresses = addresses.map(|address| address.parse().unwrap());
-        let bytes = Source::of_port(mac, addresses).to_bytes(false);
-        assert_eq!(bytes[..12], [2, 0x42, 10, 0, 1, 2, 0, 0, 10, 0, 1, 2]);
+        let bytes = Source::of_port(mac, Role::Protected, addresses).to_bytes(false);
+        assert_eq!(bytes[..12], [2, 0x42, 10, 0, 1, 2, 3, 0, 10, 0, 1, 2]);
         assert_eq!((bytes[12], bytes[27], bytes[28], bytes[43]), (0xfd, 2, 0xfe, 2));
         assert_eq!(Source::Vxlan.to_bytes(true)[..8], [0, 0, 0, 0, 0, 0, 1, 1]);
     }

@@ -53,6 +53,8 @@ pub enum KernelError {
     Superseded { vni: Vni },
     #[error("could not read or load the nftables rules: {reason}")]
     Rules { reason: String },
+    #[error("the interface was not connected, because the network's policies could not be loaded")]
+    PolicyNotLoaded,
     #[error(transparent)]
     FastPath(#[from] FastPathError),
     #[error("could not {act}: the table kept changing")]

@@ -15,6 +15,7 @@ mod netlink;
 mod notifications;
 mod packets;
 pub mod reconcile;
+mod return_path;
 mod scope;
 mod sysctl;
 
@@ -38,6 +39,7 @@ pub use netfilter::conntrack::{
 pub use netfilter::guard_loader::GuardLoader;
 pub use netfilter::nft::{list as list_rules, load as load_rules};
 pub use netfilter::owned_redirects::OwnedRedirects;
+pub use netfilter::policy_counts::{DeniedCount, RuleCount, denied_counts, rule_counts};
 pub use netfilter::redirect::{LoadedRedirect, PortRedirect};
 pub use netfilter::renewal::ExpiringElement;
 pub use netfilter::rule_trace::RuleTrace;
@@ -48,6 +50,7 @@ pub use notifications::cached::CachedReading;
 pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
 pub use packets::echo::answers_ping;
 pub use packets::path_socket::{PathSocket, is_dropped_here};
+pub use return_path::ensure_return_path;
 pub use scope::execute::FailedOp;
 pub use scope::open::NetlinkScope;
 pub use swarm_fast_path::Traffic as FastPathTraffic;

@@ -94,6 +94,15 @@ pub fn is_reverse_path_strict(ifname: &str) -> bool {
     value(ALL).max(value(ifname)) == 1
 }
 
+/// Lets the interface accept packets from every address that has any route. Does nothing unless filtering is strict.
+pub fn loosen_reverse_path(ifname: &str) -> Result<(), KernelError> {
+    if !is_reverse_path_strict(ifname) {
+        return Ok(());
+    }
+    let path = format!("/proc/sys/net/ipv4/conf/{ifname}/rp_filter");
+    fs::write(&path, "2").map_err(|e| KernelError::io(format!("write 2 to {path}"), e))
+}
+
 /// How many packets this namespace has dropped by reverse path filtering.
 pub fn reverse_path_drops() -> u64 {
     let table = fs::read_to_string("/proc/thread-self/net/netstat").unwrap_or_default();

@@ -52,6 +52,7 @@ impl HostNetwork {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         };
         let local = host.sandboxes.iter_mut().find(|local| local.id == sandbox).unwrap();
         local.interfaces.insert(endpoint.id, Arc::from("eth0"));

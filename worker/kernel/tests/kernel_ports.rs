@@ -53,7 +53,8 @@ fn call_within(ns: &NetNs, to: &str, limit: Duration) -> Result<IpAddr, std::io:
 fn tables(world: &World) -> Tables {
     let host = &world.hosts[0];
     let assigned = IndexedAssignment::new(host.node, world.assigned.clone());
-    Mesh::derive(&assigned, &host.shared_sandboxes(), &world.desired(0)).tables(&|_| false)
+    Mesh::derive(&assigned, &host.shared_sandboxes(), &world.desired(0))
+        .tables(&|_| false, &Default::default())
 }
 
 #[test]

@@ -46,10 +46,20 @@ impl SandboxReadiness {
 
     /// Finds the endpoints whose record is out of date. Forgets sandboxes that are gone.
     fn find_outdated(&self, store: &Store, assignments: &Assignments) -> Outdated {
+        let ready_tasks: Vec<(SandboxId, EndpointId)> = assignments.read(|assigned| {
+            let ready =
+                |id: &EndpointId| assigned.endpoints.get(id).filter(|endpoint| endpoint.readiness.is_ready());
+            let endpoints = assigned.tasks.values().flat_map(|task| &task.endpoints).filter_map(ready);
+            endpoints.map(|endpoint| (endpoint.sandbox, endpoint.id)).collect()
+        });
         let wanted: Outdated = store.read(|contents| {
             let mut known = self.known.lock();
             known.retain(|sandbox, _| contents.sandboxes.contains(sandbox));
-            let mut wanted = Outdated::new();
+            // A task keeps its endpoints while it has no container, as after a crash or a restart of the engine.
+            let without_container =
+                ready_tasks.into_iter().filter(|(sandbox, _)| !contents.sandboxes.contains(sandbox));
+            let mut wanted: Outdated =
+                without_container.map(|(_, endpoint)| (endpoint, Readiness::Starting)).collect();
             for (id, readiness) in known.iter() {
                 let Some(sandbox) = contents.sandboxes.get(id) else { continue };
                 let endpoints = sandbox.links.iter().filter_map(|link| link.cluster_endpoint());
@@ -96,13 +106,16 @@ impl SandboxReadiness {
         stop: CancellationToken,
     ) {
         let (mut changes, mut revisions) = (self.changes.subscribe(), assignments.watch());
+        let mut sandboxes = store.watch();
         loop {
             tokio::select! {
+                Ok(()) = sandboxes.changed() => {}
                 Ok(()) = changes.changed() => {}
                 Ok(()) = revisions.changed() => {}
                 () = stop.cancelled() => return,
                 else => return,
             }
+            sandboxes.mark_unchanged();
             changes.mark_unchanged();
             revisions.mark_unchanged();
             let outdated = self.find_outdated(&store, &assignments);

@@ -5,6 +5,7 @@ pub mod figures;
 pub mod health;
 pub mod membership;
 pub mod misconfigurations;
+mod policy_counts;
 pub mod requests;
 pub mod status;
 pub mod trace;

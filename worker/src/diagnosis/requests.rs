@@ -1,6 +1,7 @@
 //! Handles diagnostic requests about this node, from a manager or from the local socket.
 
 use super::describe::describe;
+use super::policy_counts::read_policy_counts;
 use super::trace::{self, TraceSearches};
 use super::traffic::read_traffic;
 use crate::cluster::session::{AnswerQuestion, FindingSource};
@@ -85,6 +86,9 @@ impl Answerer {
             }
             question::Kind::ReadTraffic(v1::ReadTraffic {}) => {
                 Ok(answer::Kind::Traffic(read_traffic(worker).await))
+            }
+            question::Kind::ReadPolicyCounts(v1::ReadPolicyCounts {}) => {
+                Ok(answer::Kind::PolicyCounts(read_policy_counts(worker).await?))
             }
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))

@@ -1,9 +1,10 @@
 //! Updates the engine's containers on the cluster's networks: gives them their names, releases endpoints that the engine has removed while the
 //! daemon was stopped, and starts containers that failed to start because the daemon or the managers were unavailable.
 
-use super::api::{ContainerDetails, ContainerSummary};
+use super::api::{ContainerDetails, ContainerSummary, EndpointSettings};
 use super::client::DockerClient;
 use super::health::ContainerHealth;
+use super::labels;
 use super::names::{DEFAULT_NETWORK, names, names_of_starting, names_on_engine_networks, search_order};
 use super::ports::{self, publish};
 use super::transport::DockerError;
@@ -18,11 +19,12 @@ use crate::service_tasks::kill_if_replaced;
 use crate::store::Stage;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::failure::is_plugin_unavailable;
 use swarm_engine::outline::ContainerOutline;
-use swarm_model::{NetworkId, SandboxId};
+use swarm_model::{EndpointId, NetworkId, SandboxId};
 use swarm_overlay::resolv_conf::ResolvConf;
 use swarm_services::ContainerRole;
 use tokio::sync::Semaphore;
@@ -179,23 +181,38 @@ async fn apply_inspection(
     found: &ContainerDetails,
 ) -> bool {
     host.engine.set_files(&found.id, files(found));
-    let names = names(found);
-    let here = names.iter().find_map(|(ip, _)| sandbox::find_container(host, *ip));
-    let sandbox = here.map(|(sandbox, _)| sandbox);
+    let endpoints = cluster_endpoints(host, found);
+    let sandbox = endpoints.values().next().map(|(sandbox, _)| *sandbox);
     // A sandbox gets its search domains only while it is open.
     let mut is_complete = sandbox.is_none_or(|sandbox| host.sandboxes.live.get(sandbox).is_some());
-    learn_names(host, found, sandbox);
+    learn_names(host, found, sandbox, &endpoints);
     if let Some(sandbox) = sandbox {
         health.inspected(sandbox, requested_at, found);
     }
-    for (address, container_names) in names {
+    for (address, container_names) in
+        names(found).into_iter().filter(|(address, _)| endpoints.contains_key(address))
+    {
+        if let Err(e) = labels::apply(host, address, found).await {
+            tracing::warn!("the labels of container {} are not applied: {e}", found.id);
+            is_complete = false;
+        }
         if let Err(e) = sandbox::name_container(host, address, container_names).await {
             tracing::warn!("the name of container {} is not registered yet: {e}", found.id);
             is_complete = false;
         }
     }
-    publish(host, found).await;
+    publish(host, found, sandbox).await;
     is_complete
+}
+
+type ClusterEndpoints = BTreeMap<IpAddr, (SandboxId, EndpointId)>;
+
+/// The container's endpoints on cluster networks. Its addresses do not identify them, because a network of the engine may have the same subnet.
+fn cluster_endpoints(host: &WorkerContext, found: &ContainerDetails) -> ClusterEndpoints {
+    let find = |settings: &EndpointSettings| {
+        Some((settings.ip_address.parse().ok()?, sandbox::find_container(host, &settings.endpoint_id)?))
+    };
+    found.network_settings.networks.values().filter_map(find).collect()
 }
 
 /// Whether a regular check inspects this container. `named`: its outline when it was last named.
@@ -213,9 +230,14 @@ fn needs_naming(listed: &ContainerSummary, is_of_task: bool, named: Option<&Cont
 }
 
 /// Learns which names the container has on the engine's own networks, and in which order its networks and domains are searched.
-fn learn_names(host: &WorkerContext, found: &ContainerDetails, sandbox: Option<SandboxId>) {
+fn learn_names(
+    host: &WorkerContext,
+    found: &ContainerDetails,
+    sandbox: Option<SandboxId>,
+    endpoints: &ClusterEndpoints,
+) {
     let cluster_network_of = |ip| {
-        let (_, endpoint) = sandbox::find_container(host, ip)?;
+        let (_, endpoint) = *endpoints.get(&ip)?;
         host.cluster.assignments.read(|assigned| {
             let network = assigned.endpoints.get(&endpoint)?.network;
             Some((network, assigned.networks.get(&network).is_some_and(|network| network.spec.internal)))
@@ -277,6 +299,9 @@ async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network
     let inspection = timeout(ANSWER_DEADLINE, docker.inspect_network(network)).await;
     let Ok(Ok(found)) = inspection else { return };
     let Some(connected) = found.containers.get(container) else { return };
+    if sandbox::find_container(host, &connected.endpoint_id).is_none() {
+        return;
+    }
     let Some((address, container_names)) = names_of_starting(container, connected) else { return };
     // These names lack the host name, so they would remove it from the endpoint of a task that restarts.
     if sandbox::is_task_address(host, address) {

@@ -7,7 +7,7 @@ use super::health::LONGEST_STOP;
 use super::names::DEFAULT_NETWORK;
 use super::networks::{Plan, id_of, plan};
 use super::process::EngineProcess;
-use super::restarts::Restarts;
+use super::restarts::{EngineApi, Restarts};
 use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
@@ -53,7 +53,7 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
     }
     host.engine.set_troubles(if timed_out { vec![EngineTrouble::NoAnswer] } else { Vec::new() });
     host.engine.set_served(false);
-    restarts.set_engine(None);
+    restarts.set_engine_api(EngineApi::Failing);
 }
 
 async fn serve(
@@ -64,7 +64,7 @@ async fn serve(
 ) -> Result<(), DockerError> {
     let docker = DockerClient::connect(engine, DEADLINE).await?;
     let events = docker.events(&["network", "container"]).await?;
-    restarts.set_engine(Some(docker.clone()));
+    restarts.set_engine_api(EngineApi::Responding(docker.clone()));
     tracing::info!(
         "providing the cluster's attachable networks to the Docker engine at {}",
         engine.socket.display()

@@ -1,6 +1,7 @@
 //! Carries out the engine's calls.
 
 use super::call::Call;
+use super::labels::protect_joining;
 use super::pool::Pool;
 use super::restarts::Restarts;
 use super::task_addresses::{check_join, explain_rejection};
@@ -94,7 +95,7 @@ impl PluginHandler {
     }
 
     async fn give_ipv4(self: &Arc<Self>, pool: Pool, ip: Option<IpAddr>) -> Result<Value, WorkerError> {
-        if let Some(ip) = ip
+        if let Some(ip) = ip.map(|ip| self.host.task_board.stand_ins.resolve(pool.network, ip))
             && let Some(endpoint) = sandbox::task_endpoint(&self.host, pool.network, ip)
         {
             sandbox::hand_out(&self.host, &endpoint, ip).await?;
@@ -200,6 +201,7 @@ impl PluginHandler {
             return Err(Status::failed_precondition(refusal).into());
         }
         check_join(&self.host, network, &endpoint).await?;
+        protect_joining(&self.host, &self.restarts, network, &endpoint).await?;
         let name = sandbox::make_interface(self.host.clone(), endpoint, key).await?;
         // No gateway is returned, so the engine's own bridge leads to the external network and carries the ports
         // published with `-p`.

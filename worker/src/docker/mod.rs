@@ -10,6 +10,7 @@ mod containers;
 mod follow;
 mod handler;
 mod health;
+mod labels;
 mod names;
 mod networks;
 mod offers;
@@ -32,7 +33,7 @@ use crate::context::WorkerContext;
 use client::DockerClient;
 pub use plugin_link::move_plugin_link;
 use process::{EngineProcess, EngineSearch};
-use restarts::Restarts;
+use restarts::{EngineApi, Restarts};
 use retry_pause::RetryPause;
 pub use standby::Standby;
 use std::sync::Arc;
@@ -74,6 +75,9 @@ pub(crate) async fn run(host: Arc<WorkerContext>) {
                             pause = RetryPause::default();
                         }
                         wait_while_it_runs(&engine, &mut pause).await;
+                        if !engine.listens() {
+                            restarts.set_engine_api(EngineApi::Starting);
+                        }
                     }
                 },
             }

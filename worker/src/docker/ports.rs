@@ -8,28 +8,32 @@ use super::api::ContainerDetails;
 use super::names::names;
 use crate::context::WorkerContext;
 use crate::sandbox::{self, ContainerNames};
-use std::net::IpAddr;
 use std::sync::Arc;
 use swarm_health::EngineTrouble;
-use swarm_model::{Publication, PublishMode, PublishedPort};
+use swarm_model::{Publication, PublishMode, PublishedPort, SandboxId};
 use swarm_services::TaskTemplate;
 
 /// For example `docker run --label swarm.publish=8080:80,53:53/udp`.
 pub(super) const LABEL: &str = "swarm.publish";
 
 /// Publishes what a container's label asks for. If that fails, `swarmctl info` shows the reason as long as the container runs.
-pub(super) async fn publish(host: &Arc<WorkerContext>, container: &ContainerDetails) {
+pub(super) async fn publish(
+    host: &Arc<WorkerContext>,
+    container: &ContainerDetails,
+    sandbox: Option<SandboxId>,
+) {
     let error = match labelled_ports(container) {
         Ok(None) => return,
         Ok(Some(_)) if is_from_task_image(host, container) => {
             Some("an image cannot publish the ports of a service; use `ports` in the stack file".to_owned())
         }
-        Ok(Some(((addresses, container_names), ports))) => {
-            sandbox::publish_container(host, &addresses, container_names, ports)
+        Ok(Some((container_names, ports))) => match sandbox {
+            Some(id) => sandbox::publish_container(host, id, container_names, ports)
                 .await
                 .err()
-                .map(|e| e.to_string())
-        }
+                .map(|e| e.to_string()),
+            None => Some("it is not on any cluster network".to_owned()),
+        },
         Err(why) => Some(why),
     };
     let name = container.name.trim_start_matches('/').to_owned();
@@ -48,9 +52,9 @@ fn is_from_task_image(host: &WorkerContext, container: &ContainerDetails) -> boo
     template.is_none_or(|template| !template.container.labels.contains_key(LABEL))
 }
 
-type LabelledPorts = ((Vec<IpAddr>, ContainerNames), Vec<PublishedPort>);
+type LabelledPorts = (ContainerNames, Vec<PublishedPort>);
 
-/// The ports, and the container's addresses and names on all of its networks; `None` while it has no address. Containers share a port if
+/// The ports, and the container's names on all of its networks; `None` while it has no address. Containers share a port if
 /// they have a name in common, on whichever network.
 fn labelled_ports(container: &ContainerDetails) -> Result<Option<LabelledPorts>, String> {
     let Some(given) = container.config.labels.get(LABEL) else { return Ok(None) };
@@ -90,10 +94,9 @@ fn continues(parts: &[&str], part: &str) -> bool {
     parts.iter().all(|known| key(known).is_some_and(|known_key| known_key != new_key))
 }
 
-fn names_on_all_networks(container: &ContainerDetails) -> Option<(Vec<IpAddr>, ContainerNames)> {
+fn names_on_all_networks(container: &ContainerDetails) -> Option<ContainerNames> {
     let mut all = names(container);
     all.sort_by_key(|(address, _)| *address);
-    let addresses = all.iter().map(|(address, _)| *address).collect();
     let mut on_networks = all.into_iter().map(|(_, on_network)| on_network);
     let mut merged = on_networks.next()?;
     for alias in on_networks.flat_map(|other| other.aliases) {
@@ -101,7 +104,7 @@ fn names_on_all_networks(container: &ContainerDetails) -> Option<(Vec<IpAddr>, C
             merged.aliases.push(alias);
         }
     }
-    Some((addresses, merged))
+    Some(merged)
 }
 
 #[cfg(test)]
@@ -117,8 +120,7 @@ fn label_publishes_ports_on_all_nodes() {
         });
         labelled_ports(&serde_json::from_value::<ContainerDetails>(found).unwrap())
     };
-    let ((addresses, called), ports) = labelled("8080:80, 53:53/udp").unwrap().unwrap();
-    assert_eq!(addresses, ["10.0.1.5", "10.0.2.5"].map(|ip| ip.parse::<IpAddr>().unwrap()));
+    let (called, ports) = labelled("8080:80, 53:53/udp").unwrap().unwrap();
     assert_eq!((ports.len(), ports[0].target), (2, 80));
     for alias in ["front", "back"] {
         assert!(called.aliases.iter().any(|name| name.as_str() == alias), "{called:?}");

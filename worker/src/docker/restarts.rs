@@ -5,34 +5,61 @@
 
 use super::client::DockerClient;
 use super::transport::DockerError;
-use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Short, because the engine waits for the plugin in the meantime.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Holds a client only while the engine's API answers. A starting engine starts its containers before that, so a paused or drained
 /// node takes them all for new ones and refuses them. [`super::containers`] starts them right afterwards.
-#[derive(Default)]
 pub(super) struct Restarts {
-    engine: Mutex<Option<DockerClient>>,
+    api: watch::Sender<EngineApi>,
+    /// Until then, the daemon may only not have connected yet.
+    connected_by: Instant,
+}
+
+#[derive(Clone)]
+pub(super) enum EngineApi {
+    /// The engine does not run, or has not responded yet.
+    Starting,
+    Responding(DockerClient),
+    /// The engine still runs, but a request has failed.
+    Failing,
+}
+
+impl Default for Restarts {
+    fn default() -> Self {
+        Self { api: watch::Sender::new(EngineApi::Starting), connected_by: Instant::now() + ANSWER_DEADLINE }
+    }
 }
 
 impl Restarts {
-    pub(super) fn set_engine(&self, engine: Option<DockerClient>) {
-        *self.engine.lock() = engine;
+    pub(super) fn set_engine_api(&self, api: EngineApi) {
+        self.api.send_replace(api);
+    }
+
+    /// Waits for the first connection if the daemon has just started.
+    pub(super) async fn engine_api(&self) -> EngineApi {
+        let mut api = self.api.subscribe();
+        let _ = timeout_at(self.connected_by, api.wait_for(|api| !matches!(api, EngineApi::Starting))).await;
+        self.api.borrow().clone()
+    }
+
+    fn engine(&self) -> Option<DockerClient> {
+        if let EngineApi::Responding(docker) = &*self.api.borrow() { Some(docker.clone()) } else { None }
     }
 
     /// True if a container that has run before may be starting now.
     pub(super) async fn are_possible(&self) -> bool {
-        let Some(docker) = self.engine.lock().clone() else { return false };
+        let Some(docker) = self.engine() else { return false };
         matches!(timeout(ANSWER_DEADLINE, stopped_containers(&docker)).await, Ok(Ok(names)) if !names.is_empty())
     }
 
     /// True if this endpoint on one of the engine's networks is for a container that has run before and starts again.
     pub(super) async fn include(&self, network: &str, endpoint: &str) -> bool {
-        let Some(docker) = self.engine.lock().clone() else { return false };
+        let Some(docker) = self.engine() else { return false };
         let result = timeout(ANSWER_DEADLINE, is_of_stopped_container(&docker, network, endpoint)).await;
         matches!(result, Ok(Ok(true)))
     }
@@ -65,7 +92,7 @@ mod tests {
 
     async fn restarts_of(engine: &MockEngine) -> Restarts {
         let restarts = Restarts::default();
-        restarts.set_engine(Some(engine.client(DEADLINE).await));
+        restarts.set_engine_api(EngineApi::Responding(engine.client(DEADLINE).await));
         restarts
     }
 

@@ -5,6 +5,7 @@
 mod apply;
 mod ipv6;
 mod relay;
+mod return_paths;
 mod shadowed;
 mod source_ports;
 mod tables;

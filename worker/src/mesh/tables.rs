@@ -3,6 +3,7 @@
 //! A table is applied again when the assignment changes, when gossip suspects a node or no longer suspects it, and when another program has
 //! changed it.
 
+use super::return_paths::ReturnPaths;
 use super::{Balancer, MeshTarget, apply};
 use crate::cluster::gossip::Liveness;
 use crate::live::LiveSandboxes;
@@ -33,14 +34,16 @@ const PAUSE_BEFORE_MORE: Duration = Duration::from_secs(5);
 struct WantedTables {
     mesh: Arc<Mesh>,
     doubted: BTreeSet<NodeId>,
+    returning: BTreeSet<SandboxId>,
     tables: Tables,
 }
 
 impl WantedTables {
     /// Builds the tables again only if an input has changed: most calls are regular checks.
-    fn update(&mut self, mesh: &Arc<Mesh>, doubted: BTreeSet<NodeId>) {
-        if !Arc::ptr_eq(&self.mesh, mesh) || self.doubted != doubted {
-            *self = Self { tables: mesh.tables(&|node| doubted.contains(node)), mesh: mesh.clone(), doubted };
+    fn update(&mut self, mesh: &Arc<Mesh>, doubted: BTreeSet<NodeId>, returning: BTreeSet<SandboxId>) {
+        if !Arc::ptr_eq(&self.mesh, mesh) || self.doubted != doubted || self.returning != returning {
+            let tables = mesh.tables(&|node| doubted.contains(node), &returning);
+            *self = Self { tables, mesh: mesh.clone(), doubted, returning };
         }
     }
 }
@@ -84,12 +87,14 @@ pub(crate) async fn keep_tables(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // An earlier daemon may have left a table in any of its sandboxes.
     applied.unchecked.extend(live.lock().keys());
+    let mut return_paths = ReturnPaths::new(applied.unchecked.iter().copied());
     let mut wanted = WantedTables::default();
     loop {
         doubts.mark_unchanged();
         let target = targets.borrow_and_update().clone();
         if target.number > 0 {
-            wanted.update(&target.mesh, liveness.doubted().keys().copied().collect());
+            return_paths.follow_sandboxes(&live, &target.mesh.clients).await;
+            wanted.update(&target.mesh, liveness.doubted().keys().copied().collect(), return_paths.working());
             // Sandboxes come first, because the host's table sends connections to the router, which is one of them.
             applied.apply_in_sandboxes(&live, &target, &wanted.tables.inside).await;
             let host_table = wanted.tables.host.as_ref();
@@ -100,6 +105,8 @@ pub(crate) async fn keep_tables(
                 status.lacks_router = lacks_router;
                 status.host_error = host_error;
             });
+            // This comes last, so that it delays no failover.
+            return_paths.update_existing(&live, &target.mesh.clients).await;
         }
         tokio::select! {
             Ok(()) = targets.changed() => {}
@@ -107,8 +114,10 @@ pub(crate) async fn keep_tables(
             Some(()) = OptionFuture::from(applied.next.map(sleep_until)) => {}
             _ = ticks.tick() => {
                 checks = checks.wrapping_add(1);
+                return_paths.check_routes_again();
                 if checks.is_multiple_of(CHECKS_PER_SANDBOX_CHECK) {
                     applied.unchecked.extend(applied.inside.keys());
+                    return_paths.check_all_again();
                 }
             }
             () = stop.cancelled() => return,

@@ -3,6 +3,7 @@
 use super::connect::connect_wanted;
 use super::create::{NewSandbox, create_sandbox};
 use super::end::{end, remove_without_waiting};
+use super::labels;
 use super::links::RELEASE_WAIT;
 use super::podman::serve_podman_names;
 use super::publish::{check_already_published, split_publications};
@@ -39,6 +40,14 @@ pub(crate) async fn attach(
         // Earlier releases derived other names from a runtime's container id, so the same owner is enough.
         let is_same = existing.name == name || (!request.owner.is_empty() && existing.owner == request.owner);
         if is_same {
+            if request.labels.is_some()
+                && swarm_proto::network_labels(request.labels.as_ref())? != existing.labels
+            {
+                return Err(WorkerError::Exists(format!(
+                    "sandbox \"{}\" is attached with other labels; detach it first",
+                    existing.name
+                )));
+            }
             connect_wanted(host, existing.id, wanted).await?;
             return Ok(existing.id);
         }
@@ -49,6 +58,7 @@ pub(crate) async fn attach(
     }
     end_if_replaced(&host, &name, &request.owner).await;
     let mut wanted = vec![wanted];
+    let labels = labels::requested(&host, request.labels.as_ref(), &wanted)?;
     let ports = split_publications(request.publish, &name, &mut wanted)?;
     let new_sandbox = NewSandbox {
         id: swarm_identity::random::new_id(),
@@ -59,6 +69,7 @@ pub(crate) async fn attach(
         wanted,
         ports,
         netns: Some(netns),
+        labels,
         owner: request::owner(request.owner)?,
     };
     let id = new_sandbox.id;
@@ -182,6 +193,7 @@ async fn attach_tap(host: &Arc<WorkerContext>, request: v1::AttachRequest) -> Re
         name,
         origin: Origin::Tap,
         command: Vec::new(),
+        labels: labels::requested(host, request.labels.as_ref(), std::slice::from_ref(&wanted))?,
         wanted: vec![wanted],
         ports: Vec::new(),
         netns: Some(NetNs::open(Path::new(OWN_NETNS))?),

@@ -20,7 +20,7 @@ use crate::store::{Link, Origin, Phase, Sandbox, find_network, now_ms};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{DnsName, EndpointId, Publication, SandboxId};
+use swarm_model::{DnsName, EndpointId, NetworkLabels, Publication, SandboxId};
 use swarm_netns::{NetNs, Process};
 use swarm_overlay::gateway;
 
@@ -40,6 +40,7 @@ pub(crate) struct NewSandbox {
     /// The namespace to use; `None`: a new one is made.
     pub(crate) netns: Option<NetNs>,
     pub(crate) owner: String,
+    pub(crate) labels: Option<Arc<NetworkLabels>>,
 }
 
 /// Creates a sandbox and brings it to the phase `final_phase`. On an error nothing is left.
@@ -190,6 +191,7 @@ fn reserve(host: &WorkerContext, new_sandbox: NewSandbox) -> Result<Vec<Endpoint
             links,
             ports: new_sandbox.ports,
             owner: new_sandbox.owner,
+            labels: new_sandbox.labels,
         };
         check_other_sandboxes(contents, &sandbox)?;
         contents.sandboxes.insert(sandbox.id, sandbox);

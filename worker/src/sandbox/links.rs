@@ -193,6 +193,7 @@ pub(super) fn endpoint_request(sandbox: &Sandbox, link: &Link) -> v1::NewEndpoin
         mac: link.mac.map(|mac| mac.to_string()).unwrap_or_default(),
         existed: false,
         readiness: v1::Readiness::Ready.into(),
+        labels: sandbox.labels.as_deref().map(Into::into),
     }
 }
 

@@ -11,6 +11,7 @@ mod container;
 mod create;
 mod end;
 mod files;
+mod labels;
 mod links;
 mod podman;
 mod publish;
@@ -34,6 +35,7 @@ pub(crate) use container::{
 };
 pub(crate) use end::{detach, end_all, remove, remove_without_waiting};
 pub(crate) use files::RESOLV_CONF;
+pub(crate) use labels::{label_container, supports_labels};
 pub(crate) use publish::publications;
 pub(crate) use request::WantedEndpoint;
 pub(crate) use restore::{lost_to_next_session, restore_lost_endpoints};

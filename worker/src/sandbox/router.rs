@@ -83,6 +83,7 @@ async fn make_router(host: Arc<WorkerContext>) -> Result<(), WorkerError> {
     // All routers are on one network, so their names must differ.
     let name = request::name(&format!("{ROUTER_PREFIX}{}", host.config.node.short()))?;
     let new_sandbox = NewSandbox {
+        labels: None,
         id: swarm_identity::random::new_id(),
         hostname: name.to_string(),
         name,

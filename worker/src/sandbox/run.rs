@@ -8,7 +8,7 @@ use super::end::remove_without_waiting;
 use super::publish::split_publications;
 use super::show::view;
 use super::watch::watch_process;
-use super::{command, request};
+use super::{command, labels, request};
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::{Origin, Phase, Sandbox};
@@ -46,6 +46,7 @@ pub(crate) async fn prepare(
         origin: if on_host_network { Origin::Host } else { Origin::Run },
         hostname,
         command: create.command,
+        labels: labels::requested(host, create.labels.as_ref(), &wanted)?,
         wanted,
         ports,
         netns: on_host_network.then(NetNs::current).transpose()?,

@@ -1,10 +1,12 @@
 //! Finds the networks that this node's tasks need, and their ids in the engine.
 
+use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::context::WorkerContext;
+use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_engine::NETWORK_OPTION;
-use swarm_engine::api::ContainerDetails;
+use swarm_engine::api::{ContainerDetails, EngineNetwork};
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, Endpoint, EndpointId, Network, NetworkId, NodeAssignment};
@@ -27,38 +29,66 @@ fn engine_endpoints<'t>(
     task.endpoints.iter().filter(move |id| Some(**id) != mesh)
 }
 
-/// The engine's networks for a task, with the task's addresses there. The inner error says which network or endpoint is still missing.
+/// How a task's container is connected.
+#[derive(Default)]
+pub(super) struct Connections {
+    /// The engine's networks, with the addresses that the container asks for.
+    pub(super) networks: Vec<ContainerNetwork>,
+    pub(super) substitutions: Substitutions,
+}
+
+/// The inner error says which network or endpoint is still missing.
 pub(super) async fn find(
     host: &WorkerContext,
     docker: &DockerClient,
     task: &AssignedTask,
-) -> Result<Result<Vec<ContainerNetwork>, String>, DockerError> {
+) -> Result<Result<Connections, String>, DockerError> {
+    let mut connections = Connections::default();
     if task.endpoints.is_empty() {
-        return Ok(Ok(Vec::new()));
+        return Ok(Ok(connections));
     }
-    let engine_ids = docker.list_our_networks().await?.into_iter();
-    let engine_ids: BTreeMap<NetworkId, String> = engine_ids
-        .filter_map(|network| Some((network.options.get(NETWORK_OPTION)?.parse().ok()?, network.id)))
+    let in_engine = docker.list_our_networks().await?.into_iter();
+    let in_engine: BTreeMap<NetworkId, EngineNetwork> = in_engine
+        .filter_map(|network| Some((network.options.get(NETWORK_OPTION)?.parse().ok()?, network)))
         .collect();
-    Ok(host.cluster.assignments.read(|assigned| {
-        engine_endpoints(assigned, task).map(|id| container_network(assigned, id, &engine_ids)).collect()
-    }))
+    let added = host.cluster.assignments.read(|assigned| {
+        engine_endpoints(assigned, task).try_for_each(|id| connections.add(assigned, id, &in_engine))
+    });
+    Ok(added.map(|()| connections))
 }
 
-/// The error says what is still missing.
-fn container_network(
-    assigned: &NodeAssignment,
-    id: &EndpointId,
-    engine_ids: &BTreeMap<NetworkId, String>,
-) -> Result<ContainerNetwork, String> {
-    let endpoint = assigned.endpoints.get(id).ok_or("its addresses are not assigned yet")?;
-    let Some(network) = engine_ids.get(&endpoint.network).cloned() else {
-        let name = assigned.networks.get(&endpoint.network).map_or("", |network| network.name().as_str());
-        return Err(format!("the engine has no network {name} yet"));
-    };
-    let ipv4 = endpoint.ips().find_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
-    let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
-    Ok(ContainerNetwork { id: endpoint.network, network, ipv4, ipv6 })
+impl Connections {
+    /// The error says what is still missing.
+    fn add(
+        &mut self,
+        assigned: &NodeAssignment,
+        id: &EndpointId,
+        in_engine: &BTreeMap<NetworkId, EngineNetwork>,
+    ) -> Result<(), String> {
+        let endpoint = assigned.endpoints.get(id).ok_or("its addresses are not assigned yet")?;
+        let network = assigned.networks.get(&endpoint.network).ok_or("its network is not assigned yet")?;
+        let held = in_engine
+            .get(&network.id)
+            .ok_or_else(|| format!("the engine has no network {} yet", network.name()))?;
+        let is_known = |ip: &IpAddr| {
+            held.ipam
+                .config
+                .iter()
+                .any(|known| known.subnet.parse::<IpNet>().is_ok_and(|net| net.contains(ip)))
+        };
+        let mut requested = endpoint.ips().find(IpAddr::is_ipv4);
+        if let Some(address) = requested.filter(|ip| !is_known(ip))
+            && let Some(stand_in) =
+                network.subnets.iter().map(|subnet| subnet.gateway).find(|ip| ip.is_ipv4() && is_known(ip))
+        {
+            self.substitutions.insert((network.id, stand_in), address);
+            requested = Some(stand_in);
+        }
+        let ipv4 = requested.and_then(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
+        let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
+        self.networks.push(ContainerNetwork { id: network.id, network: held.id.clone(), ipv4, ipv6 });
+        Ok(())
+    }
 }
 
 /// The name of a network on which the task's running container no longer has the task's address, as after `docker network disconnect`.

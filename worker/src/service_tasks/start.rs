@@ -1,8 +1,10 @@
 //! Prepares, creates and starts the container of a task.
 
 use super::containers::create;
+use super::networks::Connections;
 use super::{networks, secrets_and_configs};
 use crate::WorkerError;
+use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::cluster::task_board::{AttachedContainer, EngineOffer, ImageRequest, NeededImages, WaitingClient};
 use crate::concurrency::turns::in_turn;
 use crate::config::READ_SOCKET;
@@ -23,6 +25,8 @@ use swarm_services::{
 
 /// After this time a starting container returns its permit, so that the next one can start.
 const LONGEST_TURN: Duration = Duration::from_secs(5);
+/// The engine mounts volumes before it asks for an address. That may be slow, or hang.
+const LONGEST_STAND_IN_TURN: Duration = Duration::from_secs(60);
 
 /// Why a container could not be started.
 pub(super) enum StartError {
@@ -173,7 +177,7 @@ pub(super) async fn start(
         host.engine.check_now().await;
         networks = networks::find(host, docker, task).await?;
     }
-    let networks = networks.map_err(StartError::NotYet)?;
+    let Connections { networks, substitutions } = networks.map_err(StartError::NotYet)?;
     let node = this_host(host, docker);
     let files = secrets_and_configs::provide(host, docker, task, &node).await?;
     let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
@@ -185,14 +189,19 @@ pub(super) async fn start(
     } else {
         None
     };
-    in_turn(&host.task_board.turns, LONGEST_TURN, start_container(host, docker, task, &request, client)).await
+    in_turn(
+        &host.task_board.turns,
+        LONGEST_TURN,
+        start_container(host, docker, task, (&request, &substitutions), client),
+    )
+    .await
 }
 
 async fn start_container(
     host: &WorkerContext,
     docker: &DockerClient,
     task: &AssignedTask,
-    request: &ContainerRequest,
+    (request, substitutions): (&ContainerRequest, &Substitutions),
     client: Option<WaitingClient>,
 ) -> Result<String, StartError> {
     // Creating a container already copies files from the image into an empty volume.
@@ -205,6 +214,7 @@ async fn start_container(
         for (network, endpoint) in &request.more_networks {
             docker.connect_with(network, &container, endpoint).await?;
         }
+        let _claim = host.task_board.stand_ins.claim(substitutions, LONGEST_STAND_IN_TURN).await;
         let _starting = Starting::new(host, &container, &task.endpoints);
         let Some(client) = client else {
             return docker.start_container(&container).await.map_err(StartError::from);

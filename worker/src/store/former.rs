@@ -83,6 +83,7 @@ pub(super) fn container(owner: &str, network: &str) -> Sandbox {
         links: vec![link],
         owner: owner.into(),
         ports: Vec::new(),
+        labels: None,
     }
 }
 

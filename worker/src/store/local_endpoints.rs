@@ -112,5 +112,6 @@ fn endpoint(sandbox: &Sandbox, link: &Link, node: NodeId) -> Option<Endpoint> {
         ports: Vec::new(),
         virtuals: Vec::new(),
         readiness: Default::default(),
+        labels: None,
     })
 }

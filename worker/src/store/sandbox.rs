@@ -9,10 +9,11 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_model::{
-    DnsName, EndpointId, LocalAddresses, MacAddr, NetworkId, NodeAssignment, Publication, PublishedPort,
-    SandboxId,
+    DnsName, EndpointId, LocalAddresses, MacAddr, NetworkId, NetworkLabels, NodeAssignment, Publication,
+    PublishedPort, SandboxId,
 };
 use swarm_netns::ProcessId;
 use swarm_overlay::{PortName, SandboxKind};
@@ -38,6 +39,9 @@ pub(crate) struct Sandbox {
     /// If no daemon runs, DEL succeeds only if the namespace is gone, because the daemon removes such sandboxes at its next start.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) owner: String,
+    /// Each of its endpoints gets them. `None` for a task, whose endpoints have those of its service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) labels: Option<Arc<NetworkLabels>>,
     /// Ports published on this host only.
     #[serde(default)]
     pub(crate) ports: Vec<Publication>,

@@ -87,6 +87,7 @@ mod tests {
             links: Vec::new(),
             owner: String::new(),
             ports: Vec::new(),
+            labels: None,
         }
     }
 

@@ -182,6 +182,7 @@ impl MockManager {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         };
         self.change(vec![Change::PutPeer(peer), Change::PutEndpoint(endpoint)]);
     }
@@ -276,6 +277,7 @@ impl MockManager {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         })
     }
 
@@ -435,6 +437,13 @@ impl Attachments for MockManager {
         let (sandbox, name) = (named.sandbox.parse().unwrap(), named.name.parse().unwrap());
         let revision = self.change(vec![Change::PutEndpoint(Endpoint { sandbox, name, aliases, ..held })]);
         Ok(Response::new(v1::NameEndpointResponse { revision }))
+    }
+
+    async fn label_endpoint(
+        &self,
+        _: Request<v1::LabelEndpointRequest>,
+    ) -> Result<Response<v1::LabelEndpointResponse>, Status> {
+        Err(Status::unimplemented("these tests use no labels"))
     }
 
     async fn offer_networks(

@@ -8,6 +8,7 @@ mod inspect;
 mod ls;
 mod prune;
 mod rm;
+mod update;
 
 pub use ls::networks;
 
@@ -20,6 +21,7 @@ pub async fn dispatch(target: &Target, command: NetworkCommand) -> Result<(), Cl
         NetworkCommand::Create(args) => create::run(target, args).await,
         NetworkCommand::Ls(args) => ls::run(target, args).await,
         NetworkCommand::Inspect(args) => inspect::run(target, args).await,
+        NetworkCommand::Update(args) => update::run(target, args).await,
         NetworkCommand::Rm(args) => rm::run(target, args).await,
         NetworkCommand::Prune(args) => prune::run(target, args).await,
         NetworkCommand::Connect(args) => connect::run(target, args).await,

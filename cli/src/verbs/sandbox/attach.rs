@@ -16,7 +16,7 @@ const NAMED_NETNS_DIR: &str = "/run/netns";
 
 pub async fn run(target: &Target, args: AttachArgs) -> Result<(), CliError> {
     if let Some(tap) = args.namespace.tap.clone() {
-        let sandbox = send_attach(target, v1::AttachRequest { tap, ..request(args) }).await?;
+        let sandbox = send_attach(target, v1::AttachRequest { tap, ..request(args)? }).await?;
         return print(&render::sandbox::tap(&sandbox));
     }
     let path = path(&args.namespace)?;
@@ -27,14 +27,15 @@ pub async fn run(target: &Target, args: AttachArgs) -> Result<(), CliError> {
         // The daemon may run in another mount namespace, where the typed path does not exist. It can open the namespace through this
         // process's file descriptor.
         netns_fd: format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd()),
-        ..request(args)
+        ..request(args)?
     };
     print(&format!("{}\n", send_attach(target, request).await?.id))
 }
 
 /// The request without the namespace or tap device.
-fn request(args: AttachArgs) -> v1::AttachRequest {
-    v1::AttachRequest {
+fn request(args: AttachArgs) -> Result<v1::AttachRequest, CliError> {
+    Ok(v1::AttachRequest {
+        labels: super::labels::network_labels(&args.labels)?,
         name: args.name.to_string(),
         attachment: Some(v1::Attachment {
             network: args.network,
@@ -47,7 +48,7 @@ fn request(args: AttachArgs) -> v1::AttachRequest {
         }),
         publish: args.publish.iter().map(Into::into).collect(),
         ..v1::AttachRequest::default()
-    }
+    })
 }
 
 async fn send_attach(target: &Target, request: v1::AttachRequest) -> Result<v1::Sandbox, CliError> {

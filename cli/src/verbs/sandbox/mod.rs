@@ -4,6 +4,7 @@ pub mod attach;
 pub mod detach;
 pub mod exec;
 mod foreground;
+mod labels;
 pub mod ps;
 pub mod rm;
 pub mod run;

@@ -38,7 +38,7 @@ async fn start(target: &Target, args: RunArgs) -> Result<(), CliError> {
     // Prepare the start of the command now, while the daemon is still creating the sandbox.
     let prepared = PreparedSpawn::begin();
     let mut call = tokio::select! {
-        call = RunCall::begin(target, create(&args)) => call?,
+        call = RunCall::begin(target, create(&args)?) => call?,
         // The stream ends with this program, and the daemon then removes everything it created.
         signal = signals.next() => return Err(interrupted(signal)),
     };
@@ -123,7 +123,7 @@ fn kill(pid: i32) {
     }
 }
 
-fn create(args: &RunArgs) -> v1::RunCreate {
+fn create(args: &RunArgs) -> Result<v1::RunCreate, CliError> {
     let mut attachments: Vec<_> = args
         .networks
         .iter()
@@ -134,14 +134,15 @@ fn create(args: &RunArgs) -> v1::RunCreate {
         first.second_ip = args.ip6.map(|ip| ip.to_string()).unwrap_or_default();
         first.aliases = args.aliases.iter().map(ToString::to_string).collect();
     }
-    v1::RunCreate {
+    Ok(v1::RunCreate {
+        labels: super::labels::network_labels(&args.labels)?,
         name: args.name.as_ref().map(ToString::to_string).unwrap_or_default(),
         attachments,
         hostname: args.hostname.clone().unwrap_or_default(),
         command: args.command.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
         detached: args.detach,
         publish: args.publish.iter().map(Into::into).collect(),
-    }
+    })
 }
 
 fn spawn_spec(args: RunArgs, sandbox: &v1::Sandbox) -> SpawnSpec {

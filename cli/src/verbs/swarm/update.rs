@@ -10,7 +10,8 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let wanted = settings_change(&args);
-    super::check(&wanted)?;
+    // Only a manager knows the pools that the new ones must not overlap.
+    super::check(&SettingsChange { added_addr_pools: Vec::new(), ..wanted.clone() })?;
     let client = Client::connect(target).await?;
     update_settings(&client, wanted).await?;
     match args.autolock {
@@ -54,6 +55,7 @@ fn settings_change(args: &UpdateArgs) -> SettingsChange {
         snapshot_interval: args.snapshot_interval,
         max_snapshots: args.max_snapshots,
         is_scheduling_paused: args.scheduling.map(|scheduling| scheduling == SchedulingArg::Pause),
+        added_addr_pools: args.added_addr_pools.clone(),
         ..SettingsChange::default()
     }
 }
@@ -63,7 +65,9 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     if wanted == SettingsChange::default() {
         return Ok(());
     }
+    let pools: Vec<String> = wanted.added_addr_pools.iter().map(ToString::to_string).collect();
     let request = v1::UpdateClusterRequest {
+        added_addr_pools: pools.clone(),
         cert_expiry_ms: wanted.cert_expiry_ms,
         cert_grace_ms: wanted.cert_grace_ms,
         heartbeat_ms: wanted.heartbeat_ms,
@@ -75,12 +79,15 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         ..Default::default()
     };
     let cluster = call(client.control().update_cluster(request)).await?.cluster;
-    let is_paused =
-        cluster.and_then(|cluster| cluster.settings).is_some_and(|settings| settings.is_scheduling_paused);
-    // An older manager ignores the field.
-    if wanted.is_scheduling_paused == Some(true) && !is_paused {
-        return Err(CliError::Failed("cannot pause scheduling: the manager runs an older release".into())
-            .with_help("upgrade all managers"));
-    }
-    Ok(())
+    let settings = cluster.and_then(|cluster| cluster.settings).unwrap_or_default();
+    // An older manager ignores these fields.
+    let ignored = if wanted.is_scheduling_paused == Some(true) && !settings.is_scheduling_paused {
+        "pause scheduling"
+    } else if pools.iter().any(|pool| !settings.default_addr_pools.contains(pool)) {
+        "add an address pool"
+    } else {
+        return Ok(());
+    };
+    Err(CliError::Failed(format!("cannot {ignored}: the manager runs an older release"))
+        .with_help("upgrade all managers"))
 }

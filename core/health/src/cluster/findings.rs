@@ -271,16 +271,6 @@ pub(super) fn legacy_finding(node: &NodeFacts) -> Option<Finding> {
     renewal_failure(&node.node, &node.trouble)
 }
 
-pub(super) fn full_network((name, subnets): &(String, String)) -> Finding {
-    Finding {
-        object: name.clone(),
-        what: format!("Network \"{name}\" has no free address in {subnets}."),
-        breaks: "No more containers can attach to it.".into(),
-        fix: "Remove unused containers from the network, or move some to a larger network.".into(),
-        ..Finding::new("network-full", Severity::Risk)
-    }
-}
-
 /// `None` if at most one of the nodes with this name is running: the record of a lost host may have the name of its successor.
 pub(super) fn shared_name(shared: &SharedName) -> Option<Finding> {
     let SharedName { hostname, running } = shared;

@@ -4,15 +4,18 @@
 //! like that for a moment. The finding clears as soon as the node or manager is back. Restarts do not cause the other
 //! problems.
 
+mod addresses;
 mod findings;
 mod jobs;
 mod services;
 
 use crate::{Finding, NodeRef};
+pub use addresses::AddressShortage;
+use addresses::full_network;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use findings::{full_network, legacy_finding, no_leader, shared_name, without_session};
+use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
 pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
 use services::{scheduling_paused, unhealthy_service};
@@ -47,6 +50,7 @@ pub struct ClusterFacts {
     pub shared_names: Vec<SharedName>,
     /// Networks that have rejected an endpoint and still have no free address: name and subnets.
     pub full_networks: Vec<(String, String)>,
+    pub shortages: Vec<AddressShortage>,
     /// Only the services that do not run as they should.
     pub services: Vec<ServiceFacts>,
     pub is_scheduling_paused: bool,
@@ -181,6 +185,9 @@ impl ClusterCheck {
         report.findings.extend(facts.root_expiry());
         report.findings.extend(facts.shared_names.iter().filter_map(shared_name));
         report.findings.extend(facts.full_networks.iter().map(full_network));
+        let is_not_full =
+            |shortage: &&AddressShortage| !facts.full_networks.iter().any(|(name, _)| shortage.is_of(name));
+        report.findings.extend(facts.shortages.iter().filter(is_not_full).map(AddressShortage::finding));
         report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
         report.findings.extend(facts.services.iter().map(unhealthy_service));
         // A finding without a time of its own gets the time at which it first appeared.

@@ -1,7 +1,9 @@
 //! The findings about services, with their texts.
 
 use super::jobs::{JobProblem, unhealthy_job};
-use crate::commands::{activate_node, list_volumes, resume_scheduling, roll_service_back, show_service_logs};
+use crate::commands::{
+    activate_node, add_subnet, list_volumes, resume_scheduling, roll_service_back, show_service_logs,
+};
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -90,7 +92,7 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
             format!("Cannot create more tasks for service \"{name}\": {reason}."),
-            "Scale this service or another one down, or move it to a network with a larger subnet.".to_string(),
+            format!("Scale this service or another one down. To a full network, add a subnet: `{}`", add_subnet("NETWORK", 24)),
         ),
         ServiceTrouble::RolloutPaused { message, has_earlier_version } => (
             SERVICE_UPDATE_PAUSED,

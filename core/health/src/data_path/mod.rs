@@ -30,7 +30,7 @@ use frame::{ETHERNET_HEADER, Frame, Kind, Message, SMALL};
 use loss::Arrivals;
 use path::{Path, Turn};
 use rounds::Rounds;
-use swarm_model::{MacAddr, NodeId, mac_for_node};
+use swarm_model::{MacAddr, NodeId, mac_for_id};
 
 pub(crate) use findings::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
 pub use frame::ETHERTYPE;
@@ -135,7 +135,7 @@ impl DataPath {
     /// `seed` should differ between nodes.
     pub fn new(here: Here, seed: u64) -> Self {
         Self {
-            mac: mac_for_node(here.node.id),
+            mac: mac_for_id(here.node.id),
             here,
             nodes: BTreeMap::new(),
             by_mac: BTreeMap::new(),
@@ -161,7 +161,7 @@ impl DataPath {
         let Self { nodes, paths, .. } = self;
         // If a node is new or its values have changed, its `since_ms` is now. Its path is then tested from the start.
         paths.retain(|id, _| nodes.get(id).is_some_and(|known| known.since_ms != now));
-        self.by_mac = self.nodes.keys().map(|id| (mac_for_node(*id), *id)).collect();
+        self.by_mac = self.nodes.keys().map(|id| (mac_for_id(*id), *id)).collect();
         if let Some(largest) = self.nodes.values().map(|known| known.peer.full_size).max() {
             let bytes = self.here.bytes_on_wire(largest);
             // In a large cluster this node also answers nodes that it does not probe.
@@ -208,7 +208,7 @@ impl DataPath {
         for (id, path) in &mut self.paths {
             if let Some((probe, turn)) = path.loss.turn(now) {
                 let message = Message { kind: Kind::Hello, probe, turn, unanswered: 0 };
-                let frame = Frame { to: mac_for_node(*id), from: self.mac, message, size: SMALL };
+                let frame = Frame { to: mac_for_id(*id), from: self.mac, message, size: SMALL };
                 effects.push(Effect::Send(frame.encode()));
             }
         }
@@ -223,7 +223,7 @@ impl DataPath {
             turn: turn.index,
             unanswered: turn.unanswered,
         };
-        let (to, from) = (mac_for_node(id), self.mac);
+        let (to, from) = (mac_for_id(id), self.mac);
         let hello = |size: &u16| Effect::Send(Frame { to, from, message, size: *size }.encode());
         let mut effects: Vec<Effect> = turn.sizes.iter().map(hello).collect();
         // Tests that an operator has asked for do not delay the regular ones.

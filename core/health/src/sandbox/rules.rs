@@ -21,6 +21,8 @@ pub enum RulePurpose {
     TapServer,
     VirtualIps,
     Router,
+    /// Leads the replies of published ports back to the routers.
+    ReturnPath,
     Timeouts,
     SourcePorts,
 }
@@ -32,6 +34,7 @@ impl fmt::Display for RulePurpose {
             Self::DnsServer(ip) => write!(f, "serve DNS at {ip}"),
             Self::DnsTakeover => f.write_str("take over DNS from the engine"),
             Self::PodmanDns => f.write_str("take over DNS from Podman"),
+            Self::ReturnPath => f.write_str("route replies to the clients of published ports"),
             Self::TapServer => f.write_str("serve DHCP and DNS"),
             Self::VirtualIps => f.write_str("load the rules for virtual IPs"),
             Self::Router => f.write_str("load the rules for the routing mesh"),
@@ -71,7 +74,9 @@ impl RuleFailure {
             | RulePurpose::DnsTakeover
             | RulePurpose::PodmanDns
             | RulePurpose::TapServer => ("dns-not-served", Severity::Broken),
-            RulePurpose::VirtualIps | RulePurpose::Router => ("rules-not-loaded", Severity::Broken),
+            RulePurpose::VirtualIps | RulePurpose::Router | RulePurpose::ReturnPath => {
+                ("rules-not-loaded", Severity::Broken)
+            }
             RulePurpose::Timeouts | RulePurpose::SourcePorts => ("rules-not-loaded", Severity::Risk),
         };
         let first_step = match purpose {
@@ -105,6 +110,9 @@ fn impact(purpose: RulePurpose, owner: RuleOwner<'_>, place: &str) -> String {
         (RulePurpose::VirtualIps, _) => {
             format!("Connections to virtual IPs fail or go to stopped tasks {place}.")
         }
+        (RulePurpose::ReturnPath, _) => format!(
+            "The addresses of clients are hidden {place}. With the label swarm.keep-client-ip, connections through other nodes fail."
+        ),
         (RulePurpose::Router, _) => {
             "Connections to this node's published ports may not reach tasks on other nodes.".into()
         }

@@ -161,6 +161,7 @@ mod tests {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         }
     }
 

@@ -15,6 +15,8 @@ pub enum StepName {
     PassedOn,
     VirtualAddress,
     Route,
+    /// Shown only if the receiver has one.
+    Policy,
     /// Shown only if it fails.
     Sent,
     SourceCheck,
@@ -39,6 +41,7 @@ impl StepName {
             Self::PassedOn => "passed on",
             Self::VirtualAddress => "virtual address",
             Self::Route => "route",
+            Self::Policy => "policy",
             Self::Sent => "sent",
             Self::SourceCheck => "source check",
             Self::Forwarding => "forwarding",

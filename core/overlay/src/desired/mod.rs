@@ -1,5 +1,6 @@
 //! Derives the desired state of this host's kernel from an assignment and the local sandboxes.
 
+mod filter_elements;
 mod host_networks;
 
 use crate::guard::{Guard, GuardElement};
@@ -9,8 +10,8 @@ use crate::names::{OverlayNs, PortName};
 use crate::port::{GatewayPort, ports_on_bridge};
 use crate::sandbox::{Local, local_endpoints};
 use crate::{
-    Bridge, FastPath, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
-    SandboxKind, Scope, Segment, Vxlan, gateway, ingress, path_check,
+    Bridge, FastPath, Filter, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
+    SandboxKind, Scope, Segment, Vxlan, gateway, path_check,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -248,15 +249,21 @@ fn overlay_segment(
     };
     let remote = context.assigned.remote_entries(&network.id, facts.data_path_addr);
     let is_ingress = network.predefined;
+    let (filter, admitted) = if is_ingress {
+        let routers = context.assigned.remote_routers(&network.id).map(|router| router.mac);
+        (Some(Filter::Ingress), filter_elements::of_ingress(locals, routers))
+    } else {
+        let elements = filter_elements::of_policies(locals, context.assigned);
+        ((!elements.is_empty()).then_some(Filter::Policy), elements)
+    };
     let mut segment = Segment {
         namespace: true,
         bridge: Some(Bridge::of_network(mtu)),
         vxlan: Some(vxlan),
         fdb: remote.fdb,
         neighbours: remote.neighbours,
-        rules: Some(Rules::new(Scope::Overlay(OverlayNs::of(network.id)), None, is_ingress)),
-        admitted: is_ingress
-            .then(|| ingress::admissions(locals, context.assigned.remote_routers(&network.id))),
+        rules: Some(Rules::new(Scope::Overlay(OverlayNs::of(network.id)), None, filter)),
+        admitted,
         ports: ports_on_bridge(locals, &network.subnets, mtu, is_ingress, memo),
         ..Segment::default()
     };

@@ -12,8 +12,10 @@
 //! remembers their targets, even while there is no table.
 
 mod balancing;
+mod client_addresses;
 mod eligible;
 mod host;
+mod return_path;
 mod router;
 mod service;
 mod source_ports;
@@ -22,13 +24,17 @@ mod virtual_addresses;
 
 pub use crate::table::Table;
 pub use crate::table::flow::{Destination, Flow, Redirect};
+pub use client_addresses::ClientAddresses;
 pub use eligible::{Eligible, Standing};
 pub use host::shadows;
+pub use return_path::{
+    EndpointPath, RETURN_TABLE, ReturnPath, Routing, RoutingRule, Selector, SourceRoute, TableRoute,
+};
 pub use service::{Hop, HostTarget, Mesh, Service};
 pub use timeouts::{TIMEOUTS_TABLE, timeouts};
 pub use virtual_addresses::VirtualService;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
@@ -49,12 +55,13 @@ pub struct Tables {
 }
 
 impl Mesh {
-    /// Builds the tables. `doubted`: nodes that may be down. New connections go to other nodes, if any are left.
-    pub fn tables(&self, doubted: &dyn Fn(&NodeId) -> bool) -> Tables {
+    /// Builds the tables. `doubted`: nodes that may be down. New connections go to other nodes, if any are left. `returning`: the
+    /// sandboxes whose [`ReturnPath`] is loaded.
+    pub fn tables(&self, doubted: &dyn Fn(&NodeId) -> bool, returning: &BTreeSet<SandboxId>) -> Tables {
         let eligible = self.eligible(doubted);
         let mut inside = virtual_addresses::tables(&self.balanced, doubted);
         if let Some((sandbox, _)) = self.router {
-            inside.insert(sandbox, Arc::new(router::table(&eligible)));
+            inside.insert(sandbox, Arc::new(router::table(&eligible, self.clients.condition(returning))));
         }
         Tables { host: host::table(self, &eligible), inside }
     }

@@ -1,7 +1,7 @@
 //! The table inside the node's router: it passes connections on to endpoints on `ingress`.
 //!
-//! The router forwards only connections that it has redirected itself. It replaces their source by its own address,
-//! so that the answers come back to it.
+//! The router forwards only connections that it has redirected itself. Unless the endpoint has a return path, the router
+//! replaces their source by its own address, so that the replies come back to it.
 
 use super::balancing::{dispatch_rule, dnat_ports};
 use super::eligible::Eligible;
@@ -22,7 +22,10 @@ const LEAVING: Hook = Hook::nat(Stage::Postrouting, 100);
 const FORWARD: Hook = Hook::filter(Stage::Forward, 0);
 const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
 
-pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
+/// `keeps_source`: a condition in the syntax of `nft`.
+pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>, keeps_source: Option<String>) -> Table {
+    let masquerade = format!("oifname != \"{GATEWAY_IFNAME}\" ct status dnat masquerade");
+    let leaving = keeps_source.map(|condition| format!("{condition} accept")).into_iter().chain([masquerade]);
     let chains: Vec<(HostPort, String)> =
         eligible.iter().filter_map(|(port, all)| Some((*port, rule(*port, &all.new)?))).collect();
     let name = |port: &HostPort| format!("{}{}", port.protocol, port.port);
@@ -30,7 +33,7 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Table {
     let dispatch = dispatch_rule(&format!("iifname \"{GATEWAY_IFNAME}\" meta l4proto . th dport"), all);
     let mut table = Table::new(INSIDE_TABLE)
         .hooked("arriving", ARRIVING, dispatch)
-        .hooked("leaving", LEAVING, [format!("oifname != \"{GATEWAY_IFNAME}\" ct status dnat masquerade")])
+        .hooked("leaving", LEAVING, leaving)
         .hooked(
             "forward",
             FORWARD,

@@ -4,6 +4,7 @@
 //! send no list of these sets. Every node knows the endpoints of the predefined network `ingress`, and groups them by
 //! the ports that they publish.
 
+use super::ClientAddresses;
 use super::eligible::{Eligible, Standing, choose};
 use super::virtual_addresses::{self, VirtualService};
 use crate::{Desired, IndexedAssignment, LocalSandbox, PortName, SandboxKind, Scope};
@@ -26,6 +27,7 @@ pub struct Mesh {
     pub router: Option<(SandboxId, Ipv4Addr)>,
     /// Virtual IPs, by the sandbox that can call them.
     pub balanced: BTreeMap<SandboxId, Arc<[VirtualService]>>,
+    pub clients: ClientAddresses,
 }
 
 /// The targets of one published port.
@@ -35,6 +37,8 @@ pub struct Service {
     pub host: BTreeSet<HostTarget>,
     /// Published on every node.
     pub ingress: Vec<(Standing, Hop)>,
+    /// The targets of `ingress` that are on this host and have `swarm.prefer-local`.
+    pub preferred: Vec<Hop>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +68,11 @@ impl Mesh {
         let mut services: BTreeMap<HostPort, Service> = BTreeMap::new();
         for endpoint in assigned.balanced_endpoints() {
             for (port, target) in targets(assigned, endpoint, gateway_ip_of(endpoint.sandbox)) {
-                services.entry(port).or_default().ingress.push(target);
+                let service = services.entry(port).or_default();
+                service.ingress.push(target);
+                if endpoint.prefers_local() && endpoint.node == assigned.node() {
+                    service.preferred.push(target.1);
+                }
             }
         }
         for sandbox in sandboxes.iter().filter(|sandbox| !sandbox.ports.is_empty()) {
@@ -81,7 +89,10 @@ impl Mesh {
             .find_map(|s| Some((s.id, gateway_ip_of(s.id)?)));
         let has_way_out = gateway.is_some_and(|segment| !segment.ports.is_empty());
         let balanced = virtual_addresses::derive(assigned, sandboxes);
-        Self { gateway_cidr, has_way_out, services, router, balanced }
+        let clients = ClientAddresses::derive(assigned, sandboxes, gateway_cidr, router, |id| {
+            gateway_ip_of(id).is_some()
+        });
+        Self { gateway_cidr, has_way_out, services, router, balanced, clients }
     }
 
     /// True if a published port has endpoints that can be reached only through the router.
@@ -98,7 +109,11 @@ impl Mesh {
 
 impl Service {
     pub(super) fn eligible(&self, doubted: &dyn Fn(&NodeId) -> bool) -> Eligible<Hop> {
-        choose(&self.ingress, doubted)
+        let mut eligible = choose(&self.ingress, doubted);
+        if self.preferred.iter().any(|hop| eligible.new.contains(hop)) {
+            eligible.new.retain(|hop| self.preferred.contains(hop));
+        }
+        eligible
     }
 }
 

@@ -5,7 +5,8 @@ pub mod flow;
 
 pub use crate::typed_rule::{Action, Condition, FlowState, Hook, Object, Rule, Stage};
 
-use crate::rules::{Expected, Fnv, RulesDigest, comment, table_removal};
+use crate::fnv::Fnv;
+use crate::rules::{Expected, RulesDigest, comment, table_removal};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

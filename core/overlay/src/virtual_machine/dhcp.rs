@@ -102,9 +102,10 @@ fn message(request: &[u8], reply: u8, lease: &Lease) -> Option<Vec<u8>> {
     bytes.resize(COOKIE_START, 0);
     bytes.extend_from_slice(&COOKIE);
     let mut put = |code: u8, value: &[u8]| {
-        if let Ok(length) = u8::try_from(value.len()) {
-            bytes.extend_from_slice(&[code, length]);
-            bytes.extend_from_slice(value);
+        // A long option is split (RFC 3396).
+        for part in value.chunks(u8::MAX.into()) {
+            bytes.extend_from_slice(&[code, u8::try_from(part.len()).unwrap_or(u8::MAX)]);
+            bytes.extend_from_slice(part);
         }
     };
     put(option::KIND, &[reply]);
@@ -135,5 +136,5 @@ fn routes(lease: &Lease) -> Vec<u8> {
         route.extend([0; 4]);
         route
     };
-    lease.on_link.iter().flat_map(encode).collect()
+    ipnet::Ipv4Net::aggregate(&lease.on_link).iter().flat_map(encode).collect()
 }

@@ -3,11 +3,12 @@
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 
 /// Few numbers, so that endpoints often share an address, a MAC, a network or a node.
 fn put_endpoint() -> impl Strategy<Value = Change> {
-    (1u16..9, 1u16..4, 1u16..4, vec(1u8..6, 1..3), any::<bool>()).prop_map(
-        |(number, network, node, last, is_published)| {
+    (1u16..9, 1u16..4, 1u16..4, vec(1u8..6, 1..3), any::<bool>(), proptest::option::of(labels())).prop_map(
+        |(number, network, node, last, is_published, labels)| {
             let mut cluster = cluster();
             let addresses: Vec<String> = last.iter().map(|last| format!("10.0.1.{last}/24")).collect();
             let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
@@ -15,7 +16,24 @@ fn put_endpoint() -> impl Strategy<Value = Change> {
             let mut endpoint = cluster.assigned.endpoints.remove(&id).expect("made just now");
             let port = PublishedPort { protocol: Protocol::Tcp, published: 80, target: 80 };
             endpoint.ports.extend(is_published.then_some(port));
+            if labels.is_some() {
+                (endpoint.mac, endpoint.labels) = (mac_for_id(id), labels.map(Arc::new));
+            }
             Change::PutEndpoint(endpoint)
+        },
+    )
+}
+
+fn labels() -> impl Strategy<Value = NetworkLabels> {
+    let rule = select(&["web", "web:80", "db:80", "stack=shop", "stack=blog:80", "service=shop_web"]);
+    let policy =
+        vec(rule, 0..4).prop_map(|rules| Policy::parse(&rules.join(","), false).expect("valid rules"));
+    (select(&["shop", "blog"]), select(&["web", "db"]), proptest::option::of(policy)).prop_map(
+        |(stack, service, policy)| NetworkLabels {
+            service: format!("{stack}_{service}").parse().ok(),
+            stack: Some(stack.into()),
+            policy,
+            ..NetworkLabels::default()
         },
     )
 }

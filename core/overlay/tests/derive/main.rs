@@ -93,6 +93,7 @@ impl Cluster {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);
@@ -200,8 +201,11 @@ fn fast_path_knows_endpoints_but_not_exposed_ports() {
     cluster.sandboxes[1].exposed.insert(id(4, 2));
     cluster.endpoint(9, 1, 2, &["10.0.1.9/24"]);
     let path = cluster.overlay(1).fast_path.clone().expect("a fast path");
-    let port =
-        FastPort { mac: MacAddr([2, 0x42, 10, 0, 1, 2]), addresses: [IpAddr::from([10, 0, 1, 2])].into() };
+    let port = FastPort {
+        mac: MacAddr([2, 0x42, 10, 0, 1, 2]),
+        addresses: [IpAddr::from([10, 0, 1, 2])].into(),
+        role: FastPortRole::Plain,
+    };
     assert_eq!(path.ports, [(PortName::of_endpoint(id(4, 1)), Arc::new(port))].into());
     assert!(path.remote.keys().eq([&MacAddr([2, 0x42, 10, 0, 1, 9])]));
     cluster.facts.lacks_fast_path = Some("the kernel cannot".into());

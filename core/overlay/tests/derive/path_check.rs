@@ -26,9 +26,10 @@ fn segment_after(change: impl FnOnce(&mut Cluster)) -> Option<Arc<Segment>> {
 fn network_exists_while_another_node_answers() {
     let segment = segment_after(|_| {}).expect("both nodes answer");
     let entry = FdbEntry { vtep: Some(IpAddr::from([192, 0, 2, 2])), bridged: true };
-    assert!(segment.fdb.iter().eq([(&mac_for_node(id(1, 2)), &entry)]));
+    let [own, other]: [swarm_model::NodeId; 2] = [id(1, 1), id(1, 2)];
+    assert!(segment.fdb.iter().eq([(&mac_for_id(other), &entry)]));
     let bridge = segment.bridge.as_ref().expect("a bridge");
-    assert_eq!((bridge.mac, bridge.mtu), (mac_for_node(id(1, 1)), 1450));
+    assert_eq!((bridge.mac, bridge.mtu), (mac_for_id(own), 1450));
     for older in [1, 2] {
         let answers =
             segment_after(|c| c.assigned.peers.get_mut(&id(1, older)).expect("known").answers_checks = false);

@@ -10,7 +10,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{FailureAction, NodeProperty, SOCKET_LABEL, has_read_socket};
+use swarm_model::{
+    FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, SOCKET_LABEL, has_read_socket,
+    misspelled_network_label,
+};
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
     SeccompMode, ServiceSpec, Style, TaskTemplate, image, is_built_in_network, is_gpu,
@@ -19,6 +22,7 @@ use swarm_spec::{
 const MAX_WARNINGS: usize = 20;
 /// In characters. The names of unknown fields come from the client.
 const MAX_PATH: usize = 120;
+const NOT_A_CONTAINER_LABEL: &str = "it must be a service label; use `deploy.labels` or `--label`";
 const WINDOWS: &str = "it applies only to Windows";
 
 /// Returns the warnings, or the first rejection.
@@ -63,6 +67,7 @@ impl Findings {
         findings.check_networks(&spec.task);
         findings.check_legacy_networks(spec);
         findings.check_socket_label(spec);
+        findings.check_network_labels(spec);
         if spec.rollback.failure_action == Some(FailureAction::Rollback) {
             findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
         }
@@ -98,8 +103,25 @@ impl Findings {
         if let Some(value) = spec.labels.get(SOCKET_LABEL) {
             self.reject(&format!("label \"{SOCKET_LABEL}\""), value, "expected \"read\"");
         } else if let Some(value) = spec.task.container.labels.get(SOCKET_LABEL) {
-            let reason = "it must be a service label; use `deploy.labels` or `--label`";
-            self.reject(&format!("container label \"{SOCKET_LABEL}\""), value, reason);
+            self.reject(&format!("container label \"{SOCKET_LABEL}\""), value, NOT_A_CONTAINER_LABEL);
+        }
+    }
+
+    fn check_network_labels(&mut self, spec: &ServiceSpec) {
+        if let Err(error) = NetworkLabels::parse(&spec.labels)
+            && let Some(value) = spec.labels.get(error.label)
+        {
+            self.reject(&format!("label \"{}\"", error.label), value, &error.reason);
+        }
+        for key in spec.labels.keys().chain(spec.task.container.labels.keys()) {
+            if let Some(meant) = misspelled_network_label(key) {
+                self.warn(&format!("label {key}"), &format!("did you mean {meant}?"));
+            }
+        }
+        for label in NETWORK_LABELS.into_iter().filter(|label| !spec.labels.contains_key(*label)) {
+            if let Some(value) = spec.task.container.labels.get(label) {
+                self.reject(&format!("container label \"{label}\""), value, NOT_A_CONTAINER_LABEL);
+            }
         }
     }
 

@@ -10,6 +10,8 @@ pub struct Deployed {
     pub feature_level: u32,
     pub nodes: u32,
     pub networks: BTreeMap<String, NetworkSpec>,
+    /// The subnets that each network has now, in CIDR notation.
+    pub subnets: BTreeMap<String, Vec<String>>,
     pub files: BTreeMap<(SecretOrConfigKind, String), DeployedSecretOrConfig>,
     pub services: BTreeMap<String, DeployedService>,
     /// The stack's volumes in the engines that were asked.

@@ -234,6 +234,31 @@ fn conflicts_with_the_cluster_are_reported_together() {
 }
 
 #[test]
+fn removed_policy_gets_a_warning() {
+    let file = |labels: &str| format!("services: {{db: {{image: a, deploy: {{labels: {{{labels}}}}}}}}}");
+    let deployed = cluster_with(&file("swarm.allow-from: db"));
+    assert_eq!(plan_for(&file("swarm.allow-from: ''"), &deployed).warnings, []);
+    let expected = "1: service \"shop_db\" loses its label swarm.allow-from, so everything on its networks can connect to it";
+    assert_eq!(texts(&plan_for(&file(""), &deployed).warnings), [expected]);
+}
+
+#[test]
+fn subnet_added_to_the_file_gets_a_warning_until_the_network_has_it() {
+    let file = |config: &str| {
+        format!("services: {{a: {{image: a}}}}\nnetworks: {{default: {{ipam: {{config: [{config}]}}}}}}")
+    };
+    let mut deployed = cluster_with(&file("{subnet: 10.5.0.0/24}"));
+    deployed.subnets.insert("shop_default".into(), ["10.5.0.0/24".into()].into());
+    let grown = file("{subnet: 10.5.0.0/24}, {subnet: 10.6.0.0/24}");
+    let expected = "2: network \"shop_default\" already exists without the subnet 10.6.0.0/24; add it with \
+                    `swarmctl network update --subnet-add 10.6.0.0/24 shop_default`";
+    assert_eq!(texts(&plan_for(&grown, &deployed).warnings), [expected]);
+
+    deployed.subnets.get_mut("shop_default").unwrap().push("10.6.0.0/24".into());
+    assert_eq!(plan_for(&grown, &deployed).warnings, []);
+}
+
+#[test]
 fn settings_that_an_existing_volume_or_network_keeps_get_a_warning() {
     let file = |device: &str, internal: bool| {
         format!(

@@ -4,7 +4,7 @@ use super::changes::with_existing_values;
 use super::{Comparison, Deployed};
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
 use std::collections::BTreeMap;
-use swarm_model::STACK_LABEL;
+use swarm_model::{ALLOW_FROM_LABEL, STACK_LABEL};
 use swarm_spec::{Driver, Mount, MountType};
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
@@ -22,18 +22,40 @@ pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
     }
     let binds =
         stack.services.iter().filter_map(|service| Some((service.at, movable_bind(service, deployed)?)));
+    let policies =
+        stack.services.iter().filter_map(|service| Some((service.at, removed_policy(service, deployed)?)));
     networks
         .chain(files)
         .chain(volumes.into_values())
         .chain(binds)
+        .chain(policies)
         .map(|(at, text)| Problem::new(at, text))
         .collect()
+}
+
+fn removed_policy(service: &StackService, deployed: &Deployed) -> Option<String> {
+    let name = &service.spec.name;
+    let had_policy = deployed.services.get(name)?.spec.labels.contains_key(ALLOW_FROM_LABEL);
+    (had_policy && !service.spec.labels.contains_key(ALLOW_FROM_LABEL)).then(|| {
+        format!("service \"{name}\" loses its label {ALLOW_FROM_LABEL}, so everything on its networks can connect to it")
+    })
 }
 
 fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
     let (wanted, known) = (network.spec.as_ref()?, deployed.networks.get(&network.name)?);
     let has_label =
         |(key, value): (&String, &String)| key == STACK_LABEL || known.labels.get(key) == Some(value);
+    let has_subnet =
+        |subnet: String| deployed.subnets.get(&network.name).is_some_and(|all| all.contains(&subnet));
+    let added = wanted.ipam.strip_prefix(known.ipam.as_slice()).filter(|_| !known.ipam.is_empty());
+    let added: Option<Vec<_>> =
+        added.and_then(|added| added.iter().map(|config| config.given_subnet()).collect());
+    if let Some(missing) = added.iter().flatten().find(|subnet| !has_subnet(subnet.to_string())) {
+        let name = &network.name;
+        return Some(format!(
+            "network \"{name}\" already exists without the subnet {missing}; add it with `swarmctl network update --subnet-add {missing} {name}`"
+        ));
+    }
     let settings = [
         ("attachable", wanted.attachable != known.attachable),
         ("internal", wanted.internal != known.internal),
@@ -42,7 +64,7 @@ fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String
             "driver_opts",
             (wanted.encrypted, wanted.mtu, wanted.vni) != (known.encrypted, known.mtu, known.vni),
         ),
-        ("ipam", !wanted.ipam.is_empty() && wanted.ipam != known.ipam),
+        ("ipam", !wanted.ipam.is_empty() && added.is_none()),
         ("labels", !wanted.labels.iter().all(has_label)),
     ];
     let changed: Vec<&str> =

@@ -26,6 +26,9 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
         let tasks = step.state.tasks().map(|task| Event::TaskChanged { task: task.id, node: task.node });
         step.events.extend(tasks);
     }
+    if !change.added_addr_pools.is_empty() {
+        step.state.note_manager_routes(&change.avoid);
+    }
     change_cluster(step, |cluster| cluster.settings = settings)
 }
 

@@ -7,8 +7,8 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Cluster, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node, Role,
-    SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
+    Cluster, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
+    POLICY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -51,6 +51,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateCluster) -> Result<Reply, Refu
         ring: SecretRing::default(),
     }));
     step.events.push(Event::SettingsChanged);
+    step.state.note_manager_routes(&create.avoid);
     network::commit(step, plan);
     Ok(node::insert(step, &create.first, Some(create.manager.clone())))
 }
@@ -102,6 +103,11 @@ pub fn set_feature_level(
         let state = &*step.state;
         step.events.extend(state.services().flat_map(|service| state.stack_events(None, Some(service))));
     }
+    if newly_reached.contains(&POLICY_LEVEL) {
+        for id in step.state.services().map(|service| service.id).collect::<Vec<_>>() {
+            step.state.label_tasks(id, &mut step.events);
+        }
+    }
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer data path checks.
     if newly_reached.contains(&DATA_PATH_LEVEL) {
         step.events.extend(step.state.nodes().map(|node| Event::PeerChanged(node.id)));
@@ -116,6 +122,7 @@ fn adopt_leader_records(step: &mut Step<'_>, leader_records: &LeaderRecords) {
         Arc::make_mut(cluster)
             .set_lineage(Lineage { epoch: leader_records.epoch, past: leader_records.past.clone() });
     }
+    step.state.note_manager_routes(&leader_records.routes);
     let nodes: Vec<Node> = step.state.nodes().cloned().collect();
     for mut node in nodes {
         node.features = leader_records.features.get(&node.id).copied().unwrap_or(0);

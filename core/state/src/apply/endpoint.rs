@@ -1,23 +1,23 @@
 //! Rules for endpoints. All endpoints of a command are planned first (addresses, MACs, names); then either all or none are
 //! created.
 
-use super::{Step, names, network, ports, task_names};
+use super::growth::Growth;
+use super::{Step, names, ports, task_names};
 use crate::limits::{
     MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_RELEASES_PER_COMMAND, REST_MS,
     SHORT_REST_MS,
 };
 use crate::pool::{FreeAddress, find_address, is_reserved};
 use crate::size;
-use crate::{CreateEndpoints, NameEndpoint, NewEndpoint, Refusal, Reply};
+use crate::{CreateEndpoints, LabelEndpoint, NameEndpoint, NewEndpoint, Refusal, Reply};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId,
-    FIRST_RELEASED_LEVEL, MacAddr, Network, Node, NodeId, NodeState, Subnet, TASKS_PREFIX, VirtualAddress,
-    mac_for_ip,
+    Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId, MacAddr,
+    Network, Node, NodeId, NodeState, Subnet, TASKS_PREFIX, VirtualAddress, mac_for_id, mac_for_ip,
 };
 
 /// One endpoint of a command, in the order asked for.
@@ -66,42 +66,23 @@ fn create_all(step: &mut Step<'_>, wanted: &Wanted<'_>) -> Result<Reply, Refusal
     if wanted.endpoints.len() > MAX_ENDPOINTS_PER_COMMAND {
         return Err(Refusal::TooMany { what: "endpoints".into(), limit: MAX_ENDPOINTS_PER_COMMAND });
     }
-    let (planned, grown) = match plan_all(step, wanted, None) {
-        Ok(planned) => (planned, None),
-        Err(full @ Refusal::IngressFull { .. }) => {
-            let grown = plan_ingress_growth(step).ok_or(full)?;
-            (plan_all(step, wanted, Some(&grown.network))?, Some(grown))
-        }
-        Err(refusal) => return Err(refusal),
-    };
+    let (planned, growth) = Growth::plan(step.state, |growth| plan_all(step, wanted, growth))?;
     let added = planned.iter().filter_map(Planned::as_new).count();
     if step.state.tables.endpoints.len() + added > MAX_ENDPOINTS {
         return Err(Refusal::Limit { what: "endpoints".into(), limit: MAX_ENDPOINTS });
     }
-    if let Some(grown) = grown {
-        network::commit_growth(step, grown);
-    }
+    growth.commit(step);
     Ok(commit(step, planned))
 }
 
-/// Plans another subnet for `ingress` when it is full: every node may need an address there, and there may be thousands. Managers
-/// below `FIRST_RELEASED_LEVEL` would reject the endpoint instead, so `ingress` does not grow below that level.
-fn plan_ingress_growth(step: &Step<'_>) -> Option<network::NetworkPlan> {
-    if step.state.feature_level() < FIRST_RELEASED_LEVEL {
-        return None;
-    }
-    network::plan_growth(step, step.state.ingress()?).ok()
-}
-
-/// Plans all endpoints of a command. If `grown` is set, it is used instead of the stored record of that network.
-fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, grown: Option<&Network>) -> Result<Vec<Planned>, Refusal> {
+/// Plans all endpoints of a command, on the networks as they are after `growth`.
+fn plan_all(step: &Step<'_>, wanted: &Wanted<'_>, growth: &Growth) -> Result<Vec<Planned>, Refusal> {
     let mut planned = Vec::new();
     for new in wanted.endpoints {
         let entry = match step.state.tables.endpoints.get(&new.id) {
             Some(placed) => check_existing(wanted.node, new, &placed.endpoint, placed.revision)?,
             None => {
-                let network = grown.filter(|network| network.id == new.network);
-                let network = network.or_else(|| step.state.open_network(&new.network));
+                let network = growth.network(&new.network).or_else(|| step.state.open_network(&new.network));
                 let network = network.ok_or_else(|| Refusal::NetworkNotFound(new.network.to_string()))?;
                 let (node, discovery, before) = (wanted.node, wanted.discovery, planned.as_slice());
                 plan(&Placement { step, network, node, discovery, before }, new)?
@@ -180,6 +161,7 @@ fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal
         ports: new.ports.clone(),
         virtuals,
         readiness: new.readiness,
+        labels: new.labels.as_ref().and_then(|labels| labels.on_network(network.predefined)),
     });
     Ok(Planned::New { endpoint, found })
 }
@@ -351,7 +333,11 @@ impl Placement<'_> {
     }
 
     fn mac(&self, new: &NewEndpoint, addresses: &[IpNet]) -> Result<MacAddr, Refusal> {
-        let derived = || addresses.first().map(|net| mac_for_ip(net.addr()));
+        // Policies recognize callers by their MACs. A node with outdated rules must not take this endpoint for an earlier one.
+        let has_policy = self.step.state.indices.protected.contains_key(&self.network.id);
+        let derived = || {
+            addresses.first().map(|net| if has_policy { mac_for_id(new.id) } else { mac_for_ip(net.addr()) })
+        };
         let Some(mac) = new.mac.or_else(derived) else {
             let (network, subnets) = (self.network.name().clone(), self.cidrs());
             return Err(Refusal::AddressesExhausted { network, subnets });
@@ -398,7 +384,8 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
     if step.state.task_with(&existing).is_some() {
         return task_names::set(step, named, existing, placed.revision);
     }
-    let (virtuals, found) = renamed_virtuals(step, named, &existing)?;
+    let ((virtuals, found), growth) =
+        Growth::plan(step.state, |growth| renamed_virtuals(step, named, &existing, growth))?;
     let new = Endpoint {
         sandbox: named.sandbox,
         name: named.name.clone(),
@@ -421,6 +408,7 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
         return Err(Refusal::EndpointNameTaken { name: new.name, network, host });
     }
     let new = Arc::new(new);
+    growth.commit(step);
     step.state.move_cursors(new.network, &found);
     step.state.rename_endpoint(Arc::clone(&new), &mut step.events);
     Ok(Reply::Endpoints { endpoints: Vec::from([new]), revision: step.index })
@@ -431,13 +419,35 @@ fn renamed_virtuals(
     step: &Step<'_>,
     named: &NameEndpoint,
     existing: &Endpoint,
+    growth: &Growth,
 ) -> Result<(Vec<VirtualAddress>, Vec<FreeAddress>), Refusal> {
-    let network = step.state.network(&existing.network);
+    let network = growth.network(&existing.network).or_else(|| step.state.network(&existing.network));
     let network = network.ok_or_else(|| Refusal::NetworkNotFound(existing.network.to_string()))?;
     let mut found = Vec::new();
     let placement = Placement { step, network, node: existing.node, discovery: None, before: &[] };
     let virtuals = placement.virtuals(&named.aliases, &[], &existing.addresses, &mut found)?;
     Ok((virtuals, found))
+}
+
+/// The endpoints of a task have the labels of its service, and its node cannot change them.
+pub fn label(
+    step: &mut Step<'_>,
+    LabelEndpoint { node, endpoint: id, labels }: &LabelEndpoint,
+) -> Result<Reply, Refusal> {
+    let existing = step.state.endpoint(id).ok_or_else(|| Refusal::EndpointNotFound(id.to_string()))?;
+    if existing.node != *node {
+        return Err(Refusal::EndpointElsewhere { endpoint: *id });
+    }
+    if step.state.task_with(existing).is_some() {
+        return Err(Refusal::Invalid("the endpoint of a task has the labels of its service".into()));
+    }
+    size::check_object(
+        "the endpoint",
+        size::of_names(&existing.name, &existing.aliases) + size::of_labels(labels),
+    )?;
+    step.state.label_endpoint(*id, labels, &mut step.events);
+    let row = step.state.tables.endpoints.get(id).ok_or_else(|| Refusal::EndpointNotFound(id.to_string()))?;
+    Ok(Reply::Endpoints { endpoints: Vec::from([Arc::clone(&row.endpoint)]), revision: row.revision })
 }
 
 pub fn release(step: &mut Step<'_>, node: NodeId, ids: &[EndpointId]) -> Result<Reply, Refusal> {

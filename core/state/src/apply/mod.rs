@@ -10,6 +10,7 @@ mod closing_networks;
 mod cluster;
 mod endpoint;
 mod eviction;
+mod growth;
 mod hand_over;
 mod job;
 mod key_generations;
@@ -105,6 +106,8 @@ impl Step<'_> {
             Command::CreateNetwork(create) => network::create(self, create),
             Command::RemoveNetwork { network } => network::remove(self, *network),
             Command::PruneNetworks => Ok(network::prune(self)),
+            Command::AddSubnet(add) => growth::add_subnet(self, add),
+            Command::LabelEndpoint(label) => endpoint::label(self, label),
             Command::CreateEndpoints(create) => endpoint::create(self, create),
             Command::ReleaseEndpoints { node, endpoints } => endpoint::release(self, *node, endpoints),
             Command::UpdateNode(update) => role::update(self, update),

@@ -27,6 +27,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateNetwork) -> Result<Reply, Refu
         return reply;
     }
     let plan = plan(step, &cluster.settings, create)?;
+    step.state.note_manager_routes(&create.avoid);
     Ok(commit(step, plan))
 }
 
@@ -67,25 +68,6 @@ pub fn plan(
 pub fn commit(step: &mut Step<'_>, NetworkPlan { network, cursors }: NetworkPlan) -> Reply {
     step.state.tables.cursors = cursors;
     Reply::Network(step.state.insert_network(network, &mut step.events))
-}
-
-/// The same network with one more subnet from the pools. Changes nothing.
-pub fn plan_growth(step: &Step<'_>, network: &Network) -> Result<NetworkPlan, Refusal> {
-    let Some(cluster) = &step.state.tables.cluster else { return Err(Refusal::NoCluster) };
-    // The hosts' routes are not known here, so only the hosts' own addresses are avoided.
-    let hosts: Vec<IpNet> = step.state.nodes().map(|node| IpNet::from(node.data_path_addr)).collect();
-    let cursors = step.state.tables.cursors.clone();
-    let mut allocator =
-        SubnetAllocator { step, settings: &cluster.settings, avoid: &hosts, cursors, chosen: Vec::new() };
-    let more = subnet(allocator.take_ipv4()?, &IpamConfig::default())?;
-    let mut network = network.clone();
-    network.subnets.push(more);
-    Ok(NetworkPlan { network, cursors: allocator.cursors })
-}
-
-pub fn commit_growth(step: &mut Step<'_>, NetworkPlan { network, cursors }: NetworkPlan) {
-    step.state.tables.cursors = cursors;
-    step.state.grow_network(network, &mut step.events);
 }
 
 /// An older leader proposes a subnet without an address and then rejects it, so every manager must reject it at that level.
@@ -134,13 +116,13 @@ fn choose_vni(step: &Step<'_>, requested: Option<Vni>, cursors: &mut Cursors) ->
 }
 
 /// Allocates the subnets of one network, one after the other.
-struct SubnetAllocator<'a> {
-    step: &'a Step<'a>,
-    settings: &'a ClusterSettings,
-    avoid: &'a [IpNet],
-    cursors: Cursors,
+pub struct SubnetAllocator<'a> {
+    pub step: &'a Step<'a>,
+    pub settings: &'a ClusterSettings,
+    pub avoid: &'a [IpNet],
+    pub cursors: Cursors,
     /// Chosen so far.
-    chosen: Vec<IpNet>,
+    pub chosen: Vec<IpNet>,
 }
 
 impl SubnetAllocator<'_> {
@@ -171,7 +153,7 @@ impl SubnetAllocator<'_> {
 
     /// A subnet given by the user may lie in a default pool; automatic allocation then skips it. It must not overlap another
     /// network, or a network that the proposer wants to avoid.
-    fn check_given(&self, net: IpNet) -> Result<(), Refusal> {
+    pub fn check_given(&self, net: IpNet) -> Result<(), Refusal> {
         if let Some((other, holder)) = self.step.state.indices.overlapping(&net) {
             let network = self.step.network_name(holder);
             return Err(Refusal::SubnetOverlap { subnet: net, other, network });
@@ -183,7 +165,7 @@ impl SubnetAllocator<'_> {
         }
     }
 
-    fn take_of_size(&mut self, size: IpNet) -> Result<IpNet, Refusal> {
+    pub fn take_of_size(&mut self, size: IpNet) -> Result<IpNet, Refusal> {
         let net = first_of_size(self.settings, size, &self.step.state.indices, &self.chosen, self.avoid)?;
         self.chosen.push(net);
         Ok(net)
@@ -208,7 +190,7 @@ impl SubnetAllocator<'_> {
     }
 }
 
-fn subnet(cidr: IpNet, config: &IpamConfig) -> Result<Subnet, Refusal> {
+pub fn subnet(cidr: IpNet, config: &IpamConfig) -> Result<Subnet, Refusal> {
     let aux_addresses = config.aux_addresses.clone();
     let gateway = config.gateway.or_else(|| default_gateway(&cidr, &aux_addresses));
     let gateway = gateway.ok_or(Refusal::NoGateway(cidr))?;

@@ -103,7 +103,7 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
     node.addr = register.addr;
     node.data_path_addr = register.data_path_addr;
     node.version.clone_from(&register.version);
-    node.features = register.features;
+    let has_other_level = core::mem::replace(&mut node.features, register.features) != register.features;
     if node.features < SERVICES_LEVEL {
         node.engine = None;
     }
@@ -111,7 +111,11 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
     set_state(&mut node, NodeState::Ready, "", step.wall_ms);
     let session = Session { id: register.session, manager: register.manager };
     step.state.tables.sessions.insert(node.id, session);
-    Ok(put(step, node))
+    let reply = put(step, node);
+    if has_other_level {
+        step.state.label_tasks_on(register.node, &mut step.events);
+    }
+    Ok(reply)
 }
 
 /// Rejects a report from an earlier session, because the node's daemon may have started again since.

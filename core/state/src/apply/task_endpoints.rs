@@ -6,6 +6,7 @@ use crate::size;
 use crate::{NewEndpoint, NewTask, Refusal, State, endpoints_of_task};
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Alias, DnsName, EndpointId, Id, NetworkId, PublishedPort, Readiness, Revision, Service, ServiceSpec,
@@ -63,6 +64,7 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 
 /// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
 fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
+    let labels = state.labels_of_tasks(service).map(Arc::new);
     let endpoint = |id: EndpointId, network: NetworkId, aliases: &[DnsName]| NewEndpoint {
         id,
         network,
@@ -77,6 +79,7 @@ fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &New
         existed: false,
         readiness: Readiness::Starting,
         virtuals: Vec::new(),
+        labels: labels.clone(),
     };
     let mut endpoints = Vec::new();
     for (id, attachment) in new.endpoints.iter().zip(&spec.networks) {

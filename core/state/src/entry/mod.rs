@@ -21,10 +21,11 @@ use access::{AdmitByToken, Confined, CreateToken, CreateUser};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use jobs::ChangeRun;
 use root::RotateRoot;
 use secrets_and_configs::{CreateFile, UpdateFile};
@@ -35,9 +36,9 @@ use services::{
 };
 use swarm_model::{
     Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation, JoinSecrets, Labels,
-    MacAddr, ManagerInfo, NetworkId, NetworkSpec, NodeId, NodeState, NodeUpdate, PublishedPort, Readiness,
-    RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId, SessionId,
-    SettingsChange, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
+    MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec, NodeId, NodeState, NodeUpdate,
+    PublishedPort, Readiness, RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId,
+    SessionId, SettingsChange, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
 };
 use volumes::{AdvanceMove, BeginMove, NoteImport};
 
@@ -208,6 +209,27 @@ pub enum Command {
     ChangeRun(ChangeRun),
     /// From an operator. → `Done`.
     MoveTasks(MoveTasks),
+    /// From the endpoint's node. → `Reply::Endpoints`.
+    LabelEndpoint(Box<LabelEndpoint>),
+    /// From an operator. → `Reply::Network`.
+    AddSubnet(AddSubnet),
+}
+
+/// A container engine asks for an endpoint before it says which container, and so which labels, the endpoint is for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelEndpoint {
+    pub node: NodeId,
+    pub endpoint: EndpointId,
+    pub labels: NetworkLabels,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddSubnet {
+    pub network: NetworkId,
+    /// With the unspecified address, it gives only the size of a subnet from the pools.
+    pub subnet: Ipv4Net,
+    /// As in [`CreateNetwork`].
+    pub avoid: Vec<IpNet>,
 }
 
 /// Endpoints that do not exist, or that belong to another node, are ignored: they have been released since.
@@ -267,6 +289,9 @@ pub struct LeaderRecords {
     pub features: BTreeMap<NodeId, u32>,
     #[serde(default)]
     pub past: Vec<Epoch>,
+    /// The result of `routes_to_avoid` on the leader's host. Since `GROWTH_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<IpNet>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -402,6 +427,9 @@ pub struct NewEndpoint {
     /// a snapshot that predates it. An address that is taken is ignored. Since `READINESS_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub virtuals: Vec<VirtualAddress>,
+    /// Since `POLICY_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Arc<NetworkLabels>>,
 }
 
 fn is_false(flag: &bool) -> bool {

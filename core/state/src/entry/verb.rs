@@ -4,9 +4,9 @@ use super::services::{ServiceChange, Verdict};
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
-    VOLUME_MOVES_LEVEL,
+    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL,
+    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -67,6 +67,8 @@ pub enum Verb {
     NoteImport,
     ChangeRun,
     MoveTasks,
+    LabelEndpoint,
+    AddSubnet,
 }
 
 impl Command {
@@ -82,6 +84,9 @@ impl Command {
             Self::CreateNetwork(create) if create.is_ingress => SERVICES_LEVEL,
             Self::CreateNetwork(create) if create.spec.gives_virtual_addresses() || create.spec.encrypted => {
                 FIRST_RELEASED_LEVEL
+            }
+            Self::CreateEndpoints(create) if create.endpoints.iter().any(|new| new.labels.is_some()) => {
+                POLICY_LEVEL
             }
             Self::CreateEndpoints(create)
                 if create.endpoints.iter().any(NewEndpoint::needs_readiness_level) =>
@@ -111,6 +116,7 @@ impl Command {
             // that they know the level.
             Self::ReplaceManagers(_) | Self::SetFeatureLevel { .. } => LOWEST_LEVEL,
             // Older managers would ignore these settings.
+            Self::UpdateSettings(change) if !change.added_addr_pools.is_empty() => GROWTH_LEVEL,
             Self::UpdateSettings(change) if change.is_scheduling_paused.is_some() => SLOTS_LEVEL,
             Self::JudgeVersion(judge) if judge.verdict == Verdict::Untested => SLOTS_LEVEL,
             Self::CreateService(create) if create.spec.has_bound_ports() => BOUND_PORTS_LEVEL,
@@ -156,6 +162,8 @@ impl Command {
             Self::FinishHandOvers(_) | Self::ExpireRetiredAddresses => HAND_OVER_LEVEL,
             Self::ChangeRun(_) => SCHEDULES_LEVEL,
             Self::MoveTasks(_) => REBALANCE_LEVEL,
+            Self::LabelEndpoint(_) => POLICY_LEVEL,
+            Self::AddSubnet(_) => GROWTH_LEVEL,
             Self::BeginMove(_) | Self::AdvanceMove(_) | Self::AbortMove { .. } | Self::NoteImport(_) => {
                 VOLUME_MOVES_LEVEL
             }
@@ -216,6 +224,8 @@ impl Command {
             Self::ForgetVolume { .. } => Verb::ForgetVolume,
             Self::ChangeRun(_) => Verb::ChangeRun,
             Self::MoveTasks(_) => Verb::MoveTasks,
+            Self::LabelEndpoint(_) => Verb::LabelEndpoint,
+            Self::AddSubnet(_) => Verb::AddSubnet,
             Self::BeginMove(_) => Verb::BeginMove,
             Self::AdvanceMove(_) => Verb::AdvanceMove,
             Self::AbortMove { .. } => Verb::AbortMove,

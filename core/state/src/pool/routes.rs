@@ -22,8 +22,20 @@ pub fn routes_to_avoid(routes: &HostRoutes, given: &[IpNet], settings: &ClusterS
         in_ipv4_pools || overlaps(&IpNet::V6(settings.ipv6_pool), route)
     };
     let kept = merge_routes(routes.destinations.iter().copied().filter(is_relevant).collect());
-    let beside_given = kept.into_iter().filter(|route| !given.iter().any(|net| overlaps(net, route)));
-    beside_given.chain(routes.gateway).collect()
+    kept.into_iter().flat_map(|route| subtract(route, given)).chain(routes.gateway).collect()
+}
+
+/// The parts of `route` that are outside of all `subnets`.
+fn subtract(route: IpNet, subnets: &[IpNet]) -> Vec<IpNet> {
+    if subnets.iter().any(|subnet| subnet.contains(&route)) {
+        return Vec::new();
+    }
+    match route.subnets(route.prefix_len() + 1) {
+        Ok(halves) if subnets.iter().any(|subnet| route.contains(subnet)) => {
+            halves.flat_map(|half| subtract(half, subnets)).collect()
+        }
+        _ => Vec::from([route]),
+    }
 }
 
 /// Merges networks until there are at most [`MAX_ROUTES`]. Begins with the smallest ones, so that the result covers few other
@@ -67,8 +79,9 @@ mod tests {
             nets(&["10.0.0.0/9", "10.200.0.0/16", "172.18.0.0/16"])
         );
         assert_eq!(
-            avoided("10.0.0.0/8", &routes, &["10.7.0.0/24"]),
-            nets(&["10.200.0.0/16", "172.18.0.0/16"])
+            avoided("10.0.0.0/8", &routes, &["10.32.0.0/11", "10.200.0.0/15"]),
+            nets(&["10.0.0.0/11", "10.64.0.0/10", "172.18.0.0/16"]),
+            "the rest of a route is still avoided"
         );
         assert_eq!(avoided("10.0.0.0/8", &[], &["172.18.5.0/24"]), nets(&["172.18.0.0/16"]));
     }

@@ -1,5 +1,6 @@
 //! Reads the state: objects by id, by name or by the reference that a user types.
 
+pub mod address_usage;
 mod hand_overs;
 mod room;
 pub mod root;

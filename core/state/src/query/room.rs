@@ -13,7 +13,7 @@ const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
 
 impl State {
     /// True if a network has addresses for this many tasks of a spec, and for the virtual IPs that it does not have yet. Addresses that were
-    /// released a moment ago count as free.
+    /// released a moment ago count as free, and so do those of a subnet that the network would add.
     pub fn has_addresses(&self, spec: &ServiceSpec, attached: &ServiceNetwork, tasks: usize) -> bool {
         let id = attached.network;
         let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
@@ -44,13 +44,14 @@ impl State {
                         || self.indices.holder(id, ip).is_some()
                         || self.indices.macs.contains_key(&(id, mac_for_ip(ip)))
                 };
-                let Ok(free) = find_address(network, leases, ipv4, AFTER_ALL_RESTS_MS, &is_taken) else {
-                    return false;
-                };
-                let is_new = found.insert(free.address.addr());
-                if !is_new {
-                    return false;
+                let free = find_address(network, leases, ipv4, AFTER_ALL_RESTS_MS, &is_taken);
+                if free.is_ok_and(|free| found.insert(free.address.addr())) {
+                    continue;
                 }
+                if ipv4 && self.can_grow(network) {
+                    break;
+                }
+                return false;
             }
         }
         true

@@ -10,6 +10,8 @@ use crate::size;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
@@ -65,6 +67,9 @@ pub struct Tables {
     /// Since `VOLUME_MOVES_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub outdated_copies: BTreeMap<(String, NodeId), Arc<OutdatedCopy>>,
+    /// The routes that a manager reported last, which networks avoid when they grow by themselves. Since `GROWTH_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub manager_routes: Vec<IpNet>,
 }
 
 /// The service's name, the slot and the volume's name.

@@ -103,6 +103,7 @@ pub fn endpoint(n: u64, network: u64, text: &str) -> NewEndpoint {
         existed: false,
         readiness: Readiness::Ready,
         virtuals: Vec::new(),
+        labels: None,
     }
 }
 

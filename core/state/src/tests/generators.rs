@@ -79,6 +79,11 @@ fn command() -> impl Strategy<Value = Command> {
             2 => SetLock::On(UnlockSecret("second".into())),
             _ => SetLock::Rotate(UnlockSecret("third".into())),
         })),
+        1 => (0..NETWORKS, 0u8..4, 28u8..30).prop_map(|(n, third, prefix)| Command::AddSubnet(AddSubnet {
+            network: id(n),
+            subnet: ipnet::Ipv4Net::new(if third == 0 { [0; 4] } else { [10, 8, third, 0] }.into(), prefix).unwrap(),
+            avoid: Vec::new(),
+        })),
         3 => register(),
         3 => status(),
         2 => (0..NODES, option::of((0..NODES, any::<bool>()))).prop_map(|(n, place)| Command::SetManager {
@@ -98,6 +103,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (0u32..4, option::of(0u32..4)).prop_map(|(level, features)| Command::SetFeatureLevel {
             level,
             leader_records: features.map(|features| LeaderRecords {
+                routes: Vec::new(),
                 epoch: Epoch::from_u64(1),
                 features: (0..NODES).map(|n| (id(n), features)).collect(),
                 past: vec![],

@@ -272,7 +272,6 @@ fn renaming_an_endpoint_changes_its_virtual_ips() {
 #[test]
 fn a_full_ingress_gets_another_subnet() {
     let mut log = Log::with(settings("10.0.0.0/16", 29));
-    log.network(1, spec("web"));
     let first = log.state.network(&id(INGRESS)).unwrap().subnets.clone();
     (1..=5).for_each(|n| drop(log.attach(1, publishing(n, 8080, &["web"]))));
     assert_eq!(log.state.network(&id(INGRESS)).unwrap().subnets, first);
@@ -287,9 +286,6 @@ fn a_full_ingress_gets_another_subnet() {
     (7..=10).for_each(|n| drop(log.attach(1, publishing(n, 8080, &["web"]))));
     log.refused(attach(1, vec![publishing(12, 8080, &["web"]), publishing(13, 8080, &["other"])]));
     assert_eq!(log.state.network(&id(INGRESS)).unwrap().subnets.len(), 2);
-    // Only `ingress` grows. Other networks reject further endpoints.
-    (21..=25).for_each(|n| drop(log.attach(1, endpoint(n, 1, &format!("e{n}")))));
-    log.refused(attach(1, vec![endpoint(26, 1, "e26")]));
 }
 
 /// Older managers would reject the endpoint, and every manager must come to the same state.

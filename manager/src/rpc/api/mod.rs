@@ -16,6 +16,8 @@ mod lock;
 mod network;
 mod node;
 mod page;
+mod policy;
+mod policy_counts;
 mod rebalance;
 mod records;
 mod root;
@@ -279,6 +281,16 @@ impl Control for ControlService {
         freshness.respond(network::get(&self.ctx, permit.scope(), permit.request()))
     }
 
+    async fn update_network(&self, request: Request<UpdateNetworkRequest>) -> Answer<UpdateNetworkResponse> {
+        let audit_record = self.begin_audit(Method::UpdateNetwork, &request);
+        let object = audit_record.object();
+        let call = async {
+            let permit = self.admit_fresh(Method::UpdateNetwork, request).await?;
+            network::update(&self.ctx, permit, &object).await.map(Response::new)
+        };
+        audit_record.close(call).await
+    }
+
     async fn remove_network(&self, request: Request<RemoveNetworkRequest>) -> Answer<RemoveNetworkResponse> {
         let audit_record = self.begin_audit(Method::RemoveNetwork, &request);
         let object = audit_record.object();
@@ -296,6 +308,16 @@ impl Control for ControlService {
             network::prune(&self.ctx, permit).await.map(Response::new)
         };
         audit_record.close(call).await
+    }
+
+    async fn list_policies(&self, request: Request<ListPoliciesRequest>) -> Answer<ListPoliciesResponse> {
+        let (_, freshness) = self.admit_read(Method::ListPolicies, request).await?;
+        Ok(freshness.mark(policy_counts::list(&self.ctx).await))
+    }
+
+    async fn test_policy(&self, request: Request<TestPolicyRequest>) -> Answer<TestPolicyResponse> {
+        let (permit, freshness) = self.admit_read(Method::TestPolicy, request).await?;
+        freshness.respond(self.ctx.replica.read(|state| policy::test(state, permit.request())))
     }
 
     async fn list_endpoints(&self, request: Request<ListEndpointsRequest>) -> Answer<ListEndpointsResponse> {

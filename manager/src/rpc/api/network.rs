@@ -1,16 +1,16 @@
-//! Creates, lists, shows, removes and prunes networks.
+//! Creates, lists, shows, extends, removes and prunes networks.
 
 use super::records::Records;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{Endpoint, HOST_NETWORKS, HostRoutes, NetworkId, NetworkSpec, Purpose, check_network_name};
-use swarm_proto::{required, v1};
-use swarm_state::{Command, CreateNetwork, Refusal, Reply, State, Verb, routes_to_avoid};
+use swarm_proto::{parse, required, v1};
+use swarm_state::{AddSubnet, Command, CreateNetwork, Refusal, Reply, State, Verb, routes_to_avoid};
 use tonic::Status;
 
 pub async fn create(
@@ -46,6 +46,40 @@ pub fn create_command(
     let settings = records.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
     let avoid = settings.map(|settings| routes_to_avoid(routes, &given, &settings)).unwrap_or_default();
     Ok(CreateNetwork { id: random::new_id(), spec, avoid, is_ingress })
+}
+
+/// Adds a subnet. The caller must have waited for current records, because the reference is resolved in them.
+pub async fn update(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::UpdateNetworkRequest>,
+    object: &AuditObject,
+) -> Result<v1::UpdateNetworkResponse, Status> {
+    let (params, routes) = (permit.request(), (ctx.host_routes)());
+    let request = request_id(&params.request_id)?;
+    let subnet: Ipv4Net = parse("added_subnet", &params.added_subnet, "an IPv4 subnet")?;
+    let given: Vec<IpNet> = (!subnet.addr().is_unspecified()).then_some(subnet.into()).into_iter().collect();
+    let warnings: Vec<String> = routes.warnings(given.iter().copied()).collect();
+    let add = ctx.replica.read(|state| {
+        let network =
+            permit.scope().network(state, &params.reference, Purpose::Change).map_err(|e| refusal(&e))?;
+        object.set(network.name().as_str(), network.id.as_str());
+        // A subnet cannot be removed again, so unlike at creation a warning would come too late.
+        let is_new = network.subnets.iter().all(|known| !given.contains(&known.cidr));
+        if let Some(warning) = warnings.first().filter(|_| is_new && !params.force) {
+            return Err(Status::failed_precondition(format!(
+                "{}; choose another subnet, or use `--force`",
+                warning.replace("; ", ", so ")
+            )));
+        }
+        let avoid = state.cluster().map(|cluster| routes_to_avoid(&routes, &given, &cluster.settings));
+        Ok::<_, Status>(AddSubnet { network: network.id, subnet, avoid: avoid.unwrap_or_default() })
+    })?;
+    match ctx.proposer.propose(permit.map(|_| Command::AddSubnet(add)), request).await?.reply {
+        Reply::Network(network) => {
+            Ok(v1::UpdateNetworkResponse { warnings, network: Some(network.as_ref().into()) })
+        }
+        other => Err(unexpected(&other)),
+    }
 }
 
 pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListNetworksResponse {

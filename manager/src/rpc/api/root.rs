@@ -9,7 +9,7 @@ use swarm_identity::RootCa;
 use swarm_model::pem::has_private_key;
 use swarm_model::{Cluster, Node, NodeState, SettingsChange};
 use swarm_proto::v1;
-use swarm_state::{Command, Refusal, Reply, RotateRoot, State, Verb};
+use swarm_state::{Command, Refusal, Reply, RotateRoot, State, Verb, routes_to_avoid};
 use tonic::Status;
 
 pub async fn update(
@@ -20,11 +20,12 @@ pub async fn update(
     let settings = ctx.replica.read(|state| state.cluster().map(|cluster| cluster.settings.clone()));
     let settings = settings.ok_or_else(no_cluster)?;
     let command = permit.try_map(|params| {
-        let change = settings_change(&params);
-        change
-            .applied_to(&settings)
-            .check_requested()
-            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let mut change = settings_change(&params)?;
+        let changed = change.applied_to(&settings);
+        changed.check_requested().map_err(|e| Status::invalid_argument(e.to_string()))?;
+        if !change.added_addr_pools.is_empty() {
+            change.avoid = routes_to_avoid(&(ctx.host_routes)(), &[], &changed);
+        }
         Ok::<_, Status>(Command::UpdateSettings(change))
     })?;
     let done = ctx.proposer.propose(command, request).await?;
@@ -34,8 +35,8 @@ pub async fn update(
     Ok(v1::UpdateClusterResponse { cluster: Some(cluster.ok_or_else(no_cluster)?) })
 }
 
-fn settings_change(params: &v1::UpdateClusterRequest) -> SettingsChange {
-    SettingsChange {
+fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, Status> {
+    Ok(SettingsChange {
         cert_expiry_ms: params.cert_expiry_ms,
         cert_grace_ms: params.cert_grace_ms,
         heartbeat_ms: params.heartbeat_ms,
@@ -45,7 +46,13 @@ fn settings_change(params: &v1::UpdateClusterRequest) -> SettingsChange {
         task_history: params.task_history,
         log_entries_kept: params.log_entries_kept,
         is_scheduling_paused: params.is_scheduling_paused,
-    }
+        added_addr_pools: swarm_proto::parse_all(
+            "added_addr_pools",
+            &params.added_addr_pools,
+            "an IPv4 subnet",
+        )?,
+        avoid: Vec::new(),
+    })
 }
 
 /// Starts the replacement of the root CA. The records must be up to date. `rotation` shows the progress.

@@ -1,5 +1,6 @@
 //! Creates, changes and removes services.
 
+use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::service_warnings::{cluster_warnings, older_nodes_warning, spec_warnings};
 use crate::access::Authorized;
@@ -9,8 +10,8 @@ use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
-    DnsName, ONE_OFF_LABEL, Purpose, READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec,
-    has_read_socket,
+    DnsName, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, ONE_OFF_LABEL, POLICY_LEVEL, Purpose,
+    READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec, has_read_socket,
 };
 use swarm_proto::v1;
 use swarm_services::{
@@ -45,8 +46,9 @@ pub fn create_command(
 ) -> Result<(CreateService, Vec<String>), Status> {
     let id: ServiceId = random::new_id();
     let default_name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
-    let AcceptedService { spec, warnings } =
+    let AcceptedService { spec, mut warnings } =
         read_spec(records, scope, (&params.document, &params.registry_login), &default_name, None)?;
+    warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     Ok((CreateService { id, spec }, warnings))
 }
 
@@ -86,6 +88,11 @@ fn read_spec(
         return Err(Status::failed_precondition(
             "a manager is too old for the label \"swarm.socket\"; upgrade all managers first",
         ));
+    }
+    if NetworkLabels::parse(&accepted.spec.labels).is_ok_and(|labels| labels.changes_traffic())
+        && records.read(|state| state.feature_level()) < POLICY_LEVEL
+    {
+        return Err(Status::failed_precondition(NETWORK_LABELS_NEED_UPGRADE));
     }
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
@@ -133,6 +140,8 @@ pub fn update_command(
         warnings.push("kept HostIP, which this client does not know".to_owned());
     }
     warnings.extend(inherit_login(&mut spec, before));
+    warnings.extend(records.read(|state| unenforced_in_service(state, &before.id, &spec)));
+    warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     let same_container = before
         .versions()
         .filter(|(_, known)| is_same_container(known, &spec))

@@ -1,6 +1,9 @@
 //! The warnings for a service that was created or updated.
 
-use swarm_model::{CONTAINER_OPTIONS_LEVEL, Id, ServiceMode, ServiceSpec, UpdateOrder, volume_name};
+use swarm_model::{
+    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, NetworkLabels, PREFER_LOCAL_LABEL,
+    PublishMode, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
+};
 use swarm_services::TaskTemplate;
 use swarm_state::State;
 
@@ -35,7 +38,26 @@ pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> 
 }
 
 pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec))
+    stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec)).chain(idle_label_warnings(spec))
+}
+
+/// Warnings for network labels that have nothing to apply to.
+fn idle_label_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let labels = NetworkLabels::parse(&spec.labels).unwrap_or_default();
+    let uses_mesh = spec.ports.iter().any(|port| port.mode == PublishMode::Ingress);
+    let no_mesh = "the service publishes no port in ingress mode";
+    let idle = [
+        (
+            labels.policy.is_some() && spec.networks.is_empty(),
+            ALLOW_FROM_LABEL,
+            "the service is on no cluster network",
+        ),
+        (labels.keeps_client_ip && !uses_mesh, KEEP_CLIENT_IP_LABEL, no_mesh),
+        (labels.prefers_local && !uses_mesh, PREFER_LOCAL_LABEL, no_mesh),
+    ];
+    idle.into_iter()
+        .filter(|(is_idle, ..)| *is_idle)
+        .map(|(_, label, why)| format!("label \"{label}\" has no effect: {why}"))
 }
 
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.

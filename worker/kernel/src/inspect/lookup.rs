@@ -2,8 +2,8 @@
 //! answers, and how many packets were encrypted.
 
 use crate::KernelError;
-use crate::netlink::query::link_of;
-use crate::netlink::socket::{Answer, NetlinkSocket};
+use crate::netlink::query::{dump_family, link_of};
+use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::{
     AF_INET, AF_INET6, GET_NEIGH, GET_ROUTE, GET_RULE, NUD_FAILED, NUD_INCOMPLETE, NUD_PERMANENT,
     ROUTE_LOCAL, ROUTE_UNICAST, RTA_OIF, RTA_PREFSRC,
@@ -61,20 +61,6 @@ pub fn refusal_of(flow: &VxlanFlow) -> Result<Option<Refusal>, KernelError> {
     let rules: Vec<_> = rules.iter().filter_map(|answer| read::refusing_rule(&answer.body)).collect();
     let routes: Vec<_> = routes.iter().filter_map(|answer| read::refusing_route(&answer.body)).collect();
     Ok(refusal(&rules, &routes, flow))
-}
-
-/// Dumps the rules, routes or neighbors of one address family. All three requests have a header of 12 bytes that
-/// begins with the family.
-fn dump_family(
-    route: &mut NetlinkSocket,
-    kind: u16,
-    family: u8,
-    act: &str,
-) -> Result<Vec<Answer>, KernelError> {
-    let request = |messages: &mut Messages| {
-        messages.begin(kind, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
-    };
-    route.dump(request, act)
 }
 
 fn look_up_route(request: Messages) -> Result<RouteTo, KernelError> {

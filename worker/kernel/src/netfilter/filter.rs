@@ -55,6 +55,8 @@ pub struct ElementChange<'a> {
     pub table: &'a str,
     pub set: &'a str,
     pub key: Vec<u8>,
+    /// Only for a map.
+    pub value: Option<[u8; 4]>,
 }
 
 /// Begins a batch of messages. The kernel applies all of them or none.
@@ -81,9 +83,14 @@ pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
         messages.attr_text(NFTA_ELEMS_TABLE, change.table).attr_text(NFTA_ELEMS_SET, change.set);
         let list = messages.open(NFTA_ELEMS_LIST);
         let element = messages.open(NFTA_LIST_ELEM);
-        let value = messages.open(NFTA_ELEM_KEY);
+        let key = messages.open(NFTA_ELEM_KEY);
         messages.attr(NFTA_DATA_VALUE, &change.key);
-        messages.close(value).close(element).close(list);
+        messages.close(key);
+        if let Some(value) = change.value.filter(|_| change.kind == NFT_NEW_SETELEM) {
+            let data = messages.open(NFTA_ELEM_DATA);
+            messages.attr(NFTA_DATA_VALUE, &value).close(data);
+        }
+        messages.close(element).close(list);
     }
     end_batch(messages)
 }
@@ -91,7 +98,7 @@ pub fn transaction(changes: &[ElementChange<'_>]) -> (Messages, usize) {
 /// Adds or deletes an element of the port check.
 pub fn change(kind: u16, allowed: &Allowed) -> ElementChange<'static> {
     let set = if allowed.ip.is_ipv4() { SET_V4 } else { SET_V6 };
-    ElementChange { kind, family: NFT_FAMILY_BRIDGE, table: TABLE, set, key: key(allowed) }
+    ElementChange { kind, family: NFT_FAMILY_BRIDGE, table: TABLE, set, key: key(allowed), value: None }
 }
 
 /// Asks for the elements of one set.
@@ -102,11 +109,25 @@ pub fn get_elements(messages: &mut Messages, family: u8, table: &str, set: &str)
 
 /// The keys of the elements in an answer to [`get_elements`], or in a notification.
 pub fn element_keys(body: &[u8]) -> impl Iterator<Item = &[u8]> {
+    elements(body).filter_map(key_of)
+}
+
+/// The attributes of each element in an answer or a notification.
+pub(super) fn elements(body: &[u8]) -> impl Iterator<Item = &[u8]> {
     let list = wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_LIST).unwrap_or_default();
-    wire::attrs(list, 0).filter_map(|(_, element)| {
-        let key = wire::attr(element, 0, NFTA_ELEM_KEY)?;
-        wire::attr(key, 0, NFTA_DATA_VALUE)
-    })
+    wire::attrs(list, 0).map(|(_, element)| element)
+}
+
+pub(super) fn set_name(body: &[u8]) -> Option<&str> {
+    wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_SET).map(wire::text)
+}
+
+pub(super) fn key_of(element: &[u8]) -> Option<&[u8]> {
+    wire::attr(wire::attr(element, 0, NFTA_ELEM_KEY)?, 0, NFTA_DATA_VALUE)
+}
+
+pub(super) fn value_of(element: &[u8]) -> Option<&[u8]> {
+    wire::attr(wire::attr(element, 0, NFTA_ELEM_DATA)?, 0, NFTA_DATA_VALUE)
 }
 
 /// The elements of the port check in answers to [`get_elements`].
@@ -116,7 +137,7 @@ pub fn read_elements(answers: &[Answer]) -> BTreeSet<Allowed> {
 
 /// The element of the port check that a notification is about.
 pub fn read_event_element(body: &[u8]) -> Option<Allowed> {
-    element_keys(body).next().and_then(read_key)
+    element_keys(body).next().filter(|_| matches!(set_name(body), Some(SET_V4 | SET_V6))).and_then(read_key)
 }
 
 /// Asks for the rules of one of our tables.

@@ -67,6 +67,7 @@ pub fn change(
     wanted: &BTreeSet<GuardElement>,
 ) -> Result<bool, KernelError> {
     let change = |kind, element: GuardElement| filter::ElementChange {
+        value: None,
         kind,
         family: NFT_FAMILY_INET,
         table: GUARD_TABLE,

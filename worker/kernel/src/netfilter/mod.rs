@@ -8,6 +8,7 @@ pub mod guard_loader;
 pub mod guard_sets;
 pub mod nft;
 pub mod owned_redirects;
+pub mod policy_counts;
 pub mod redirect;
 pub mod renewal;
 pub mod rule_trace;

@@ -25,7 +25,14 @@ impl ExpiringElement {
     /// the element.
     pub fn renew(&mut self) -> Result<(), KernelError> {
         let (table, set, key) = (self.table, self.set, self.address.octets());
-        let change = |kind| ElementChange { kind, family: NFT_FAMILY_IPV4, table, set, key: key.to_vec() };
+        let change = |kind| ElementChange {
+            kind,
+            family: NFT_FAMILY_IPV4,
+            table,
+            set,
+            key: key.to_vec(),
+            value: None,
+        };
         let (batch, ack_index) =
             transaction(&[NFT_NEW_SETELEM, NFT_DEL_SETELEM, NFT_NEW_SETELEM].map(change));
         let first_failure = self.socket.transact(batch, ack_index)?.into_iter().next();

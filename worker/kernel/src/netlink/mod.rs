@@ -1,6 +1,7 @@
 //! Netlink: the wire format, sockets, requests and the parsing of responses.
 
 pub mod messages;
+pub mod policy_routing;
 pub mod port_links;
 pub mod query;
 pub mod read;

@@ -66,3 +66,17 @@ pub fn dump_routes(route: &mut NetlinkSocket) -> Result<Vec<Answer>, KernelError
     };
     route.dump(request, "read the routes")
 }
+
+/// Dumps the rules, routes or neighbors of one address family. All three requests have a header of 12 bytes that
+/// begins with the family.
+pub fn dump_family(
+    route: &mut NetlinkSocket,
+    kind: u16,
+    family: u8,
+    act: &str,
+) -> Result<Vec<Answer>, KernelError> {
+    let request = |messages: &mut Messages| {
+        messages.begin(kind, 0, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    };
+    route.dump(request, act)
+}

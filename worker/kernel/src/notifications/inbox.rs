@@ -41,7 +41,7 @@ enum Subject {
         mac: Option<MacAddr>,
     },
     Element(swarm_overlay::Allowed),
-    Admission(swarm_overlay::Admission),
+    Admission(swarm_overlay::FilterElement),
     GuardElement(swarm_overlay::esp::GuardElement),
     Forwarding(u32),
 }

@@ -13,7 +13,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use swarm_overlay::engine_dns::NAMES_TABLE;
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement};
 use swarm_overlay::{
-    Admission, Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX,
+    Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, FilterElement, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX,
     NetnsPath, Route, Scope, TABLE,
 };
 use tokio::io::Interest;
@@ -59,7 +59,7 @@ pub enum Notification {
         gone: bool,
     },
     Admission {
-        element: Admission,
+        element: FilterElement,
         gone: bool,
     },
     GuardElement {

@@ -9,7 +9,7 @@ use crate::netfilter::admissions;
 use crate::netfilter::filter::{self, ElementChange};
 use crate::netlink::messages;
 use crate::netlink::socket::Failure;
-use crate::netlink::uapi::{NFT_DEL_SETELEM, NTF_MASTER, NTF_SELF};
+use crate::netlink::uapi::{NFT_DEL_SETELEM, NFT_NEW_SETELEM, NTF_MASTER, NTF_SELF};
 use crate::netlink::wire::Messages;
 use nix::errno::Errno;
 use swarm_overlay::{Act, FdbEntry, Op};
@@ -78,28 +78,43 @@ fn is_already_deleted(act: &Act, errno: Errno) -> bool {
     delete && matches!(errno, Errno::ENOENT | Errno::ENODEV | Errno::ESRCH)
 }
 
-/// Adds or deletes elements of the port check and of the filter of `ingress` in one transaction. `kind` is `NFT_NEW_SETELEM` or `NFT_DEL_SETELEM`.
-pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op], kind: u16) -> Failures {
-    let element = |op: &Op| match &op.act {
-        Act::Allow(allowed) | Act::Forbid(allowed) => Some(filter::change(kind, allowed)),
-        Act::Admit(admission) | Act::Revoke(admission) => Some(admissions::change(kind, *admission)),
-        _ => None,
+/// Deletes and adds elements of the port check and of the bridge's filter. That is one transaction, so a caller that an edited rule still
+/// allows loses no packet.
+pub fn change_elements(netlink: &mut NetlinkScope, ops: &[Op]) -> Failures {
+    let element = |op: &Op| {
+        let kind = if op.act.is_removal() { NFT_DEL_SETELEM } else { NFT_NEW_SETELEM };
+        match &op.act {
+            Act::Allow(allowed) | Act::Forbid(allowed) => Some(filter::change(kind, allowed)),
+            Act::Admit(admission) | Act::Revoke(admission) => Some(admissions::change(kind, *admission)),
+            _ => None,
+        }
     };
     let all: Vec<ElementChange<'_>> = ops.iter().filter_map(element).collect();
-    match transact(netlink, &all) {
-        Ok(None) => Vec::new(),
+    let (deletions, additions) = ops.split_at(ops.iter().take_while(|op| op.act.is_removal()).count());
+    let error = match transact(netlink, &all) {
+        Ok(None) => return Vec::new(),
         // Deleting an element that does not exist fails the whole transaction. So the elements are then deleted one at a time.
-        Ok(Some(failure)) if kind == NFT_DEL_SETELEM && failure.errno == Errno::ENOENT => {
-            delete_one_by_one(netlink, &all)
+        Ok(Some(failure)) if !deletions.is_empty() && failure.errno == Errno::ENOENT => {
+            let mut failures = delete_one_by_one(netlink, all.iter().take(deletions.len()));
+            if !additions.is_empty() {
+                let later = change_elements(netlink, additions).into_iter();
+                failures.extend(later.map(|(index, error)| (deletions.len() + index, error)));
+            }
+            return failures;
         }
-        Ok(Some(failure)) => vec![(0, failure.into_error("change the port check"))],
-        Err(error) => vec![(0, error)],
-    }
+        Ok(Some(failure)) => failure.into_error("change the port check"),
+        Err(error) => error,
+    };
+    // The caller must learn that a policy is missing.
+    vec![(ops.iter().position(|op| op.act.enforces_policy()).unwrap_or(0), error)]
 }
 
-fn delete_one_by_one(netlink: &mut NetlinkScope, deletions: &[ElementChange<'_>]) -> Failures {
+fn delete_one_by_one<'c>(
+    netlink: &mut NetlinkScope,
+    deletions: impl Iterator<Item = &'c ElementChange<'c>>,
+) -> Failures {
     let mut failures = Vec::new();
-    for (index, deletion) in deletions.iter().enumerate() {
+    for (index, deletion) in deletions.enumerate() {
         match transact(netlink, std::slice::from_ref(deletion)) {
             Ok(None) => {}
             Ok(Some(failure)) if failure.errno == Errno::ENOENT => {}

@@ -14,7 +14,7 @@ use crate::netlink::wire::Messages;
 use crate::{KernelError, sysctl};
 use nix::errno::Errno;
 use std::os::fd::AsRawFd;
-use swarm_overlay::{Act, Bridge, Op, Scope, VXLAN, Vxlan, rules};
+use swarm_overlay::{Act, Bridge, Op, Rules, Scope, VXLAN, Vxlan, rules};
 
 /// An operation that failed.
 #[derive(Debug)]
@@ -27,13 +27,12 @@ impl NetlinkScope {
     /// Executes the operations in order, and continues after a failure. Consecutive operations of one `OpGroup` are sent to the kernel
     /// together.
     pub fn execute(&mut self, ops: &[Op]) -> Vec<FailedOp> {
-        let mut failed = Vec::new();
+        let mut failed: Vec<FailedOp> = Vec::new();
         for group in ops.chunk_by(|a, b| OpGroup::of(&a.act).is_batched_with(OpGroup::of(&b.act))) {
             let Some(first) = group.first() else { continue };
             let failures = match OpGroup::of(&first.act) {
                 OpGroup::Entry => entries::change_entries(self, group),
-                OpGroup::Allow => entries::change_elements(self, group, NFT_NEW_SETELEM),
-                OpGroup::Forbid => entries::change_elements(self, group, NFT_DEL_SETELEM),
+                OpGroup::Element => entries::change_elements(self, group),
                 OpGroup::Inside(_) => super::ports::inside::change_inside(self, group),
                 OpGroup::DeletePort => ports::delete(self, group),
                 OpGroup::Announcement => {
@@ -43,6 +42,12 @@ impl NetlinkScope {
                 OpGroup::FastPath => {
                     fast_path::change(self, group);
                     Vec::new()
+                }
+                OpGroup::Alone
+                    if matches!(first.act, Act::AddPort(..) | Act::SetPort { .. })
+                        && failed.iter().any(|failure| failure.op.act.enforces_policy()) =>
+                {
+                    vec![(0, KernelError::PolicyNotLoaded)]
                 }
                 OpGroup::Alone => match self.execute_one(&first.act) {
                     Ok(()) => Vec::new(),
@@ -66,9 +71,9 @@ impl NetlinkScope {
             Act::AddVxlan(vxlan) => self.add_vxlan(vxlan).map_err(|e| e.naming_module("vxlan")),
             Act::SetVxlan(vxlan) => self.set_vxlan(vxlan),
             Act::DeleteVxlan => self.delete_vxlan(),
-            Act::LoadRules { gateway_settings, allowed, admitted } => {
-                let (scope, admitted) = (self.scope, admitted.as_ref());
-                let creation = |form| rules::creation(scope, *gateway_settings, allowed, admitted, form);
+            Act::LoadRules { gateway_settings, filter, allowed, admitted } => {
+                let (scope, rules) = (self.scope, Rules::new(self.scope, *gateway_settings, *filter));
+                let creation = |form| rules::creation(scope, rules, allowed, admitted, form);
                 self.load_rules(|removal| load_with_fallback(|form| nft::replace(removal, &creation(form))))?;
                 if let Some(gateway_settings) = gateway_settings {
                     conntrack::delete_untranslated_flows(gateway_settings.gateway_cidr);
@@ -229,8 +234,7 @@ fn vxlan_refused(failure: Failure, vxlan: &Vxlan) -> KernelError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OpGroup {
     Entry,
-    Allow,
-    Forbid,
+    Element,
     Inside(swarm_overlay::PortName),
     DeletePort,
     Announcement,
@@ -248,8 +252,7 @@ impl OpGroup {
             Act::Announce(..) => Self::Announcement,
             Act::FastPath(_) => Self::FastPath,
             Act::DeletePort(_) => Self::DeletePort,
-            Act::Allow(_) | Act::Admit(_) => Self::Allow,
-            Act::Forbid(_) | Act::Revoke(_) => Self::Forbid,
+            Act::Allow(_) | Act::Admit(_) | Act::Forbid(_) | Act::Revoke(_) => Self::Element,
             Act::AddAddress(port, ..)
             | Act::DeleteAddress(port, ..)
             | Act::PutRoute(port, ..)

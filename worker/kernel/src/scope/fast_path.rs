@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use swarm_fast_path::{Admitted, Destination, Program, Source};
 use swarm_model::MacAddr;
-use swarm_overlay::{Act, Admission, FastPath, FastPathStep, FastPort, Op, PortName, Segment, VXLAN};
+use swarm_overlay::{
+    Act, Admission, FastPath, FastPathStep, FastPort, FastPortRole, Op, PortName, Segment, VXLAN,
+};
 
 /// Executes steps of the fast path. Failures are logged.
 pub fn change(netlink: &mut NetlinkScope, ops: &[Op]) {
@@ -102,7 +104,12 @@ fn unload(netlink: &mut NetlinkScope) -> Result<(), KernelError> {
 }
 
 fn source_of(port: &FastPort) -> Source {
-    Source::of_port(port.mac, port.addresses.iter().copied())
+    let role = match port.role {
+        FastPortRole::Plain => swarm_fast_path::Role::Plain,
+        FastPortRole::Router => swarm_fast_path::Role::Router,
+        FastPortRole::Protected => swarm_fast_path::Role::Protected,
+    };
+    Source::of_port(port.mac, role, port.addresses.iter().copied())
 }
 
 fn to_record(admission: Admission) -> Admitted {
@@ -180,7 +187,7 @@ fn observe_ports<'l>(
         let port = match wanted {
             Some(port) if port.mac == mac && program.has_source(link.index, source_of(port)) => port.clone(),
             // Addresses are only compared, not read back. So a port that differs is reported without any.
-            _ => Arc::new(FastPort { mac, addresses: BTreeSet::new() }),
+            _ => Arc::new(FastPort { mac, addresses: BTreeSet::new(), role: FastPortRole::Plain }),
         };
         ports.insert(name, port);
     }

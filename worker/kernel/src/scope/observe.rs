@@ -19,11 +19,10 @@ use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use swarm_model::MacAddr;
-use swarm_overlay::ingress::{SET_ROUTERS, SET_TARGETS};
 use swarm_overlay::rules::{self, SET_V4, SET_V6};
 use swarm_overlay::{
-    Admission, Allowed, Bridge, FdbEntry, GATEWAY_PORT_PREFIX, Inside, NetnsPath, Port, PortLink, PortName,
-    Rules, Scope, Segment, TABLE, VXLAN, Vxlan,
+    Allowed, Bridge, FdbEntry, Filter, FilterElements, GATEWAY_PORT_PREFIX, Inside, NetnsPath, Port,
+    PortLink, PortName, Rules, Scope, Segment, TABLE, VXLAN, Vxlan,
 };
 
 impl NetlinkScope {
@@ -37,7 +36,7 @@ impl NetlinkScope {
         let Some(here) = self.open()? else { return Ok(Segment::default()) };
         let links = links(&mut here.route)?;
         let (rules, allowed) = here.observe_rules(scope, want)?;
-        let admitted = if want.admitted.is_some() { Some(here.observe_admitted()?) } else { None };
+        let admitted = here.observe_admitted(want.rules.and_then(|rules| rules.filter))?;
         let mut segment = Segment { namespace: true, rules, admitted, ..Segment::default() };
         let bridge = links.iter().find(|l| l.name == scope.bridge() && l.bridge.is_some());
         here.bridge = bridge.map(|l| l.index);
@@ -160,7 +159,7 @@ impl OpenNamespace {
         want: &Segment,
     ) -> Result<(Option<Rules>, BTreeSet<Allowed>), KernelError> {
         let gateway_settings = want.rules.and_then(|rules| rules.gateway_settings);
-        let expected = rules::expected(scope, gateway_settings, want.admitted.is_some());
+        let expected = rules::expected(scope, gateway_settings, want.rules.and_then(|rules| rules.filter));
         let families: &[u8] = if scope == Scope::Gateway {
             &[NFT_FAMILY_BRIDGE, NFT_FAMILY_INET]
         } else {
@@ -182,9 +181,9 @@ impl OpenNamespace {
         Ok((filter::read_rules(&answers, want.rules, expected), allowed))
     }
 
-    fn observe_admitted(&mut self) -> Result<BTreeSet<Admission>, KernelError> {
-        let mut admitted = BTreeSet::new();
-        for set in [SET_ROUTERS, SET_TARGETS] {
+    fn observe_admitted(&mut self, wanted: Option<Filter>) -> Result<FilterElements, KernelError> {
+        let mut admitted = FilterElements::default();
+        for (set, _) in wanted.into_iter().flat_map(Filter::sets) {
             let request = |m: &mut Messages| filter::get_elements(m, NFT_FAMILY_BRIDGE, TABLE, set);
             let answers = self.filter.dump_or_nothing(request, "read an nftables set")?;
             admitted.extend(answers.iter().flat_map(|answer| admissions::read(&answer.body)));

@@ -8,6 +8,7 @@ mod ingress;
 mod leftovers;
 #[path = "../net/mod.rs"]
 mod net;
+mod policy;
 mod spoofing;
 mod taps;
 mod tracking;

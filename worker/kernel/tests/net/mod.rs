@@ -233,6 +233,7 @@ impl World {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);

@@ -1,5 +1,6 @@
 //! The current assignment in memory.
 
+use super::FormerCallers;
 use super::zones::Zones;
 use parking_lot::{Mutex, RwLock};
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub(crate) struct Assignments {
     /// written.
     unwritten: Mutex<Option<Vec<Assignment>>>,
     pub(crate) zones: Zones,
+    /// Locked after `held`.
+    pub(crate) former_callers: FormerCallers,
     /// `None` until an assignment was loaded or received. Until then the kernel is left as it is.
     revision: watch::Sender<Option<Revision>>,
     /// The revision of the assignment on disk.
@@ -90,6 +93,7 @@ impl Assignments {
             unsubmitted: Mutex::default(),
             unwritten: Mutex::new(None),
             zones,
+            former_callers: FormerCallers::default(),
             revision: watch::Sender::new(revision),
             written: watch::Sender::new(revision),
             locked: watch::Sender::new(false),
@@ -109,6 +113,9 @@ impl Assignments {
             Assignment::Incremental { changes, .. } => held.own_endpoint_in(changes),
             Assignment::Complete(_) => None,
         };
+        if let Assignment::Incremental { changes, .. } = &assignment {
+            self.former_callers.note(&held, changes);
+        }
         held.apply(assignment)?;
         self.unsubmitted.lock().note(own_endpoint);
         self.finish_return(&held.settings.lineage);

@@ -2,6 +2,7 @@
 
 mod current;
 mod disk;
+mod former_callers;
 pub(crate) mod fuzz;
 mod gossip_keys;
 mod saved;
@@ -10,4 +11,5 @@ mod zones;
 
 pub(crate) use current::{Assignments, ExpectedEpoch, Unsubmitted};
 pub(crate) use disk::keep;
+pub(crate) use former_callers::FormerCallers;
 pub(crate) use saved::{AssignmentFiles, SavedAssignment, load};

@@ -232,6 +232,7 @@ mod tests {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness,
+            labels: None,
         }
     }
 

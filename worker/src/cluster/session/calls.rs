@@ -8,7 +8,9 @@ use std::error::Error;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{Endpoint, EndpointId, Network, RequestId, Revision, SecretOrConfigData, SecretOrConfigId};
+use swarm_model::{
+    Endpoint, EndpointId, Network, NetworkLabels, RequestId, Revision, SecretOrConfigData, SecretOrConfigId,
+};
 use swarm_proto::MAX_WHOLE_BYTES;
 use swarm_proto::v1::attachments_client::AttachmentsClient;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
@@ -83,6 +85,23 @@ impl Calls {
         let call = |channel| {
             let request = request.clone();
             async move { AttachmentsClient::new(channel).name_endpoint(request).await }
+        };
+        Ok(self.call(DEADLINE, call).await?.revision)
+    }
+
+    pub(crate) async fn label_endpoint(
+        &self,
+        id: EndpointId,
+        labels: &NetworkLabels,
+    ) -> Result<Revision, WorkerError> {
+        let request = v1::LabelEndpointRequest {
+            id: id.to_string(),
+            labels: Some(labels.into()),
+            request_id: new_request_id(),
+        };
+        let call = |channel| {
+            let request = request.clone();
+            async move { AttachmentsClient::new(channel).label_endpoint(request).await }
         };
         Ok(self.call(DEADLINE, call).await?.revision)
     }

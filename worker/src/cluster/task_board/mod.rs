@@ -5,6 +5,7 @@ mod clients;
 mod containers;
 mod images;
 mod report;
+pub(crate) mod stand_ins;
 mod volume_locks;
 
 pub(crate) use clients::{AttachedContainer, WaitingClient};
@@ -58,6 +59,7 @@ pub(crate) struct TaskBoard {
     pub(crate) containers: Arc<ContainerRecord>,
     pub(crate) images: Images,
     pub(crate) volume_locks: VolumeLocks,
+    pub(crate) stand_ins: stand_ins::StandIns,
     pub(crate) clients: OneOffClients,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
@@ -105,6 +107,7 @@ impl TaskBoard {
             changes: watch::Sender::default(),
             outdated: watch::Sender::default(),
             starting: Mutex::default(),
+            stand_ins: stand_ins::StandIns::default(),
             volume_locks: VolumeLocks::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),

@@ -8,7 +8,7 @@ use super::{Tracer, end};
 use std::net::IpAddr;
 use swarm_health::trace::{
     CapturePoint, End, HostView, Listening, PacketPattern, Pair, Path, PortTest, Reply, Rule, SizedPath,
-    Stopped, Underlay, is_answered,
+    Stopped, Underlay, is_answered, policy_step,
 };
 use swarm_kernel::{Outgoing, RouteTo};
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
@@ -61,6 +61,7 @@ impl Tracer<'_> {
         let sandbox = self.host.sandboxes.store.get(self.from.id);
         let ifname = sandbox.and_then(|sandbox| Some(sandbox.link(pair.own.id)?.ifname.clone()));
         let route_out = self.route(to, ifname.as_deref()).await?;
+        self.report.add(policy_step(&pair, self.port))?;
         let tunnel = VxlanTunnel::between(self.host, &pair);
         let mut attempt = self.attempt(&pair, to, tunnel, Extent::PacketsOnly).await?;
         if attempt.may_be_filtered() {

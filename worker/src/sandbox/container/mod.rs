@@ -27,7 +27,8 @@ use super::request::{self, WantedEndpoint};
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage, now_ms};
-use release::{engine_ifname, find_endpoint};
+use release::engine_ifname;
+pub(super) use release::find_endpoint;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -81,6 +82,7 @@ fn reserved_container(
         links: vec![link],
         ports: Vec::new(),
         owner: String::new(),
+        labels: None,
     })
 }
 
@@ -154,9 +156,9 @@ fn engine_endpoint(
     links.iter_mut().find(|link| link.endpoint == endpoint)?.engine.as_mut()
 }
 
-/// The container and the endpoint with this address.
-pub(crate) fn find_container(host: &WorkerContext, address: IpAddr) -> Option<(SandboxId, EndpointId)> {
-    find_endpoint(host, &EndpointRef::ByAddress(address))
+/// The container and the endpoint to which the engine has given this ID.
+pub(crate) fn find_container(host: &WorkerContext, engine_id: &str) -> Option<(SandboxId, EndpointId)> {
+    find_endpoint(host, &EndpointRef::ById(engine_id.to_owned()))
 }
 
 /// Makes the endpoint's interface and returns its name, so that the engine can move it into the container. `netns` is the path of the

@@ -190,6 +190,7 @@ mod tests {
             ports: Vec::new(),
             virtuals: Vec::new(),
             readiness: Default::default(),
+            labels: None,
         }
     }
 

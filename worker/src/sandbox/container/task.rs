@@ -131,5 +131,6 @@ fn sandbox(endpoint: &Endpoint, link: Link) -> Sandbox {
         links: vec![link],
         ports: Vec::new(),
         owner: String::new(),
+        labels: None,
     }
 }

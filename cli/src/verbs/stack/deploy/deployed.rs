@@ -32,10 +32,14 @@ pub async fn read(
     let network = |(name, network): (&String, &v1::Network)| {
         Some((name.clone(), network.spec.clone()?.try_into().ok()?))
     };
+    let subnets = |(name, network): (&String, &v1::Network)| {
+        (name.clone(), network.subnets.iter().map(|subnet| subnet.cidr.clone()).collect())
+    };
     let mut deployed = Deployed {
         feature_level: overview.cluster.unwrap_or_default().feature_level,
         nodes: overview.nodes,
         networks: cluster.networks.iter().filter_map(network).collect(),
+        subnets: cluster.networks.iter().map(subnets).collect(),
         files: cluster.files.iter().map(|(key, listed)| (key.clone(), file(listed))).collect(),
         services: services(cluster)?,
         volumes: find_volumes(client, stack).await?,

@@ -46,7 +46,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
         }
         CliError::Reported(exit::FAILED)
     })?;
-    let requests = || Requests::new(&deployed, &logins);
+    let requests = || Requests::new(&deployed, &plan.steps, &logins);
     let warnings = check::validate(&client, &plan, requests(), &stack.sources).await?;
     for warning in &plan.warnings {
         say(&format!("warning: {}", Stack::show(&stack.sources, warning)));

@@ -14,12 +14,15 @@ pub struct Requests<'d> {
     /// The IDs of secrets and configs by kind and name, including those that earlier steps have created.
     file_ids: BTreeMap<(SecretOrConfigKind, String), String>,
     logins: &'d ServiceLogins,
+    /// The services that the deployment creates.
+    new_services: Vec<String>,
 }
 
 impl<'d> Requests<'d> {
-    pub fn new(deployed: &Deployed, logins: &'d ServiceLogins) -> Self {
+    pub fn new(deployed: &Deployed, steps: &[Step], logins: &'d ServiceLogins) -> Self {
+        let creations = steps.iter().filter(|step| matches!(step.action, Action::CreateService(_)));
         let file_ids = deployed.files.iter().map(|(key, file)| (key.clone(), file.id.clone())).collect();
-        Self { file_ids, logins }
+        Self { file_ids, logins, new_services: creations.map(|step| step.name.clone()).collect() }
     }
 
     /// Records the ID of the secret or config that the step has created.
@@ -62,6 +65,7 @@ impl<'d> Requests<'d> {
             Action::CreateService(spec) => Request::CreateService(v1::CreateServiceRequest {
                 document: self.service_document(spec),
                 registry_login: login(),
+                deployed_with: self.deployed_with(spec),
                 request_id,
             }),
             Action::UpdateService { id, spec, is_redeploy, .. } => {
@@ -76,10 +80,20 @@ impl<'d> Requests<'d> {
                     // The revision also changes with the progress of a rollout. A concurrent change is detected after the deploy.
                     if_revision: None,
                     rollback: false,
+                    deployed_with: self.deployed_with(spec),
                 })
             }
             Action::KeepService => return Ok(None),
         }))
+    }
+
+    /// Only a policy can name a service that does not exist yet.
+    fn deployed_with(&self, spec: &ServiceSpec) -> Vec<String> {
+        if spec.labels.contains_key(swarm_model::ALLOW_FROM_LABEL) {
+            self.new_services.clone()
+        } else {
+            Vec::new()
+        }
     }
 
     fn service_document(&self, spec: &ServiceSpec) -> String {
