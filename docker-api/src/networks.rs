@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr;
-use swarm_engine::{DRIVER, NETWORK_OPTION};
+use swarm_engine::{DRIVER, MACVLAN_DRIVER, NETWORK_OPTION};
 use swarm_model::{Driver, IpamConfig, NetworkSpec};
 use swarm_proto::v1 as pb;
 
@@ -45,6 +45,15 @@ impl Listed {
     pub fn is_attachable(&self) -> bool {
         *at(&self.shown, "/Attachable") == true
     }
+
+    pub fn is_config_only(&self) -> bool {
+        *at(&self.shown, "/ConfigOnly") == true
+    }
+
+    /// The name of the config-only network from which it takes its settings.
+    pub fn config_from(&self) -> Option<&str> {
+        at(&self.shown, "/ConfigFrom/Network").as_str().filter(|name| !name.is_empty())
+    }
 }
 
 fn text<'a>(object: &'a Value, key: &str) -> &'a str {
@@ -53,10 +62,12 @@ fn text<'a>(object: &'a Value, key: &str) -> &'a str {
 
 /// The ID that the cluster uses for this network of the engine.
 fn cluster_id(engine: &Value) -> Option<&str> {
-    if text(engine, "Driver") != DRIVER {
-        return None;
-    }
-    engine.get("Options")?.get(NETWORK_OPTION)?.as_str()
+    let holder = match text(engine, "Driver") {
+        DRIVER => "Options",
+        MACVLAN_DRIVER => "Labels",
+        _ => return None,
+    };
+    engine.get(holder)?.get(NETWORK_OPTION)?.as_str()
 }
 
 /// Lists the networks of the cluster and of the engine, each once.
@@ -108,20 +119,23 @@ fn of_cluster(network: &pb::Network) -> Value {
         set(&mut ipam, "RequestedSubnets", requested.map(|subnet| subnet.to_string()).collect::<Vec<_>>());
     }
     let mut options = spec.options.clone();
-    options.insert("com.docker.network.driver.overlay.vxlanid_list".into(), network.vni.to_string());
+    let driver = if spec.config_from.is_empty() { Driver::Overlay } else { Driver::Macvlan };
+    if driver == Driver::Overlay {
+        options.insert("com.docker.network.driver.overlay.vxlanid_list".into(), network.vni.to_string());
+    }
     json!({
         "Name": spec.name,
         "Id": network.id,
         "Created": timestamp::show(network.created_ms),
         "Scope": SWARM,
-        "Driver": "overlay",
+        "Driver": driver.as_str(),
         "EnableIPv4": true,
         "EnableIPv6": spec.ipv6,
         "IPAM": ipam,
         "Internal": spec.internal,
         "Attachable": spec.attachable,
         "Ingress": network.predefined,
-        "ConfigFrom": { "Network": "" },
+        "ConfigFrom": { "Network": spec.config_from },
         "ConfigOnly": false,
         "Containers": null,
         "Options": options,
@@ -134,10 +148,13 @@ fn engine_network_as_swarm(engine: &Value, id: &str) -> Value {
     let mut shown = engine.clone();
     set(&mut shown, "Id", id);
     set(&mut shown, "Scope", SWARM);
-    set(&mut shown, "Driver", "overlay");
-    set(&mut shown, "EnableIPv4", true);
     // The engine gets only attachable networks, but does not mark them as attachable.
     set(&mut shown, "Attachable", true);
+    if text(engine, "Driver") == MACVLAN_DRIVER {
+        return shown;
+    }
+    set(&mut shown, "Driver", "overlay");
+    set(&mut shown, "EnableIPv4", true);
     if let Some(ipam) = shown.get_mut("IPAM") {
         set(ipam, "Driver", "default");
         set(ipam, "Options", Value::Null);
@@ -281,12 +298,17 @@ impl CreateNetwork {
 
     pub fn into_spec(self) -> Result<NetworkSpec, ApiError> {
         let reject = |why: &str| Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, why));
-        if self.driver != "overlay" {
-            return reject("swarm-scoped networks must use the overlay driver");
-        }
-        if self.config_from.is_some_and(|from| !from.network.is_empty()) {
-            return reject("swarm-scoped networks do not support `--config-from`");
-        }
+        let config_from = self.config_from.map(|from| from.network).filter(|name| !name.is_empty());
+        let driver = match self.driver.as_str() {
+            "overlay" => Driver::Overlay,
+            MACVLAN_DRIVER if config_from.is_some() => Driver::Macvlan,
+            MACVLAN_DRIVER => {
+                return reject(
+                    "a swarm-scoped macvlan network needs `--config-from`; create its settings with `--config-only` on each node",
+                );
+            }
+            _ => return reject("swarm-scoped networks must use the overlay or macvlan driver"),
+        };
         if self.ipv4 == Some(false) {
             return Err(ApiError::bad_request(
                 "IPv4 cannot be disabled in a swarm-scoped network; omit `--ipv4=false`",
@@ -314,7 +336,8 @@ impl CreateNetwork {
                 .into_iter()
                 .map(Subnet::into_config)
                 .collect::<Result<_, _>>()?,
-            ..NetworkSpec::new(name, Driver::Overlay)
+            config_from,
+            ..NetworkSpec::new(name, driver)
         };
         for (option, value) in self.options.unwrap_or_default() {
             spec.set_option(&option, &value).map_err(|e| invalid(&e))?;
@@ -465,6 +488,12 @@ mod tests {
             (r#"{"Name":"a","Driver":"overlay","EnableIPv4":false,"EnableIPv6":true}"#, 400),
             (r#"{"Name":"a","Driver":"overlay","IPAM":{"Driver":"own"}}"#, 501),
             (r#"{"Name":"a","Driver":"bridge","Scope":"swarm"}"#, 501),
+            (r#"{"Name":"a","Driver":"macvlan","Scope":"swarm"}"#, 501),
+            (r#"{"Name":"a","Driver":"overlay","ConfigFrom":{"Network":"c"}}"#, 400),
+            (
+                r#"{"Name":"a","Driver":"macvlan","Scope":"swarm","ConfigFrom":{"Network":"c"},"Options":{"parent":"eth0"}}"#,
+                400,
+            ),
         ] {
             let asked: CreateNetwork = serde_json::from_str(body).unwrap();
             assert_eq!(asked.into_spec().unwrap_err().status, status, "{body}");

@@ -185,6 +185,7 @@ mod tests {
             joined_ms: 1_000,
             engine: Some(pb::Engine {
                 refuses_host_rights: false,
+                config_networks: Default::default(),
                 is_away: false,
                 version: "20.10.24".into(),
                 os: "linux".into(),

@@ -3,6 +3,7 @@
 //! Engines leave out fields or send `null` for them, and newer engines use values that older ones lack. So every field that is read has a
 //! default, and such values stay strings.
 
+use crate::{DRIVER, MACVLAN_DRIVER, NETWORK_OPTION};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -260,27 +261,38 @@ pub struct EngineNetwork {
     pub name: String,
     pub driver: String,
     pub attachable: bool,
+    /// True if it only holds settings for other networks.
+    pub config_only: bool,
+    /// `None` before Docker 28.
+    #[serde(rename = "EnableIPv4")]
+    pub enable_ipv4: Option<bool>,
+    #[serde(rename = "EnableIPv6")]
+    pub enable_ipv6: bool,
     #[serde(deserialize_with = "null_as_default")]
     pub options: HashMap<String, String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub labels: HashMap<String, String>,
     /// Keyed by container ID. Lists of networks leave them out.
     #[serde(deserialize_with = "null_as_default")]
     pub containers: HashMap<String, ConnectedContainer>,
     #[serde(rename = "IPAM", deserialize_with = "null_as_default")]
-    pub ipam: NetworkSubnets,
+    pub ipam: Ipam,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct NetworkSubnets {
-    #[serde(deserialize_with = "null_as_default")]
-    pub config: Vec<NetworkSubnet>,
-}
+impl EngineNetwork {
+    /// The cluster's ID of this network.
+    pub fn cluster_id(&self) -> Option<&str> {
+        let holder = match self.driver.as_str() {
+            DRIVER => &self.options,
+            MACVLAN_DRIVER => &self.labels,
+            _ => return None,
+        };
+        holder.get(NETWORK_OPTION).map(String::as_str)
+    }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct NetworkSubnet {
-    /// In CIDR format.
-    pub subnet: String,
+    pub fn is_of_cluster(&self) -> bool {
+        self.driver == DRIVER || self.cluster_id().is_some()
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -322,6 +334,8 @@ pub struct CreateNetwork {
     pub driver: String,
     pub internal: bool,
     pub attachable: bool,
+    #[serde(rename = "EnableIPv4", skip_serializing_if = "Option::is_none")]
+    pub enable_ipv4: Option<bool>,
     #[serde(rename = "EnableIPv6")]
     pub enable_ipv6: bool,
     #[serde(rename = "IPAM")]
@@ -330,19 +344,27 @@ pub struct CreateNetwork {
     pub labels: HashMap<String, String>,
 }
 
-#[derive(Debug, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 pub struct Ipam {
     pub driver: String,
+    #[serde(deserialize_with = "null_as_default")]
     pub config: Vec<IpamConfig>,
+    #[serde(deserialize_with = "null_as_default")]
     pub options: HashMap<String, String>,
 }
 
-#[derive(Debug, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 pub struct IpamConfig {
+    /// In CIDR format.
     pub subnet: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub gateway: String,
+    #[serde(rename = "IPRange", skip_serializing_if = "String::is_empty")]
+    pub ip_range: String,
+    #[serde(skip_serializing_if = "HashMap::is_empty", deserialize_with = "null_as_default")]
+    pub auxiliary_addresses: HashMap<String, String>,
 }
 
 /// The engine's response to a request for a new container.

@@ -190,7 +190,7 @@ impl DockerClient {
     /// The engine's networks that belong to the cluster.
     pub async fn list_our_networks(&self) -> Result<Vec<EngineNetwork>, DockerError> {
         let networks = self.list_networks().await?.into_iter();
-        Ok(networks.filter(|network| network.driver == DRIVER).collect())
+        Ok(networks.filter(EngineNetwork::is_of_cluster).collect())
     }
 
     pub async fn inspect_network(&self, id: &str) -> Result<EngineNetwork, DockerError> {

@@ -15,7 +15,10 @@ pub mod transport;
 
 /// The name of our network plugin and of its two drivers.
 pub const DRIVER: &str = "swarmd";
+/// The engine's own driver, which serves the cluster's macvlan networks.
+pub const MACVLAN_DRIVER: &str = "macvlan";
 /// The network option in which the engine keeps the cluster's ID of a network. The engine passes a network's options to both drivers.
+/// A macvlan network has a label with this name instead.
 pub const NETWORK_OPTION: &str = "swarm.network";
 /// The driver option that gives an endpoint its MAC address, for engines that cannot connect a container with one.
 pub const MAC_OPTION: &str = "swarm.mac-address";

@@ -65,6 +65,7 @@ impl From<&model::NetworkSpec> for v1::NetworkSpec {
             ipam: spec.ipam.iter().map(Into::into).collect(),
             options: spec.options.clone(),
             labels: spec.labels.clone(),
+            config_from: spec.config_from.clone().unwrap_or_default(),
         }
     }
 }
@@ -86,7 +87,24 @@ impl TryFrom<v1::NetworkSpec> for model::NetworkSpec {
             ipam: each("ipam", spec.ipam)?,
             options: spec.options,
             labels: spec.labels,
+            config_from: Some(spec.config_from).filter(|name| !name.is_empty()),
         })
+    }
+}
+
+impl From<&model::MacvlanNetwork> for v1::MacvlanNetwork {
+    fn from(model::MacvlanNetwork { id, name, config_from }: &model::MacvlanNetwork) -> Self {
+        Self { id: id.to_string(), name: name.to_string(), config_from: config_from.clone() }
+    }
+}
+
+impl TryFrom<v1::MacvlanNetwork> for model::MacvlanNetwork {
+    type Error = ConvertError;
+
+    fn try_from(
+        v1::MacvlanNetwork { id, name, config_from }: v1::MacvlanNetwork,
+    ) -> Result<Self, ConvertError> {
+        Ok(Self { id: parse("id", &id, ID)?, name: parse("name", &name, NAME)?, config_from })
     }
 }
 

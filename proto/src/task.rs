@@ -18,6 +18,7 @@ impl From<&model::Engine> for v1::Engine {
             labels: engine.labels.clone(),
             refuses_host_rights: engine.refuses_host_rights,
             is_away: engine.is_away,
+            config_networks: engine.config_networks.iter().cloned().collect(),
         }
     }
 }
@@ -31,6 +32,7 @@ impl From<v1::Engine> for model::Engine {
             labels: engine.labels,
             refuses_host_rights: engine.refuses_host_rights,
             is_away: engine.is_away,
+            config_networks: engine.config_networks.into_iter().collect(),
         }
     }
 }
@@ -220,6 +222,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             earlier_attempts: task.earlier_attempts,
             spec_of_task: String::new(),
             checked_volumes: task.checked_volumes.clone(),
+            macvlans: task.macvlans.iter().map(Into::into).collect(),
         }
     }
 }
@@ -252,6 +255,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             is_held: task.is_held,
             earlier_attempts: task.earlier_attempts,
             checked_volumes: task.checked_volumes,
+            macvlans: each("macvlans", task.macvlans)?,
         })
     }
 }

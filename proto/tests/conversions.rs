@@ -64,7 +64,8 @@ prop_compose! {
         let (nano_cpus, memory_bytes) = resources;
         let (platform, resources) = (Platform { os, architecture }, Resources { nano_cpus, memory_bytes });
         let (refuses_host_rights, is_away) = flags;
-        Engine { version, platform, resources, labels, refuses_host_rights, is_away }
+        let config_networks = labels.keys().cloned().collect();
+        Engine { version, platform, resources, labels, refuses_host_rights, is_away, config_networks }
     }
 }
 prop_compose! {
@@ -115,6 +116,7 @@ prop_compose! {
         AssignedTask {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
             files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
+            macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }],
         }
     }
 }
@@ -155,7 +157,8 @@ prop_compose! {
         options in words(), labels in words()) -> NetworkSpec {
         let [attachable, internal, ipv6, encrypted] = flags;
         let vni = vni.and_then(Vni::new);
-        NetworkSpec { name, driver, attachable, internal, ipv6, encrypted, mtu, vni, ipam, options, labels }
+        let config_from = (driver == Driver::Macvlan).then(|| "lan-config".to_owned());
+        NetworkSpec { name, driver, attachable, internal, ipv6, encrypted, mtu, vni, ipam, options, labels, config_from }
     }
 }
 prop_compose! {

@@ -123,6 +123,7 @@ impl Cluster {
                 resources: Resources { nano_cpus: 64_000_000_000, memory_bytes: 256 << 30 },
                 labels: Labels::new(),
                 refuses_host_rights: false,
+                config_networks: Default::default(),
                 is_away: false,
             };
             cluster.apply(Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }))?;

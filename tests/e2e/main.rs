@@ -76,6 +76,7 @@ mod secrets;
 mod service_engines;
 mod service_files;
 mod service_logs;
+mod service_macvlan;
 mod service_updates;
 mod services;
 mod snapshots;

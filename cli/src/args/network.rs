@@ -39,6 +39,9 @@ pub struct NetworkCreateArgs {
     /// Network driver: overlay, bridge or macvlan
     #[arg(short, long, default_value = "overlay", value_parser = driver)]
     pub driver: Driver,
+    /// Create a macvlan network for services, with the settings of this config-only Docker network on each node
+    #[arg(long, value_name = "NETWORK")]
+    pub config_from: Option<String>,
     /// Allow standalone containers and sandboxes to attach to the network
     #[arg(long, value_name = "true|false", value_parser = yes_or_no, action = ArgAction::Set, num_args = 0..=1,
           require_equals = true, default_value = "true", default_missing_value = "true")]

@@ -81,6 +81,8 @@ pub struct NetworkObject {
     encrypted: bool,
     #[serde(rename = "VNI")]
     vni: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    config_from: Option<ConfigFrom>,
     /// Endpoints by sandbox id: those of this host and those with published ports, or all with `-v`.
     containers: BTreeMap<String, Container>,
     /// The virtual IP of each alias that has one.
@@ -89,6 +91,12 @@ pub struct NetworkObject {
     options: BTreeMap<String, String>,
     labels: BTreeMap<String, String>,
     peers: Vec<Peer>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ConfigFrom {
+    network: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -170,6 +178,7 @@ impl NetworkObject {
             let host = hostnames.get(endpoint.node.as_str()).copied().unwrap_or_default().to_owned();
             (endpoint.sandbox.clone(), container(endpoint, host))
         });
+        let config_from = (!spec.config_from.is_empty()).then_some(ConfigFrom { network: spec.config_from });
         Self {
             name: spec.name,
             id: network.id,
@@ -177,14 +186,16 @@ impl NetworkObject {
             scope: "swarm".into(),
             driver: driver.to_owned(),
             // A macvlan network can have only IPv6 subnets.
-            enable_ipv4: network.subnets.iter().any(|subnet| subnet.cidr.parse::<ipnet::Ipv4Net>().is_ok()),
+            enable_ipv4: config_from.is_some()
+                || network.subnets.iter().any(|subnet| subnet.cidr.parse::<ipnet::Ipv4Net>().is_ok()),
             enable_ipv6: spec.ipv6,
             ipam: Ipam { config: network.subnets.into_iter().map(subnet).collect(), ..Ipam::default() },
             internal: spec.internal,
             attachable: spec.attachable,
             ingress: network.predefined,
             encrypted: spec.encrypted,
-            vni: network.vni,
+            vni: if config_from.is_some() { 0 } else { network.vni },
+            config_from,
             containers: containers.collect(),
             virtual_addresses: virtuals,
             options: spec.options,
@@ -280,6 +291,7 @@ impl Object for NetworkObject {
         lines.put("ID", &self.id).put("Name", &self.name).put("Created at", &self.created);
         lines.put("Driver", &self.driver).put("Scope", &self.scope).put("Flags", flags.join(", "));
         lines.put("VNI", if self.vni == 0 { String::new() } else { self.vni.to_string() });
+        lines.put("Config from", self.config_from.as_ref().map_or("", |from| &from.network));
         for config in &self.ipam.config {
             lines.put("Subnet", format!("{}, gateway {}", config.subnet, config.gateway));
         }

@@ -131,6 +131,8 @@ pub fn check_network(grants: &Grants, spec: &NetworkSpec) -> Result<(), Violatio
         ipv6: _,
         encrypted: _,
         mtu: _,
+        // Requires another driver.
+        config_from: _,
     } = spec;
     // A chosen subnet could capture the traffic of a proxy on the network to any address, or use up the address pools.
     let settings = [

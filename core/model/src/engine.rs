@@ -1,6 +1,7 @@
 //! The managers' record of a node's container engine.
 
 use crate::{Labels, Platform};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,9 @@ pub struct Engine {
     /// True if the engine does not respond now. It may be restarting, so its tasks stay for a while.
     #[serde(default)]
     pub is_away: bool,
+    /// The names of its config-only networks. Since `MACVLAN_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub config_networks: BTreeSet<String>,
 }
 
 /// CPU and memory.

@@ -26,6 +26,7 @@ mod level;
 mod local;
 mod lock;
 mod log_text;
+mod macvlan;
 mod name;
 mod name_server;
 mod network;
@@ -86,7 +87,7 @@ pub use label_error::LabelError;
 pub use level::{
     BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, COMPLETION_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_PATH_LEVEL,
     DEPLOYER_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL,
-    GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL,
+    GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL,
     READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
     SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL,
     TEXT_LEVEL, VOLUME_MOVES_LEVEL,
@@ -94,6 +95,7 @@ pub use level::{
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
 pub use log_text::log_line_for_terminal;
+pub use macvlan::{MAX_CONFIG_NETWORK_NAME, MAX_CONFIG_NETWORKS, MacvlanNetwork};
 pub use name::{
     Alias, DnsName, Labels, LabelsError, MAX_LABEL_BYTES, MAX_LABELS, NameError, check_host_name,
     check_label_limits, check_labels, is_dns_label, is_dns_name,

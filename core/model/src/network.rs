@@ -1,5 +1,6 @@
 //! Networks: what was asked for (`NetworkSpec`) and what was allocated (`Network`).
 
+use crate::macvlan::MAX_CONFIG_NETWORK_NAME;
 use crate::name::check_label_limits;
 use crate::node::text_enum;
 use crate::{DnsName, Labels, LabelsError, NetworkId, TextError, UnknownValue, check_pairs, check_text};
@@ -109,6 +110,9 @@ pub struct NetworkSpec {
     pub options: BTreeMap<String, String>,
     #[serde(default)]
     pub labels: Labels,
+    /// Set for a [macvlan network of the cluster](crate::MacvlanNetwork). Since `MACVLAN_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_from: Option<String>,
 }
 
 /// One allocated subnet.
@@ -145,7 +149,8 @@ impl Network {
 
     /// True if the network gets another subnet from the pools when it is full.
     pub fn grows_by_itself(&self) -> bool {
-        self.predefined || !self.spec.given_subnets().any(|subnet| subnet.addr().is_ipv4())
+        let has_given_subnet = self.spec.given_subnets().any(|subnet| subnet.addr().is_ipv4());
+        self.predefined || (self.spec.driver == Driver::Overlay && !has_given_subnet)
     }
 }
 
@@ -168,6 +173,9 @@ pub enum SpecError {
     MtuOutOfRange { mtu: u16 },
     UnknownOption { option: String },
     BadOption { option: String, value: String, expected: &'static str },
+    ConfigFromWithoutMacvlan,
+    ConfigFromName,
+    ConfigFromWith { flag: &'static str },
     Labels(LabelsError),
     Text(TextError),
 }
@@ -228,6 +236,21 @@ impl fmt::Display for SpecError {
             Self::BadOption { option, value, expected } => {
                 write!(f, "option {option}={value:?} is not valid: expected {expected}")
             }
+            Self::ConfigFromWithoutMacvlan => {
+                f.write_str("--config-from requires the macvlan driver: add -d macvlan")
+            }
+            Self::ConfigFromName => {
+                write!(
+                    f,
+                    "--config-from takes the name of a config-only network, of at most {MAX_CONFIG_NETWORK_NAME} characters"
+                )
+            }
+            Self::ConfigFromWith { flag } => {
+                write!(
+                    f,
+                    "{flag} cannot be combined with --config-from: each node's config-only network has the settings"
+                )
+            }
             Self::Labels(e) => fmt::Display::fmt(e, f),
             Self::Text(e) => fmt::Display::fmt(e, f),
         }
@@ -251,12 +274,14 @@ impl NetworkSpec {
             ipam: Vec::new(),
             options: BTreeMap::new(),
             labels: Labels::new(),
+            config_from: None,
         }
     }
 
     /// Checks what does not depend on the cluster, except for free text: see [`NetworkSpec::check_text`].
     pub fn check(&self) -> Result<(), SpecError> {
         check_label_limits(&self.labels).map_err(SpecError::Labels)?;
+        self.check_config_from()?;
         self.check_mtu()?;
         self.ipam.iter().try_for_each(|config| check_ipam(config, self.ipv6))?;
         if let Some(subnet) = self.sized_subnets().next().filter(|_| self.driver != Driver::Overlay) {

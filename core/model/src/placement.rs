@@ -218,6 +218,7 @@ mod tests {
                 resources: Resources::default(),
                 labels: Labels::from([("rack".into(), "7".into())]),
                 refuses_host_rights: false,
+                config_networks: Default::default(),
                 is_away: false,
             }),
             announced_stop: false,

@@ -6,8 +6,8 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, HostBinding, JobRuns, JobSchedule, NetworkId, PlacementRules, Protocol, Publication,
-    PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
+    DnsName, HostBinding, JobRuns, JobSchedule, MacvlanNetwork, NetworkId, PlacementRules, Protocol,
+    Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
 };
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -109,6 +109,9 @@ pub struct ServiceNetwork {
     pub network: NetworkId,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<DnsName>,
+    /// `None` for an overlay network. A copy, because a network without endpoints can be removed while tasks are still stopping.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub macvlan: Option<MacvlanNetwork>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

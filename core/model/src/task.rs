@@ -3,8 +3,9 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, EndpointId, HostBinding, NodeId, PublishedPort, RegistryLogin, Revision, SLOTS_LEVEL,
-    SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId, UnknownValue, is_control_character,
+    DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort, RegistryLogin, Revision,
+    SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId, UnknownValue,
+    is_control_character,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -335,6 +336,9 @@ pub struct AssignedTask {
     /// As in [`crate::ServiceSpec`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_volumes: Vec<String>,
+    /// The networks on which the engine gives it addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub macvlans: Vec<MacvlanNetwork>,
 }
 
 #[cfg(test)]

@@ -31,6 +31,8 @@ pub enum Obstacle {
     NoReadSocket,
     NoOneOffs,
     NoNetworkLabels,
+    /// The engine lacks this config-only network.
+    NoConfigNetwork(String),
     /// The node already has the maximum number of the service's tasks.
     Full(u32),
     /// The node has the maximum number of endpoints on this network.
@@ -123,6 +125,9 @@ impl Blocked {
             {
                 "; upgrade swarmd there"
             }
+            Prospect::NoMatch if matches!(obstacle, Obstacle::NoConfigNetwork(_)) => {
+                "; create that network there"
+            }
             Prospect::NoMatch => {
                 "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
             }
@@ -163,6 +168,7 @@ impl Obstacle {
             | Self::NoReadSocket
             | Self::NoNetworkLabels
             | Self::NoOneOffs
+            | Self::NoConfigNetwork(_)
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
         }
@@ -192,6 +198,7 @@ impl Obstacle {
             Self::NoNetworkLabels => {
                 has("a swarmd that is too old for the labels swarm.allow-from and swarm.keep-client-ip")
             }
+            Self::NoConfigNetwork(name) => has(&format!("no config-only network {name}")),
             Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
             Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
             Self::Full(count) => {
@@ -250,6 +257,11 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {
         return Some(Obstacle::HostRights(None));
+    }
+    if let Some(network) =
+        spec.macvlans().find(|network| !engine.config_networks.contains(&network.config_from))
+    {
+        return Some(Obstacle::NoConfigNetwork(network.config_from.clone()));
     }
     let platforms = &spec.placement.platforms;
     let runs = platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&engine.platform));

@@ -82,7 +82,7 @@ impl<'a> Room<'a> {
         if endpoints_of_task(spec) > state.room_for_endpoints() + freed_endpoints().count() {
             return Err(at_limit("endpoints", MAX_ENDPOINTS));
         }
-        for attached in &spec.networks {
+        for attached in spec.overlays() {
             let network = attached.network;
             let tasks_without_address = if freed_endpoints().any(|endpoint| endpoint.network == network) {
                 // The task gets the address of one that exits.

@@ -116,6 +116,7 @@ impl Cluster {
             resources: Resources { nano_cpus: 4_000_000_000, memory_bytes: 8 << 30 },
             labels: Labels::new(),
             refuses_host_rights: false,
+            config_networks: Default::default(),
             is_away: false,
         };
         self.ask(Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }));
@@ -605,7 +606,7 @@ fn full_network_is_a_reason_and_causes_no_writes() {
         avoid: Vec::new(),
         is_ingress: false,
     }));
-    let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new() }];
+    let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
     let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
     cluster.create(1, ServiceSpec { networks, update, ..replicated(6) });
     cluster.settle();

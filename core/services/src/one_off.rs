@@ -63,6 +63,11 @@ pub fn one_off_job(
     };
     job.endpoint.mode = Some(Discovery::Tasks);
     job.networks_mut().for_each(|network| network.aliases.clear());
+    // Nodes may share an address range there, so the job could get the address of the running task.
+    for macvlan in service.macvlans() {
+        job.task.networks.retain(|network| network.target != macvlan.id.as_str());
+        job.legacy_networks.retain(|network| network.target != macvlan.id.as_str());
+    }
     job.task.restart_policy = RestartPolicy { condition: RestartCondition::None, ..RestartPolicy::default() };
     // The output may be a database dump, and only the client needs it.
     job.task.log_driver = Driver { name: "none".to_owned(), ..Driver::default() };
@@ -76,7 +81,7 @@ pub fn one_off_job(
 
     let find_network = |target: &str| match is_built_in_network(target) {
         true => Some(FoundNetwork::BuiltIn),
-        false => target.parse().ok().map(FoundNetwork::Cluster),
+        false => target.parse().ok().map(FoundNetwork::Overlay),
     };
     let mut spec =
         read_service(&job.to_json().to_string(), None, &service.name, Some(service), &find_network)?.spec;
@@ -173,7 +178,7 @@ mod tests {
             service: Id::from_random([1; 16]),
             manager: Id::from_random([2; 16]),
         };
-        let network = |_: &str| Some(FoundNetwork::Cluster(Id::from_random([3; 16])));
+        let network = |_: &str| Some(FoundNetwork::Overlay(Id::from_random([3; 16])));
         let service =
             read_service(&document.to_string(), None, &origin.service_name, None, &network).unwrap().spec;
         let job = one_off_job(&service, Some("shop"), &origin, Id::from_random([4; 16]), options).unwrap();

@@ -41,7 +41,8 @@ pub fn of_map(map: &BTreeMap<String, String>) -> usize {
 pub fn of_network(spec: &NetworkSpec) -> usize {
     // Each subnet is stored twice: in the spec and, as allocated, in the network.
     let subnets: usize = spec.ipam.iter().map(of_ipam).sum();
-    FIXED + spec.name.as_str().len() + 2 * subnets + of_map(&spec.options) + of_map(&spec.labels)
+    let names = spec.name.as_str().len() + spec.config_from.as_ref().map_or(0, String::len);
+    FIXED + names + 2 * subnets + of_map(&spec.options) + of_map(&spec.labels)
 }
 
 fn of_ipam(config: &IpamConfig) -> usize {
@@ -71,7 +72,8 @@ pub fn of_names(name: &DnsName, aliases: &[DnsName]) -> usize {
 
 pub fn of_engine(engine: &Engine) -> usize {
     let platform = engine.platform.os.len() + engine.platform.architecture.len();
-    FIXED + engine.version.len() + platform + of_map(&engine.labels)
+    let networks: usize = engine.config_networks.iter().map(|name| name.len() + FRAME).sum();
+    FIXED + engine.version.len() + platform + networks + of_map(&engine.labels)
 }
 
 pub fn of_service(spec: &ServiceSpec) -> usize {

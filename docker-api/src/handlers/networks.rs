@@ -89,6 +89,12 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
         }
         // The engine adds the containers on this host.
         set(&mut shown, "Containers", at(&in_engine, "/Containers").clone());
+        if found.config_from().is_some() {
+            for setting in ["IPAM", "Options", "EnableIPv6"] {
+                set(&mut shown, setting, in_engine.get(setting).cloned().unwrap_or_default());
+            }
+            return Ok(response::ok(&shown));
+        }
     }
     // Only a manager with a quorum knows all addresses. One without it would wait for a leader again.
     if has_quorum && api_request.api_version >= STATUS_SINCE {
@@ -160,9 +166,15 @@ async fn create_after_closing(
 pub async fn wait_until_offered(api: &Api, id: &str) -> Result<Option<Listed>, ApiError> {
     let deadline = Instant::now() + OFFERED_WITHIN;
     loop {
-        let found = all(api).await?.into_iter().find(|network| network.id() == id);
-        let is_pending =
-            found.as_ref().is_some_and(|network| network.is_attachable() && network.engine_id.is_none());
+        let networks = all(api).await?;
+        let found = networks.iter().find(|network| network.id() == id).cloned();
+        let has_config =
+            |name| networks.iter().any(|network| network.is_config_only() && network.name() == name);
+        let is_pending = found.as_ref().is_some_and(|network| {
+            network.is_attachable()
+                && network.engine_id.is_none()
+                && network.config_from().is_none_or(has_config)
+        });
         if !is_pending || Instant::now() >= deadline || api.engine.facts().await.version.is_none() {
             return Ok(found);
         }
@@ -233,7 +245,8 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
         let labels = at(&network.shown, "/Labels");
         let is_excluded = !filters.values("label!").is_empty() && filters.allows_labels("label!", labels);
         let is_selected = filters.allows_labels("label", labels) && is_old(&network);
-        if is_excluded || !is_selected {
+        // As in Docker, config-only networks stay: a node needs them for tasks that it may get later.
+        if is_excluded || !is_selected || network.is_config_only() {
             continue;
         }
         let is_removed = if network.is_swarm_scoped() {
@@ -288,9 +301,13 @@ pub async fn engine_id(api: &Api, network: &Listed) -> Result<String, ApiError> 
         Some(id) => Some(id.clone()),
         None => wait_until_offered(api, network.id()).await?.and_then(|now| now.engine_id),
     };
+    let help = match network.config_from() {
+        Some(config) => format!("check this host's config-only network \"{config}\""),
+        None => "run `swarmctl doctor` to find out why".to_owned(),
+    };
     offered.ok_or_else(|| {
         ApiError::unavailable(format!(
-            "network \"{name}\" is not available in this host's Docker engine yet; run `swarmctl doctor` to find out why"
+            "network \"{name}\" is not available in this host's Docker engine yet; {help}"
         ))
     })
 }

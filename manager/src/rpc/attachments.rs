@@ -7,7 +7,8 @@ use crate::rpc::{ManagerContext, calling_node, node_requests, request_id};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{
-    EndpointId, NodeId, PublishedPort, Purpose, READINESS_LEVEL, RESTARTS_LEVEL, Readiness, check_new_name,
+    Driver, EndpointId, NodeId, PublishedPort, Purpose, READINESS_LEVEL, RESTARTS_LEVEL, Readiness,
+    check_new_name,
 };
 use swarm_proto::v1::attachments_server::Attachments;
 use swarm_proto::v1::question::Kind;
@@ -130,7 +131,7 @@ impl Attachments for AttachmentsService {
         let change = newest.wait_for(|revision| *revision > seen);
         let has_changed = matches!(tokio::time::timeout(MAX_NETWORKS_WAIT, change).await, Ok(Ok(_)));
         if !has_changed {
-            return Ok(Response::new(v1::OfferNetworksResponse { revision: seen, networks: Vec::new() }));
+            return Ok(Response::new(v1::OfferNetworksResponse { revision: seen, ..Default::default() }));
         }
         Ok(Response::new(self.ctx.replica.read(offered_networks)))
     }
@@ -221,8 +222,14 @@ fn check_trace_endpoints(
 }
 
 fn offered_networks(state: &State) -> v1::OfferNetworksResponse {
-    let networks = state.networks().filter(|network| network.spec.attachable).map(Into::into).collect();
-    v1::OfferNetworksResponse { revision: state.revision(), networks }
+    let attachable = || state.networks().filter(|network| network.spec.attachable);
+    let with_driver =
+        |driver| attachable().filter(|network| network.spec.driver == driver).map(Into::into).collect();
+    v1::OfferNetworksResponse {
+        revision: state.revision(),
+        networks: with_driver(Driver::Overlay),
+        macvlans: with_driver(Driver::Macvlan),
+    }
 }
 
 fn name_command(

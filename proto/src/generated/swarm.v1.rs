@@ -1923,6 +1923,9 @@ pub struct Engine {
     /// it does not answer now
     #[prost(bool, tag = "8")]
     pub is_away: bool,
+    /// the names of its config-only networks; since feature level 11
+    #[prost(string, repeated, tag = "9")]
+    pub config_networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What the answering manager can tell about a node being up. For information only; no decision depends on it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2013,6 +2016,9 @@ pub struct NetworkSpec {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// of a macvlan network: the config-only network on each node; since feature level 11
+    #[prost(string, tag = "12")]
+    pub config_from: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subnet {
@@ -9269,6 +9275,18 @@ pub struct AssignedTask {
     /// mount sources that the node accepts only if the stack created the volume
     #[prost(string, repeated, tag = "20")]
     pub checked_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// since feature level 11
+    #[prost(message, repeated, tag = "21")]
+    pub macvlans: ::prost::alloc::vec::Vec<MacvlanNetwork>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MacvlanNetwork {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub config_from: ::prost::alloc::string::String,
 }
 /// A secret or config in a container. The node fetches the contents with FetchFile.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9513,6 +9531,9 @@ pub struct OfferNetworksResponse {
     pub revision: u64,
     #[prost(message, repeated, tag = "2")]
     pub networks: ::prost::alloc::vec::Vec<Network>,
+    /// older nodes would take them for overlay networks; since feature level 11
+    #[prost(message, repeated, tag = "3")]
+    pub macvlans: ::prost::alloc::vec::Vec<Network>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowPacketsRequest {

@@ -79,6 +79,7 @@ fn add_engine(seed: &mut SeedState, number: u32) -> Result<()> {
         resources: Resources { nano_cpus: 8_000_000_000, memory_bytes: 32 << 30 },
         labels: Labels::new(),
         refuses_host_rights: false,
+        config_networks: Default::default(),
         is_away: false,
     };
     seed.apply(Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }))

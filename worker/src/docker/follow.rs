@@ -11,11 +11,11 @@ use super::restarts::{EngineApi, Restarts};
 use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
-use super::{DRIVER, RECHECK, RETRY, offers, reconnect, standby};
+use super::{DRIVER, RECHECK, RETRY, macvlan, offers, reconnect, standby};
 use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
-use crate::service_tasks::{self, task_networks};
+use crate::service_tasks::{self, TaskNetworks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,8 +114,7 @@ async fn follow_changes(
     loop {
         tokio::select! {
             Ok(()) = revisions.changed() => {
-                let networks = host.cluster.assignments.read(|assigned| task_networks(assigned));
-                let ids: BTreeSet<NetworkId> = networks.iter().map(|network| network.id).collect();
+                let ids = host.cluster.assignments.read(|assigned| TaskNetworks::of(assigned)).ids();
                 if ids != task_network_ids {
                     task_network_ids = ids;
                     networks_at = Instant::now();
@@ -169,7 +168,8 @@ impl Follower<'_> {
         let info = self.docker.info().await?;
         let in_swarm_mode = info.is_in_swarm_mode();
         self.host.engine.set_served(!in_swarm_mode);
-        self.host.task_board.set_engine(&info);
+        let existing = self.docker.list_networks().await?;
+        self.host.task_board.set_engine(&info, macvlan::config_names(&existing));
         if in_swarm_mode {
             let is_manager = info.swarm.control_available;
             self.host.engine.set_troubles(vec![EngineTrouble::InSwarmMode { is_manager }]);
@@ -177,22 +177,28 @@ impl Follower<'_> {
             // The engine does not report when it leaves swarm mode, so it has to be asked again.
             return Ok(false);
         }
-        let of_tasks = self.host.cluster.assignments.read(|assigned| task_networks(assigned));
+        let of_tasks = self.host.cluster.assignments.read(|assigned| TaskNetworks::of(assigned));
         let now = Instant::now();
         self.kept.retain(|_, until| *until > now);
-        self.kept.extend(of_tasks.iter().map(|network| (network.id, now + KEPT_AFTER_TASK)));
+        self.kept.extend(of_tasks.ids().into_iter().map(|id| (id, now + KEPT_AFTER_TASK)));
         let has_manager_list = offered.is_some();
-        let mut wanted = offered.unwrap_or_default();
-        wanted.extend(of_tasks);
+        let TaskNetworks { overlays: mut wanted, mut macvlans } = of_tasks;
+        for network in offered.unwrap_or_default() {
+            match network.as_macvlan() {
+                Some(offer) => macvlans.extend(macvlan::request(&offer, &existing).map(|_| offer)),
+                None => wanted.push(network),
+            }
+        }
         wanted.sort_by_key(|network| network.id);
         wanted.dedup_by_key(|network| network.id);
         let lacks_esp = self.host.kernel.facts.facts.borrow().lacks_esp.clone();
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
             wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
-        let existing = remove_attachable(&self.docker, self.docker.list_networks().await?).await?;
+        let existing = remove_attachable(&self.docker, existing).await?;
         self.host.engine.set_setup(EngineSetup::new(&self.docker, &info, &existing, &usable));
-        let Plan { remove, create, taken } = plan(&usable, &existing);
-        let has_networks = !create.is_empty() || existing.iter().any(|network| network.driver == DRIVER);
+        let Plan { remove, mut create, replace, taken } = plan(&usable, &macvlans, &existing);
+        let has_networks = create.iter().any(|request| request.driver == DRIVER)
+            || existing.iter().any(|network| network.driver == DRIVER);
         standby::note_networks(&self.host.config.state_dir, has_networks);
         let name_conflicts = taken.into_iter().map(|network| EngineTrouble::NameTaken { network });
         let lacks = lacks_esp.unwrap_or_default();
@@ -209,8 +215,12 @@ impl Follower<'_> {
                 is_done = false;
                 continue;
             }
-            if let Err(e) = self.docker.remove_network(&id).await {
-                tracing::debug!("could not remove network {id} from the Docker engine yet: {e}");
+            is_done &= self.try_remove(&id).await;
+        }
+        for (id, request) in replace {
+            if self.try_remove(&id).await {
+                create.push(request);
+            } else {
                 is_done = false;
             }
         }
@@ -224,6 +234,14 @@ impl Follower<'_> {
         self.networks_synced.notify_one();
         self.swarm_leave.reconnect(&self.docker).await?;
         Ok(is_done)
+    }
+
+    /// The engine rejects the removal while a container on the network is running.
+    async fn try_remove(&self, id: &str) -> bool {
+        let removed = self.docker.remove_network(id).await;
+        removed
+            .inspect_err(|e| tracing::debug!("could not remove network {id} from the Docker engine yet: {e}"))
+            .is_ok()
     }
 
     /// True if a task has used this network recently, and no network in `create` needs its name.

@@ -11,6 +11,7 @@ mod follow;
 mod handler;
 mod health;
 mod labels;
+mod macvlan;
 mod names;
 mod networks;
 mod offers;

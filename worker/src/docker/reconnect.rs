@@ -63,7 +63,7 @@ fn outdated<'a>(
     let exists = |id: &str| networks.iter().any(|network| network.id == id);
     let mut outdated = Vec::new();
     for container in stopped {
-        for network in networks.iter().filter(|network| network.driver == DRIVER) {
+        for network in networks.iter().filter(|network| network.is_of_cluster()) {
             let Some(stored) = container.network_settings.networks.get(&network.name) else { continue };
             if !stored.network_id.is_empty() && !exists(&stored.network_id) {
                 outdated.push((container, network));

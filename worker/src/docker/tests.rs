@@ -8,7 +8,7 @@ use super::swarm_mode_conflict;
 use crate::DockerConfig;
 use serde_json::{Value, json};
 use swarm_engine_mock::{MockEngine, whole};
-use swarm_model::{Driver, Id, Network, NetworkSpec, Subnet, Vni};
+use swarm_model::{Driver, Id, MacvlanNetwork, Network, NetworkSpec, Subnet, Vni};
 
 const NETWORK: &str = "0000000000000000000000007";
 const ENDPOINT: &str = "b23f1ee6b9c5a2f41ca8d1d5d5b3c3b4bdbf4b3d2dd5c5e1d8e6cf9b3c1c9a11";
@@ -117,7 +117,7 @@ fn network(number: u8, name: &str) -> Network {
 
 /// The network as the engine lists it after it was created.
 fn held(id: &str, network: &Network) -> EngineNetwork {
-    let made = plan(&[network], &[]).create.remove(0);
+    let made = plan(&[network], &[], &[]).create.remove(0);
     let (id, containers) = (id.to_owned(), Default::default());
     let CreateNetwork { name, driver, attachable, options, .. } = made;
     EngineNetwork { id, name, driver, attachable, options, containers, ..EngineNetwork::default() }
@@ -126,14 +126,14 @@ fn held(id: &str, network: &Network) -> EngineNetwork {
 #[test]
 fn plan_adds_missing_networks_and_removes_old_ones() {
     let (web, db) = (network(1, "web"), network(2, "db"));
-    let first = plan(&[&web, &db], &[]);
+    let first = plan(&[&web, &db], &[], &[]);
     assert_eq!(first.create.iter().map(|made| made.name.as_str()).collect::<Vec<_>>(), ["web", "db"]);
     let there = [held("a", &web), held("b", &db)];
     assert_eq!(id_of(&there[0]), Some(web.id));
-    assert_eq!(plan(&[&web, &db], &there), Default::default(), "a second plan must change nothing");
-    assert_eq!(plan(&[&db], &there).remove, ["a"]);
+    assert_eq!(plan(&[&web, &db], &[], &there), Default::default(), "a second plan must change nothing");
+    assert_eq!(plan(&[&db], &[], &there).remove, ["a"]);
     // A network that was removed and recreated under the same name has another id, so the engine's network is replaced.
-    let anew = plan(&[&network(3, "web"), &db], &there);
+    let anew = plan(&[&network(3, "web"), &db], &[], &there);
     assert_eq!((anew.remove.as_slice(), anew.create.len()), (["a".to_owned()].as_slice(), 1));
     // The engine's own networks are left alone.
     let own = EngineNetwork {
@@ -142,8 +142,37 @@ fn plan_adds_missing_networks_and_removes_old_ones() {
         driver: "bridge".into(),
         ..EngineNetwork::default()
     };
-    let blocked = plan(&[&web], &[own]);
+    let blocked = plan(&[&web], &[], &[own]);
     assert_eq!((blocked.taken.as_slice(), blocked.remove.len()), (["web".to_owned()].as_slice(), 0));
+}
+
+#[test]
+fn macvlan_network_is_copied_from_the_config_only_network_and_follows_it() {
+    let lan = [MacvlanNetwork {
+        id: Id::from_random([1; 16]),
+        name: "lan".parse().unwrap(),
+        config_from: "config".into(),
+    }];
+    let subnets = json!([{ "Subnet": "192.0.2.0/24", "IPRange": "192.0.2.64/28", "AuxiliaryAddresses": { "tv": "192.0.2.65" } }]);
+    let listed =
+        |network: &serde_json::Value| serde_json::from_value::<EngineNetwork>(network.clone()).unwrap();
+    let config = |id: &str| {
+        listed(
+            &json!({ "Id": id, "Name": "config", "ConfigOnly": true, "Options": { "parent": "eth0" }, "IPAM": { "Config": subnets } }),
+        )
+    };
+    assert_eq!(plan(&[], &lan, &[]), Default::default());
+    let request = json!(plan(&[], &lan, &[config("a")]).create[0]);
+    assert_eq!((&request["IPAM"]["Config"], &request["Options"]), (&subnets, &json!({ "parent": "eth0" })));
+    let copy = || EngineNetwork { id: "copy".into(), ..listed(&request) };
+    assert_eq!(plan(&[], &lan, &[config("a"), copy()]), Default::default());
+    assert_eq!(plan(&[], &lan, &[copy()]), Default::default(), "tasks keep the network without its original");
+    assert_eq!(Vec::from_iter(super::macvlan::config_names(&[copy()])), ["config"]);
+    assert_eq!(plan(&[], &lan, &[config("b"), copy()]).replace[0].0, "copy");
+    assert_eq!(plan(&[], &[], &[config("a"), copy()]).remove, ["copy"]);
+    let own = || listed(&json!({ "Id": "own", "Name": "lan", "Driver": "macvlan" }));
+    assert_eq!(plan(&[], &[], &[own()]), Default::default(), "a user's network stays");
+    assert_eq!(plan(&[], &lan, &[config("a"), own()]).taken, ["lan"]);
 }
 
 #[test]

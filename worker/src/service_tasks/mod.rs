@@ -22,7 +22,7 @@ pub(crate) use consent::takes_tasks;
 pub(crate) use containers::kill_if_replaced;
 pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;
-pub(crate) use networks::task_networks;
+pub(crate) use networks::TaskNetworks;
 pub(crate) use registry::resolve_image;
 pub(crate) use secrets_and_configs::{file_access, keep_removing_files};
 pub(crate) use teardown::{remove_all, run_while_member};

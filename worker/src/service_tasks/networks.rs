@@ -5,19 +5,35 @@ use crate::context::WorkerContext;
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use swarm_engine::NETWORK_OPTION;
 use swarm_engine::api::{ContainerDetails, EngineNetwork};
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AssignedTask, Endpoint, EndpointId, Network, NetworkId, NodeAssignment};
+use swarm_model::{AssignedTask, Endpoint, EndpointId, MacvlanNetwork, Network, NetworkId, NodeAssignment};
 use swarm_services::{ContainerNetwork, mesh_endpoint};
 
 /// The networks of this node's tasks that have not ended. The engine needs them in addition to the attachable networks.
-pub(crate) fn task_networks(assigned: &NodeAssignment) -> Vec<Network> {
-    let unfinished = assigned.tasks.values().filter(|task| !task.status.state.is_final());
-    let endpoints = unfinished.flat_map(|task| &task.endpoints).filter_map(|id| assigned.endpoints.get(id));
-    let networks: BTreeSet<NetworkId> = endpoints.map(|endpoint| endpoint.network).collect();
-    networks.iter().filter_map(|id| assigned.networks.get(id).cloned()).collect()
+pub(crate) struct TaskNetworks {
+    pub(crate) overlays: Vec<Network>,
+    pub(crate) macvlans: Vec<MacvlanNetwork>,
+}
+
+impl TaskNetworks {
+    pub(crate) fn of(assigned: &NodeAssignment) -> Self {
+        let unfinished = || assigned.tasks.values().filter(|task| !task.status.state.is_final());
+        let endpoints =
+            unfinished().flat_map(|task| &task.endpoints).filter_map(|id| assigned.endpoints.get(id));
+        let overlays: BTreeSet<NetworkId> = endpoints.map(|endpoint| endpoint.network).collect();
+        let macvlans: BTreeSet<&MacvlanNetwork> = unfinished().flat_map(|task| &task.macvlans).collect();
+        Self {
+            overlays: overlays.iter().filter_map(|id| assigned.networks.get(id).cloned()).collect(),
+            macvlans: macvlans.into_iter().cloned().collect(),
+        }
+    }
+
+    pub(crate) fn ids(&self) -> BTreeSet<NetworkId> {
+        let overlays = self.overlays.iter().map(|network| network.id);
+        overlays.chain(self.macvlans.iter().map(|network| network.id)).collect()
+    }
 }
 
 /// The endpoints to which the engine connects the task's container.
@@ -44,20 +60,34 @@ pub(super) async fn find(
     task: &AssignedTask,
 ) -> Result<Result<Connections, String>, DockerError> {
     let mut connections = Connections::default();
-    if task.endpoints.is_empty() {
+    if task.endpoints.is_empty() && task.macvlans.is_empty() {
         return Ok(Ok(connections));
     }
     let in_engine = docker.list_our_networks().await?.into_iter();
-    let in_engine: BTreeMap<NetworkId, EngineNetwork> = in_engine
-        .filter_map(|network| Some((network.options.get(NETWORK_OPTION)?.parse().ok()?, network)))
-        .collect();
+    let in_engine: BTreeMap<NetworkId, EngineNetwork> =
+        in_engine.filter_map(|network| Some((network.cluster_id()?.parse().ok()?, network))).collect();
     let added = host.cluster.assignments.read(|assigned| {
         engine_endpoints(assigned, task).try_for_each(|id| connections.add(assigned, id, &in_engine))
+    });
+    let added = added.and_then(|()| {
+        task.macvlans.iter().try_for_each(|network| connections.add_macvlan(network, &in_engine))
     });
     Ok(added.map(|()| connections))
 }
 
 impl Connections {
+    fn add_macvlan(
+        &mut self,
+        MacvlanNetwork { id, name, config_from }: &MacvlanNetwork,
+        in_engine: &BTreeMap<NetworkId, EngineNetwork>,
+    ) -> Result<(), String> {
+        let held = in_engine.get(id).ok_or_else(|| {
+            format!("the engine has not created network {name} from {config_from}; run `swarmctl doctor` to find out why")
+        })?;
+        self.networks.push(ContainerNetwork { id: *id, network: held.id.clone(), ipv4: None, ipv6: None });
+        Ok(())
+    }
+
     /// The error says what is still missing.
     fn add(
         &mut self,

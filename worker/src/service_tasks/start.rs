@@ -172,8 +172,9 @@ pub(super) async fn start(
 ) -> Result<String, StartError> {
     check_host_access(host, task)?;
     let mut networks = networks::find(host, docker, task).await?;
-    if networks.is_err() {
-        // The engine may lack a network only because its networks have not been synced yet.
+    if networks.is_err() || !task.macvlans.is_empty() {
+        // The engine may lack a network only because its networks have not been synced yet. A macvlan network may have outdated
+        // settings, which can be replaced now that the previous container has exited.
         host.engine.check_now().await;
         networks = networks::find(host, docker, task).await?;
     }

@@ -452,7 +452,11 @@ impl Attachments for MockManager {
     ) -> Result<Response<v1::OfferNetworksResponse>, Status> {
         let table = self.table.lock();
         let networks = table.assigned.networks.values().map(Into::into).collect();
-        Ok(Response::new(v1::OfferNetworksResponse { revision: table.assigned.revision, networks }))
+        Ok(Response::new(v1::OfferNetworksResponse {
+            revision: table.assigned.revision,
+            networks,
+            macvlans: Vec::new(),
+        }))
     }
 
     async fn follow_packets(

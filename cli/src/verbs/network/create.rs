@@ -14,7 +14,7 @@ const ETHERNET_MTU: u16 = 1450;
 
 pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliError> {
     let spec = spec(args)?;
-    if spec.driver != Driver::Overlay {
+    if spec.driver != Driver::Overlay && spec.config_from.is_none() {
         return create_on_host(target, &spec).await;
     }
     if let Some(mtu) = spec.mtu.filter(|mtu| *mtu > ETHERNET_MTU) {
@@ -48,6 +48,7 @@ fn spec(args: NetworkCreateArgs) -> Result<NetworkSpec, CliError> {
         internal: args.internal,
         ipv6: args.ipv6,
         labels: args.labels.into_iter().collect(),
+        config_from: args.config_from,
         ..NetworkSpec::new(args.name, args.driver)
     };
     for (option, value) in &args.options {
@@ -189,6 +190,9 @@ mod tests {
             ("--opt mtu=1400 --opt com.docker.network.driver.mtu=1300 net", "given twice"),
             ("--opt speed=fast net", "not known"),
             ("--subnet fd00:1::/64 net", "add --ipv6"),
+            ("--config-from lan-config net", "add -d macvlan"),
+            ("-d macvlan --config-from lan-config --subnet 10.1.0.0/24 net", "--subnet cannot be combined"),
+            ("-d macvlan --config-from lan-config --opt parent=eth0 net", "--opt cannot be combined"),
         ] {
             let error = typed(line).unwrap_err().to_string();
             assert!(error.contains(said), "{line}: {error}");

@@ -50,7 +50,7 @@ pub fn with_secret(name: &str) -> Value {
 fn read(document: &Value, previous: Option<&ServiceSpec>) -> ServiceSpec {
     let find = |name: &str| match swarm_services::is_built_in_network(name) {
         true => Some(FoundNetwork::BuiltIn),
-        false => Some(FoundNetwork::Cluster(id(name))),
+        false => Some(FoundNetwork::Overlay(id(name))),
     };
     read_service(&document.to_string(), None, &"unnamed".parse().unwrap(), previous, &find).unwrap().spec
 }

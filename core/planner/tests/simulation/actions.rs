@@ -95,7 +95,7 @@ impl World {
     fn read(&mut self, id: ServiceId, app: App) -> ServiceSpec {
         self.note(format!("deploy {app:?}"));
         let network =
-            |name: &str| Some(FoundNetwork::Cluster(self.state.network_named(&name.parse().ok()?)?.id));
+            |name: &str| Some(FoundNetwork::Overlay(self.state.network_named(&name.parse().ok()?)?.id));
         let previous = self.state.service(&id).map(|service| &*service.spec);
         let spec =
             read_service(&app.document(), None, &app.name.parse().unwrap(), previous, &network).unwrap().spec;

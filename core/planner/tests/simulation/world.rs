@@ -159,6 +159,7 @@ impl World {
             resources: Resources { nano_cpus: 0, memory_bytes: 4 << 30 },
             labels: Labels::new(),
             refuses_host_rights: false,
+            config_networks: Default::default(),
             is_away: false,
         };
         self.hosts[number].is_connected = true;

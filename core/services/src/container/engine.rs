@@ -80,6 +80,7 @@ swarm_spec::object! {
 
     EndpointConfig {
         ipam: EndpointAddresses = "IPAMConfig",
+        aliases: Vec<String> = "Aliases",
         driver_opts: BTreeMap<String, String> = "DriverOpts",
     }
 

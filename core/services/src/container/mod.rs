@@ -124,7 +124,7 @@ pub fn container_request(
     mounts::use_older_forms(&mut config.host, host.api_version);
     publish(&task.host_ports, &mut config);
     let mut endpoints =
-        networks.iter().map(|network| (network.network.clone(), endpoint(network, &template)));
+        networks.iter().map(|network| (network.network.clone(), endpoint(network, task, &template)));
     // The create request takes one network, which must match the network mode. If the template has set a built-in network as the
     // mode, all cluster networks are connected later.
     if config.host.network_mode.is_empty() {
@@ -200,12 +200,19 @@ fn publish(ports: &[ServicePort], config: &mut ContainerConfig) {
     }
 }
 
-fn endpoint(network: &ContainerNetwork, template: &TaskTemplate) -> EndpointConfig {
+fn endpoint(network: &ContainerNetwork, task: &AssignedTask, template: &TaskTemplate) -> EndpointConfig {
     let mut endpoint = EndpointConfig::default();
     endpoint.ipam.ipv4 = network.ipv4.map(|ip| ip.to_string());
     endpoint.ipam.ipv6 = network.ipv6.map(|ip| ip.to_string());
     let attachment = template.networks.iter().find(|attachment| attachment.target == network.id.as_str());
     endpoint.driver_opts = attachment.map(driver_options).unwrap_or_default();
+    // The cluster has no endpoints on a macvlan network, so the engine resolves the names there.
+    if task.macvlans.iter().any(|macvlan| macvlan.id == network.id) {
+        endpoint.aliases.push(task.service_name.to_string());
+        endpoint
+            .aliases
+            .extend(attachment.into_iter().flat_map(|attachment| attachment.aliases.iter().cloned()));
+    }
     endpoint
 }
 

@@ -17,16 +17,24 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, JobSchedule, NetworkId, RegistryLogin, ServiceNetwork, ServiceSpec as StoredSpec,
+    Alias, DnsName, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin, ServiceNetwork,
+    ServiceSpec as StoredSpec,
 };
 use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
 
 /// The network that a document names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FoundNetwork {
-    Cluster(NetworkId),
+    Overlay(NetworkId),
+    Macvlan(MacvlanNetwork),
     /// A network that every engine has, such as `host`.
     BuiltIn,
+}
+
+impl From<&Network> for FoundNetwork {
+    fn from(network: &Network) -> Self {
+        network.as_macvlan().map_or(Self::Overlay(network.id), Self::Macvlan)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -161,12 +169,15 @@ fn resolve_networks(
     for attachment in attachments {
         let found =
             find(&attachment.target).ok_or_else(|| DocumentError::NoNetwork(attachment.target.clone()))?;
-        if let FoundNetwork::Cluster(network) = found {
-            let aliases = attachment.aliases.iter().map(|text| text.parse().map(|Alias(name)| name));
-            let aliases = aliases.collect::<Result<_, _>>().map_err(DocumentError::invalid)?;
-            attachment.target = network.to_string();
-            networks.push(ServiceNetwork { network, aliases });
-        }
+        let (network, macvlan) = match found {
+            FoundNetwork::Overlay(id) => (id, None),
+            FoundNetwork::Macvlan(macvlan) => (macvlan.id, Some(macvlan)),
+            FoundNetwork::BuiltIn => continue,
+        };
+        let aliases = attachment.aliases.iter().map(|text| text.parse().map(|Alias(name)| name));
+        let aliases = aliases.collect::<Result<_, _>>().map_err(DocumentError::invalid)?;
+        attachment.target = network.to_string();
+        networks.push(ServiceNetwork { network, aliases, macvlan });
     }
     Ok(networks)
 }

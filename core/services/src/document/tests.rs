@@ -10,7 +10,7 @@ use swarm_model::{FailureAction, Id, Resources, ServiceMode, UpdateOrder, Update
 pub fn accept(document: &Value, previous: Option<&StoredSpec>) -> Result<AcceptedService, DocumentError> {
     let networks = [("front", Id::from_random([7; 16])), ("back", Id::from_random([8; 16]))];
     let find = |given: &str| match networks.iter().find(|(name, id)| [*name, id.as_str()].contains(&given)) {
-        Some((_, id)) => Some(FoundNetwork::Cluster(*id)),
+        Some((_, id)) => Some(FoundNetwork::Overlay(*id)),
         None => swarm_spec::is_built_in_network(given).then_some(FoundNetwork::BuiltIn),
     };
     read_service(&document.to_string(), None, &"unnamed".parse().unwrap(), previous, &find)
@@ -131,7 +131,10 @@ fn derived_values_match_the_spec() {
     assert_eq!((spec.placement.constraints.len(), spec.placement.most_on_node), (1, Some(2)));
     assert_eq!(spec.placement.spread_over.len(), 1);
     let network = Id::from_random([7; 16]);
-    assert_eq!(spec.networks, [ServiceNetwork { network, aliases: ["data".parse().unwrap()].into() }]);
+    assert_eq!(
+        spec.networks,
+        [ServiceNetwork { network, aliases: ["data".parse().unwrap()].into(), macvlan: None }]
+    );
     assert!(spec.template.contains(network.as_str()), "{}", spec.template);
 }
 

@@ -35,7 +35,10 @@ pub static NETWORK: Section = Section {
             &["driver_opts"],
             "the options of `swarmctl network create`; options of other drivers produce a note",
         ),
-        supported(&["external"], "also the networks `host`, `bridge` and `none` of each node"),
+        supported(
+            &["external"],
+            "also macvlan networks, and the networks `host`, `bridge` and `none` of each node",
+        ),
         ignored_unless(
             &["driver"],
             &["overlay", "default"],

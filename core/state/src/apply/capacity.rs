@@ -16,7 +16,7 @@ pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
         ServiceMode::ReplicatedJob { completions, .. } => completions as usize,
         ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => 0,
     };
-    let for_ingress = endpoints_of_task(spec) - spec.networks.len();
+    let for_ingress = endpoints_of_task(spec) - spec.overlays().count();
     for (what, count, limit) in [
         ("published ports", spec.ports.len(), MAX_PORTS),
         ("networks", spec.networks.len(), MAX_ENDPOINTS_PER_COMMAND - for_ingress),

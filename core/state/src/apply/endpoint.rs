@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::pool::{FreeAddress, find_address, is_reserved};
 use crate::size;
 use crate::{CreateEndpoints, LabelEndpoint, NameEndpoint, NewEndpoint, Refusal, Reply};
+use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -136,6 +137,12 @@ fn check_existing(
 
 fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal> {
     let Placement { step, network, node, .. } = *placement;
+    if network.spec.config_from.is_some() {
+        return Err(Refusal::Invalid(format!(
+            "only Docker containers can use macvlan network \"{}\"; create a local network with `swarmctl network create -d macvlan --opt parent=INTERFACE`",
+            network.name()
+        )));
+    }
     if !placement.is_for_task() {
         ports::check_network(network, new)?;
     }

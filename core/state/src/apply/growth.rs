@@ -18,6 +18,12 @@ pub fn add_subnet(step: &mut Step<'_>, add: &AddSubnet) -> Result<Reply, Refusal
     let Some(cluster) = &step.state.tables.cluster else { return Err(Refusal::NoCluster) };
     let found = step.state.open_network(&add.network);
     let mut network = found.ok_or_else(|| Refusal::NetworkNotFound(add.network.to_string()))?.clone();
+    if let Some(config) = &network.spec.config_from {
+        return Err(Refusal::Invalid(format!(
+            "network \"{}\" has no subnets of its own; change the config-only network \"{config}\" on each node",
+            network.name()
+        )));
+    }
     let wanted = IpNet::V4(add.subnet);
     if network.subnets.iter().any(|subnet| subnet.cidr == wanted) {
         return Ok(Reply::Network(Arc::new(network)));

@@ -47,10 +47,13 @@ pub fn plan(
         // The message is the same as Docker's.
         return Err(Refusal::Invalid(format!("ingress-network ({present}) is already present")));
     }
+    if create.is_ingress && spec.driver != Driver::Overlay {
+        return Err(Refusal::Invalid("the ingress network must be an overlay network".into()));
+    }
     let mut cursors = step.state.tables.cursors.clone();
     let vni = choose_vni(step, spec.vni, &mut cursors)?;
     let mut allocator = SubnetAllocator { step, settings, avoid: &create.avoid, cursors, chosen: Vec::new() };
-    let subnets = allocator.subnets(spec)?;
+    let subnets = if spec.driver == Driver::Overlay { allocator.subnets(spec)? } else { Vec::new() };
     let cursors = allocator.cursors;
     let created_ms = step.wall_ms;
     let network = Network {
@@ -98,6 +101,7 @@ fn check_new_network(step: &Step<'_>, id: NetworkId, spec: &NetworkSpec) -> Resu
     }
     match spec.driver {
         Driver::Overlay => Ok(()),
+        Driver::Macvlan if spec.config_from.is_some() => Ok(()),
         Driver::Bridge | Driver::Macvlan => Err(Refusal::DriverNotOfCluster(spec.driver)),
     }
 }

@@ -98,7 +98,7 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     // The engine publishes ports through its gateway bridge, and silently skips them for a container that is not on it.
     let is_internal = |network: &Network| network.spec.internal;
     if spec.has_bound_ports()
-        && !spec.networks.is_empty()
+        && spec.overlays().next().is_some()
         && step.state.networks_of_task(spec).all(is_internal)
     {
         return Err(Refusal::BoundPortUnreachable(spec.name.clone()));

@@ -62,7 +62,7 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
     }
 }
 
-/// One endpoint for each network of the service, then one on `ingress` if it publishes ports there.
+/// One endpoint for each overlay network of the service, then one on `ingress` if it publishes ports there.
 fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
     let labels = state.labels_of_tasks(service).map(Arc::new);
     let endpoint = |id: EndpointId, network: NetworkId, aliases: &[DnsName]| NewEndpoint {
@@ -82,12 +82,12 @@ fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &New
         labels: labels.clone(),
     };
     let mut endpoints = Vec::new();
-    for (id, attachment) in new.endpoints.iter().zip(&spec.networks) {
+    for (id, attachment) in new.endpoints.iter().zip(spec.overlays()) {
         endpoints.push(endpoint(*id, attachment.network, attachment.aliases.as_slice()));
     }
     if publishes_on_ingress(spec)
         && let Some(ingress) = state.indices.predefined.first()
-        && let Some(id) = new.endpoints.get(spec.networks.len())
+        && let Some(id) = new.endpoints.get(endpoints.len())
     {
         endpoints.push(NewEndpoint { ports: ingress_ports(service, spec), ..endpoint(*id, *ingress, &[]) });
     }

@@ -5,8 +5,8 @@ use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL,
-    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -78,6 +78,10 @@ impl Command {
         match self {
             Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
             Self::CreateUser(create) if create.grants.is_some() => DEPLOYER_LEVEL,
+            Self::CreateNetwork(create) if create.spec.config_from.is_some() => MACVLAN_LEVEL,
+            Self::NoteEngine(note) if note.engine.iter().any(|engine| !engine.config_networks.is_empty()) => {
+                MACVLAN_LEVEL
+            }
             Self::CreateNetwork(create) if create.spec.sized_subnets().next().is_some() => {
                 SIZED_SUBNETS_LEVEL
             }

@@ -60,11 +60,7 @@ impl State {
     /// The networks on which a task of this spec has endpoints.
     pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
         let ingress = if publishes_on_ingress(spec) { self.indices.predefined.first() } else { None };
-        spec.networks
-            .iter()
-            .map(|attachment| &attachment.network)
-            .chain(ingress)
-            .filter_map(|id| self.network(id))
+        spec.overlays().map(|attachment| &attachment.network).chain(ingress).filter_map(|id| self.network(id))
     }
 
     /// How many more endpoints fit on a network of one node.

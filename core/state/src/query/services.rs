@@ -11,9 +11,9 @@ use swarm_model::{
 
 use super::only_prefix_match;
 
-/// How many endpoints each task of a service has: one on each of its networks, and one on `ingress` if ports are published there.
+/// How many endpoints each task of a service has: one on each of its overlay networks, and one on `ingress` if ports are published there.
 pub fn endpoints_of_task(spec: &ServiceSpec) -> usize {
-    spec.networks.len() + usize::from(publishes_on_ingress(spec))
+    spec.overlays().count() + usize::from(publishes_on_ingress(spec))
 }
 
 /// Each port that is not published in host mode is published on `ingress`.
@@ -185,6 +185,7 @@ impl State {
             is_held: task.is_held || self.is_scheduling_paused(),
             earlier_attempts: task.earlier_attempts,
             checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
+            macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
         })
     }
 

@@ -208,6 +208,17 @@ fn a_local_driver_is_rejected_for_a_cluster_network() {
 }
 
 #[test]
+fn macvlan_network_has_no_subnets_and_does_not_grow() {
+    let mut log = Log::new();
+    let lan = NetworkSpec { driver: Driver::Macvlan, config_from: Some("config".into()), ..spec("lan") };
+    assert_eq!(network(1, lan.clone()).level(), swarm_model::MACVLAN_LEVEL);
+    let lan = log.network(1, lan);
+    assert!(lan.subnets.is_empty() && !log.state.can_grow(&lan));
+    let add = crate::AddSubnet { network: lan.id, subnet: "10.9.0.0/24".parse().unwrap(), avoid: Vec::new() };
+    assert!(log.refused(Command::AddSubnet(add)).to_string().contains("config-only network"));
+}
+
+#[test]
 fn networks_are_found_by_id_name_and_unique_prefix() {
     let mut log = Log::new();
     log.network(1, spec("web"));

@@ -13,7 +13,10 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         name: name(text),
         labels: Default::default(),
         mode: ServiceMode::Replicated { replicas: 2 },
-        networks: networks.iter().map(|n| ServiceNetwork { network: id(*n), aliases: Vec::new() }).collect(),
+        networks: networks
+            .iter()
+            .map(|n| ServiceNetwork { network: id(*n), aliases: Vec::new(), macvlan: None })
+            .collect(),
         ports: Vec::new(),
         discovery: Discovery::VirtualAddress,
         files: Default::default(),
@@ -74,6 +77,7 @@ pub fn engine(node: u64, session: u64) -> Command {
         resources: Resources { nano_cpus: 2_000_000_000, memory_bytes: 1 << 30 },
         labels: Labels::new(),
         refuses_host_rights: false,
+        config_networks: Default::default(),
         is_away: false,
     };
     Command::NoteEngine(NoteEngine { node: id(node), session: id(session), engine: Some(engine) })
@@ -137,7 +141,7 @@ impl Log {
 fn tasks_share_the_service_name_and_its_address() {
     let mut log = Log::with_engines();
     let spec = ServiceSpec {
-        networks: vec![ServiceNetwork { network: id(10), aliases: vec![name("web")] }],
+        networks: vec![ServiceNetwork { network: id(10), aliases: vec![name("web")], macvlan: None }],
         ..service_spec("shop_web", &[])
     };
     log.ask(service(1, spec));

@@ -11,7 +11,7 @@ use swarm_model::*;
 fn database(alias: &str) -> ServiceSpec {
     ServiceSpec {
         labels: Labels::from([("com.docker.stack.namespace".into(), "shop".into())]).into(),
-        networks: vec![ServiceNetwork { network: id(10), aliases: vec![name(alias)] }],
+        networks: vec![ServiceNetwork { network: id(10), aliases: vec![name(alias)], macvlan: None }],
         ..service_spec("shop_db", &[])
     }
 }

@@ -22,12 +22,24 @@ pub async fn create(
     let command = permit
         .try_map(|params| create_command(&*ctx.replica, &routes, params).map(Command::CreateNetwork))?;
     match ctx.proposer.propose(command, request).await?.reply {
-        Reply::Network(network) => Ok(v1::CreateNetworkResponse {
-            warnings: routes.warnings(network.spec.given_subnets()).collect(),
-            network: Some(network.as_ref().into()),
-        }),
+        Reply::Network(network) => {
+            let no_config = ctx.replica.read(|state| missing_config_warning(state, &network.spec));
+            let warnings = routes.warnings(network.spec.given_subnets()).chain(no_config).collect();
+            Ok(v1::CreateNetworkResponse { warnings, network: Some(network.as_ref().into()) })
+        }
         other => Err(unexpected(&other)),
     }
+}
+
+fn missing_config_warning(state: &State, spec: &NetworkSpec) -> Option<String> {
+    let name = spec.config_from.as_ref()?;
+    let mut engines = state.nodes().filter_map(|node| node.engine.as_ref());
+    (!engines.any(|engine| engine.config_networks.contains(name))).then(|| {
+        format!(
+            "no node has reported a config-only network \"{name}\" yet; create it with `docker network create --config-only` on each \
+             node that should run tasks on this network"
+        )
+    })
 }
 
 pub fn create_command(

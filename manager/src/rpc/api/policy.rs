@@ -71,7 +71,7 @@ pub fn test(state: &State, request: &v1::TestPolicyRequest) -> Result<v1::TestPo
 fn find(state: &State, field: &str, name: &str) -> Result<Party, Status> {
     let name: DnsName = parse(field, name, "the name of a service, container or sandbox")?;
     if let Some(service) = state.service_named(&name) {
-        let networks = service.spec.networks.iter().map(|attached| attached.network).collect();
+        let networks = service.spec.overlays().map(|attached| attached.network).collect();
         return Ok(Party {
             identity: identity_of(service),
             policy: NetworkLabels::of_service(service).policy,

@@ -61,11 +61,9 @@ fn read_spec(
 ) -> Result<AcceptedService, Status> {
     let login = if login.is_empty() { None } else { Some(RegistryLogin(login.to_owned())) };
     let find_network = |reference: &str| {
-        let found = records.read(|state| Some(scope.network(state, reference, Purpose::Show).ok()?.id));
-        match found {
-            Some(id) => Some(FoundNetwork::Cluster(id)),
-            None => is_built_in_network(reference).then_some(FoundNetwork::BuiltIn),
-        }
+        let found =
+            records.read(|state| scope.network(state, reference, Purpose::Show).ok().map(FoundNetwork::from));
+        found.or_else(|| is_built_in_network(reference).then_some(FoundNetwork::BuiltIn))
     };
     let mut accepted =
         read_service(document, login, default_name, previous, &find_network).map_err(|e| match e {

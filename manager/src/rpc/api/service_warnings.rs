@@ -1,8 +1,8 @@
 //! The warnings for a service that was created or updated.
 
 use swarm_model::{
-    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, NetworkLabels, PREFER_LOCAL_LABEL,
-    PublishMode, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
+    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
+    PREFER_LOCAL_LABEL, PublishMode, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
 };
 use swarm_services::TaskTemplate;
 use swarm_state::State;
@@ -38,7 +38,24 @@ pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> 
 }
 
 pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec)).chain(idle_label_warnings(spec))
+    let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
+    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec))
+}
+
+fn macvlan_warnings(spec: &ServiceSpec) -> Vec<String> {
+    let Some(MacvlanNetwork { name, .. }) = spec.macvlans().next() else { return Vec::new() };
+    let mut warnings = Vec::new();
+    if spec.labels.contains_key(ALLOW_FROM_LABEL) {
+        warnings.push(format!(
+            "label \"{ALLOW_FROM_LABEL}\" does not protect the service on macvlan network \"{name}\""
+        ));
+    }
+    if spec.host_ports().next().is_some() {
+        warnings.push(format!(
+            "the engine publishes no port in host mode for a task on macvlan network \"{name}\"; connect to the task's own address"
+        ));
+    }
+    warnings
 }
 
 /// Warnings for network labels that have nothing to apply to.
@@ -122,6 +139,7 @@ mod tests {
                 resources: Resources::default(),
                 labels: Default::default(),
                 refuses_host_rights: false,
+                config_networks: Default::default(),
                 is_away: false,
             };
             let (node, session) = (node_id(1), Id::from_random([1; 16]));

@@ -4,9 +4,10 @@
 //! replace the list. So the changes of many containers that start together share a few entries of the log.
 
 use crate::rpc::ManagerContext;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, Engine, NodeId, Readiness, SessionId, TaskId, TaskStatus};
+use swarm_model::{EndpointId, Engine, MACVLAN_LEVEL, NodeId, Readiness, SessionId, TaskId, TaskStatus};
 use swarm_proto::v1;
 use swarm_state::{
     Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, ReportTasks, SetReadiness, State,
@@ -148,9 +149,19 @@ pub struct ReportedEngine {
 
 impl Report for ReportedEngine {
     fn next(&self, state: &State, node: NodeId) -> Option<Command> {
-        let Self { session, engine } = self.clone();
+        let Self { session, mut engine } = self.clone();
         let is_current = state.session(&node).is_some_and(|current| current.id == session);
-        let differs = state.node(&node).is_some_and(|record| record.engine != engine);
-        (is_current && differs).then_some(Command::NoteEngine(NoteEngine { node, session, engine }))
+        let recorded = &state.node(&node)?.engine;
+        // The rest of the report does not wait for the level that config-only networks need.
+        let without_networks =
+            engine.clone().map(|engine| Engine { config_networks: BTreeSet::new(), ..engine });
+        if state.feature_level() < MACVLAN_LEVEL && *recorded != without_networks {
+            engine = without_networks;
+        }
+        (is_current && *recorded != engine).then_some(Command::NoteEngine(NoteEngine {
+            node,
+            session,
+            engine,
+        }))
     }
 }

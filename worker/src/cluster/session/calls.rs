@@ -151,7 +151,11 @@ impl Calls {
         if response.revision == seen {
             return Ok((seen, None));
         }
-        let networks = response.networks.into_iter().map(Network::try_from).collect::<Result<_, _>>();
+        let networks = [response.networks, response.macvlans]
+            .concat()
+            .into_iter()
+            .map(Network::try_from)
+            .collect::<Result<_, _>>();
         let networks =
             networks.map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
         Ok((response.revision, Some(networks)))

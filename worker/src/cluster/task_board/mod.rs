@@ -198,12 +198,13 @@ impl TaskBoard {
     }
 
     /// Notes that the engine runs.
-    pub(crate) fn set_engine(&self, info: &EngineInfo) {
+    pub(crate) fn set_engine(&self, info: &EngineInfo, config_networks: BTreeSet<String>) {
         *self.engine_seen.lock() = Instant::now();
         self.has_live_restore.store(info.live_restore_enabled, Ordering::SeqCst);
         let offer = if self.takes_tasks && !info.is_in_swarm_mode() {
             EngineOffer::Offered(Engine {
                 refuses_host_rights: self.refuses_host_rights,
+                config_networks,
                 ..engine_from_info(info)
             })
         } else {
@@ -261,5 +262,6 @@ fn engine_from_info(info: &EngineInfo) -> Engine {
         labels: labels.collect(),
         refuses_host_rights: false,
         is_away: false,
+        config_networks: BTreeSet::new(),
     }
 }
