@@ -20,6 +20,7 @@ impl From<&model::Endpoint> for v1::Endpoint {
             virtuals: endpoint.virtuals.iter().map(Into::into).collect(),
             readiness: v1::Readiness::from(endpoint.readiness).into(),
             labels: endpoint.labels.as_deref().map(Into::into),
+            is_ipv6_disabled: endpoint.is_ipv6_disabled,
         }
     }
 }
@@ -69,6 +70,7 @@ impl TryFrom<v1::Endpoint> for model::Endpoint {
             virtuals: each("virtuals", endpoint.virtuals)?,
             readiness,
             labels: network_labels(endpoint.labels.as_ref())?,
+            is_ipv6_disabled: endpoint.is_ipv6_disabled,
         })
     }
 }

@@ -191,7 +191,7 @@ prop_compose! {
             Readiness::Stopping])) -> Endpoint {
         let (id, network, node, sandbox) = ids;
         let virtuals = virtuals.into_iter().map(|(alias, ip)| VirtualAddress { alias, ip }).collect();
-        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None }
+        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None, is_ipv6_disabled: created_ms % 2 == 1 }
     }
 }
 prop_compose! {

@@ -41,6 +41,23 @@ fn containers_with_ipv6_disabled_work_over_ipv4() {
         eventually("doctor finds nothing", || ensure_healthy(h1))?;
         let addresses = engine.docker("exec client ip address show dev eth0")?.ok()?;
         ensure!(!addresses.contains("inet6"), "{addresses}");
+
+        engine.run("dual", "--network front")?;
+        let expect_aaaa = |name: &str, is_expected: bool| {
+            eventually("only containers with IPv6 have AAAA records", || {
+                let lookup = |kind: &str| engine.docker(&format!("exec dual nslookup -type={kind} {name}."));
+                let (a, aaaa) = (lookup("a")?.stdout, lookup("aaaa")?.stdout);
+                ensure!(a.contains("Name:"), "{name}: {a}");
+                ensure!(
+                    aaaa.contains("Name:") == is_expected && !aaaa.contains("NXDOMAIN"),
+                    "{name}: {aaaa}"
+                );
+                Ok(())
+            })
+        };
+        expect_aaaa("dual", true)?;
+        expect_aaaa("tasks.web", false)?;
+        expect_aaaa("client", false)?;
         Ok(())
     });
 }

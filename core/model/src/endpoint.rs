@@ -48,6 +48,9 @@ pub struct Endpoint {
     /// Only the part that applies on this network. Since `POLICY_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labels: Option<Arc<NetworkLabels>>,
+    /// IPv6 is disabled on its interface, so its IPv6 address is only reserved. Set by the endpoint's node. Since `IPV6_DISABLED_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_ipv6_disabled: bool,
 }
 
 /// Whether an endpoint should get new connections. If it is not ready, other endpoints of the same name get them first.

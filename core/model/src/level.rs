@@ -10,6 +10,8 @@ pub const POLICY_LEVEL: u32 = 11;
 pub const GROWTH_LEVEL: u32 = 11;
 /// The first level with macvlan networks of the cluster.
 pub const MACVLAN_LEVEL: u32 = 11;
+/// The first level at which an endpoint records that IPv6 is disabled on its interface.
+pub const IPV6_DISABLED_LEVEL: u32 = 11;
 /// The first level with records of slots and local volumes, and with tasks that wait on their node for permission to start.
 pub const SLOTS_LEVEL: u32 = 10;
 /// The first level with retired addresses, and at which nodes acknowledge their load-balancing rules.

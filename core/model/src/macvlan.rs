@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub const MAX_CONFIG_NETWORK_NAME: usize = 63;
 /// How many config-only networks a node reports.
-pub const MAX_CONFIG_NETWORKS: usize = 100;
+pub const MAX_CONFIG_NETWORKS: usize = 64;
 
 /// What a node needs to create the network in its engine. Since `MACVLAN_LEVEL`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ fn endpoint(number: u8, name: &str, aliases: &[&str], addresses: &[&str]) -> End
         virtuals: Vec::new(),
         readiness: Default::default(),
         labels: None,
+        is_ipv6_disabled: false,
     }
 }
 
@@ -244,6 +245,24 @@ fn readiness_can_change_without_the_names() {
     changed.set_readiness(Id::from_random([1; 16]), Readiness::Stopping);
     assert_eq!(answer([&changed], None, "all", Kind::A, order()), ips(&["10.0.1.2"]));
     assert_eq!(changed, zone("net", &[on(1, Readiness::Stopping), on(2, Readiness::Ready)]));
+}
+
+#[test]
+fn endpoint_with_ipv6_disabled_has_no_ipv6_records() {
+    let enabled = endpoint(1, "a", &["all"], &["10.0.1.1/24", "fd00::1/64"]);
+    let disabled = Endpoint { is_ipv6_disabled: true, ..enabled.clone() };
+    let other = endpoint(2, "b", &["all"], &["10.0.1.2/24", "fd00::2/64"]);
+    let mut changed = zone("net", &[enabled, other.clone()]);
+    changed.put(&disabled);
+    let lookup = |name: &str, kind: Kind| answer([&changed], None, name, kind, order());
+    assert_eq!(lookup("a", Kind::Aaaa), Answer::Empty);
+    assert_eq!(lookup("a", Kind::Any), ips(&["10.0.1.1"]));
+    assert_eq!(lookup("all", Kind::Aaaa), ips(&["fd00::2"]));
+    let reverse = |ip: &str| lookup(&name_of_address(ip.parse().unwrap()), Kind::Ptr);
+    assert_eq!(reverse("fd00::1"), Answer::Empty);
+    assert_eq!(reverse("10.0.1.1"), Answer::Names(vec!["a.net".to_owned()]));
+    changed.drop_endpoint(disabled.id);
+    assert_eq!(changed, zone("net", &[other]));
 }
 
 #[test]

@@ -51,6 +51,7 @@ fn run(zone: &mut Zone, number: u8, full_name: &str, discovery: Discovery) {
         virtuals: virtuals.filter(|_| discovery == Discovery::VirtualAddress).collect(),
         readiness: Default::default(),
         labels: None,
+        is_ipv6_disabled: false,
     });
 }
 

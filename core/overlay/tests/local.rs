@@ -210,6 +210,7 @@ fn desired(networks: &[&LocalNetwork], sandboxes: &[&[usize]]) -> Desired {
                 virtuals: Vec::new(),
                 readiness: Default::default(),
                 labels: None,
+                is_ipv6_disabled: false,
             };
             endpoints.insert(of, endpoint);
             interfaces.insert(of, Arc::from(format!("eth{nth}")));

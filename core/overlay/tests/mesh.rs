@@ -73,6 +73,7 @@ impl World {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         };
         if node == 1 {
             let netns = format!("/run/sb-{sandbox}").into();

@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    /// Gives an endpoint other names. Besides the names, only its sandbox, its labels and its virtual IPs may have changed.
+    /// Gives an endpoint other names. Besides the names, only its sandbox, its labels, its IPv6 setting and its virtual IPs may have changed.
     pub(crate) fn rename_endpoint(&mut self, endpoint: Arc<Endpoint>, events: &mut Vec<Event>) {
         let (id, network, node) = (endpoint.id, endpoint.network, endpoint.node);
         let Some(before) = self.tables.endpoints.get(&id).map(|row| Arc::clone(&row.endpoint)) else {
@@ -169,6 +169,17 @@ impl State {
         let (network, node) = (endpoint.network, endpoint.node);
         Arc::make_mut(endpoint).readiness = readiness;
         events.push(Event::EndpointReadinessChanged { endpoint: id, network, node });
+    }
+
+    pub(crate) fn set_ipv6_disabled(
+        &mut self,
+        id: EndpointId,
+        is_ipv6_disabled: bool,
+        events: &mut Vec<Event>,
+    ) {
+        let Some(row) = self.tables.endpoints.get(&id) else { return };
+        let endpoint = Endpoint { is_ipv6_disabled, ..Endpoint::clone(&row.endpoint) };
+        self.rename_endpoint(Arc::new(endpoint), events);
     }
 
     /// Removes an endpoint. Its addresses begin to rest.

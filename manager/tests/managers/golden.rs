@@ -251,7 +251,11 @@ fn commands() -> Vec<Command> {
         },
         network(14, "third", Vec::new()),
         attach(3, vec![NewEndpoint { existed: true, ..endpoint(24, 14) }]),
-        Command::SetReadiness(SetReadiness { node: id(3), endpoints: vec![(id(24), Readiness::Stopping)] }),
+        Command::SetReadiness(SetReadiness {
+            node: id(3),
+            endpoints: vec![(id(24), Readiness::Stopping)],
+            ipv6_disabled: vec![],
+        }),
         Command::ReplaceManagers(Box::new(ReplaceManagers {
             survivor: admission(1, Role::Manager),
             manager: ManagerInfo { raft_id: 777, ..manager_info(1) },

@@ -2081,6 +2081,9 @@ pub struct Endpoint {
     pub readiness: i32,
     #[prost(message, optional, tag = "63")]
     pub labels: ::core::option::Option<NetworkLabels>,
+    /// its IPv6 address is only reserved; since feature level 11
+    #[prost(bool, tag = "64")]
+    pub is_ipv6_disabled: bool,
 }
 /// The labels of a service, container or sandbox that affect its traffic. Since feature level 11.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9034,11 +9037,21 @@ pub struct Doubts {
     #[prost(string, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The complete list of this node's endpoints whose readiness is not recorded correctly yet.
+/// The complete list of this node's endpoints whose readiness or IPv6 setting is not recorded correctly yet.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadinessReport {
     #[prost(message, repeated, tag = "1")]
     pub endpoints: ::prost::alloc::vec::Vec<EndpointReadiness>,
+    /// since feature level 11
+    #[prost(message, repeated, tag = "2")]
+    pub ipv6: ::prost::alloc::vec::Vec<EndpointIpv6>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndpointIpv6 {
+    #[prost(string, tag = "1")]
+    pub endpoint: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_disabled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndpointReadiness {

@@ -53,6 +53,7 @@ impl HostNetwork {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         };
         let local = host.sandboxes.iter_mut().find(|local| local.id == sandbox).unwrap();
         local.interfaces.insert(endpoint.id, Arc::from("eth0"));

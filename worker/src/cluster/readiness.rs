@@ -1,6 +1,7 @@
 //! Tracks which of this host's sandboxes should get new connections. Any part of the worker can set a sandbox's readiness.
 //!
 //! The managers record it with each endpoint, so that all nodes know it. This module reports the endpoints whose record is out of date.
+//! The same report says which endpoints have IPv6 disabled (`sandbox/ipv6.rs`).
 
 use super::assignment::Assignments;
 use crate::store::Store;
@@ -8,20 +9,26 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, Readiness, SandboxId};
+use swarm_model::{EndpointId, IPV6_DISABLED_LEVEL, Readiness, SandboxId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The pause after a report. Changes that follow each other closely are reported together.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Endpoints with the readiness that they should have.
-pub(crate) type Outdated = Vec<(EndpointId, Readiness)>;
+/// Endpoints with the values that their records should have.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Outdated {
+    pub(crate) readiness: Vec<(EndpointId, Readiness)>,
+    pub(crate) ipv6_disabled: Vec<(EndpointId, bool)>,
+}
 
 #[derive(Default)]
 pub(crate) struct SandboxReadiness {
     /// A sandbox without an entry keeps the readiness that the managers have recorded.
     known: Mutex<BTreeMap<SandboxId, Readiness>>,
+    /// An endpoint without an entry keeps the value that the managers have recorded.
+    ipv6_disabled: Mutex<Vec<(EndpointId, bool)>>,
     changes: watch::Sender<()>,
     /// The changes that the managers have not recorded yet. The session reports them.
     pub(crate) outdated: watch::Sender<Outdated>,
@@ -30,6 +37,15 @@ pub(crate) struct SandboxReadiness {
 impl SandboxReadiness {
     pub(crate) fn set(&self, sandbox: SandboxId, readiness: Readiness) {
         if self.known.lock().insert(sandbox, readiness) != Some(readiness) {
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Replaces the list that says for each endpoint whether IPv6 is disabled on its interface.
+    pub(crate) fn set_ipv6_disabled(&self, observed: Vec<(EndpointId, bool)>) {
+        let mut known = self.ipv6_disabled.lock();
+        if *known != observed {
+            *known = observed;
             self.changes.send_replace(());
         }
     }
@@ -44,21 +60,36 @@ impl SandboxReadiness {
         self.known.lock().get(&sandbox).copied().unwrap_or_default()
     }
 
-    /// Finds the endpoints whose record is out of date. Forgets sandboxes that are gone.
-    fn find_outdated(&self, store: &Store, assignments: &Assignments) -> Outdated {
+    fn find_outdated_ipv6(&self, assignments: &Assignments) -> Vec<(EndpointId, bool)> {
+        let observed = self.ipv6_disabled.lock().clone();
+        assignments.read(|assigned| {
+            let is_supported = assigned.settings.feature_level >= IPV6_DISABLED_LEVEL;
+            let is_outdated = |(id, is_disabled): &(EndpointId, bool)| {
+                is_supported
+                    && assigned
+                        .endpoints
+                        .get(id)
+                        .is_some_and(|endpoint| endpoint.is_ipv6_disabled != *is_disabled)
+            };
+            observed.into_iter().filter(is_outdated).collect()
+        })
+    }
+
+    /// Finds the endpoints whose recorded readiness is out of date. Forgets sandboxes that are gone.
+    fn find_outdated(&self, store: &Store, assignments: &Assignments) -> Vec<(EndpointId, Readiness)> {
         let ready_tasks: Vec<(SandboxId, EndpointId)> = assignments.read(|assigned| {
             let ready =
                 |id: &EndpointId| assigned.endpoints.get(id).filter(|endpoint| endpoint.readiness.is_ready());
             let endpoints = assigned.tasks.values().flat_map(|task| &task.endpoints).filter_map(ready);
             endpoints.map(|endpoint| (endpoint.sandbox, endpoint.id)).collect()
         });
-        let wanted: Outdated = store.read(|contents| {
+        let wanted: Vec<(EndpointId, Readiness)> = store.read(|contents| {
             let mut known = self.known.lock();
             known.retain(|sandbox, _| contents.sandboxes.contains(sandbox));
             // A task keeps its endpoints while it has no container, as after a crash or a restart of the engine.
             let without_container =
                 ready_tasks.into_iter().filter(|(sandbox, _)| !contents.sandboxes.contains(sandbox));
-            let mut wanted: Outdated =
+            let mut wanted: Vec<(EndpointId, Readiness)> =
                 without_container.map(|(_, endpoint)| (endpoint, Readiness::Starting)).collect();
             for (id, readiness) in known.iter() {
                 let Some(sandbox) = contents.sandboxes.get(id) else { continue };
@@ -118,7 +149,10 @@ impl SandboxReadiness {
             sandboxes.mark_unchanged();
             changes.mark_unchanged();
             revisions.mark_unchanged();
-            let outdated = self.find_outdated(&store, &assignments);
+            let outdated = Outdated {
+                readiness: self.find_outdated(&store, &assignments),
+                ipv6_disabled: self.find_outdated_ipv6(&assignments),
+            };
             self.outdated.send_if_modified(|reported| {
                 let changed = *reported != outdated;
                 *reported = outdated;

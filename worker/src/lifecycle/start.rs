@@ -153,6 +153,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     let relay = Ipv6Relay { balancer: balancer.clone(), liveness: liveness.clone(), tasks: tasks.clone() };
     tasks.spawn(relay.run());
     tasks.spawn(sandbox::watch_paths(host.clone()));
+    tasks.spawn(sandbox::watch_ipv6(host.clone()));
     tasks.spawn(sandbox::restore_lost_endpoints(host.clone()));
     tasks.spawn(other_firewalls::keep_open(kernel.clone(), stop.clone()));
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));

@@ -11,6 +11,7 @@ mod container;
 mod create;
 mod end;
 mod files;
+mod ipv6;
 mod labels;
 mod links;
 mod podman;
@@ -35,6 +36,7 @@ pub(crate) use container::{
 };
 pub(crate) use end::{detach, end_all, remove, remove_without_waiting};
 pub(crate) use files::RESOLV_CONF;
+pub(crate) use ipv6::watch_ipv6;
 pub(crate) use labels::{label_container, supports_labels};
 pub(crate) use publish::publications;
 pub(crate) use request::WantedEndpoint;

@@ -113,5 +113,6 @@ fn endpoint(sandbox: &Sandbox, link: &Link, node: NodeId) -> Option<Endpoint> {
         virtuals: Vec::new(),
         readiness: Default::default(),
         labels: None,
+        is_ipv6_disabled: false,
     })
 }

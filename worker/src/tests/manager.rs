@@ -183,6 +183,7 @@ impl MockManager {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         };
         self.change(vec![Change::PutPeer(peer), Change::PutEndpoint(endpoint)]);
     }
@@ -278,6 +279,7 @@ impl MockManager {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         })
     }
 

@@ -1,8 +1,10 @@
 //! Answers DNS queries about endpoints, from the networks that a sandbox is on.
 
+mod ipv6_readings;
 pub mod podman;
 mod stacks;
 
+pub use ipv6_readings::Ipv6Readings;
 pub use stacks::{Caller, Callers};
 
 use crate::resolv_conf::{SearchFirst, without_domain};
@@ -39,7 +41,10 @@ struct EndpointNames {
     names: Vec<String>,
     /// For a task, the name of its service.
     first_alias: Option<String>,
+    /// The addresses that its names resolve to.
     ips: Vec<IpAddr>,
+    /// Its IPv6 address, if IPv6 is disabled on its interface.
+    unused_ips: Vec<IpAddr>,
     readiness: Readiness,
 }
 
@@ -77,9 +82,12 @@ impl Zone {
                 names.push(key);
             }
         }
-        let ips: Vec<IpAddr> = endpoint.ips().collect();
+        let (ips, unused_ips): (Vec<IpAddr>, Vec<IpAddr>) =
+            endpoint.ips().partition(|ip| ip.is_ipv4() || !endpoint.is_ipv6_disabled);
+        for ip in endpoint.ips() {
+            insert_sorted(self.addresses.entry(ip).or_default(), endpoint.id);
+        }
         for ip in &ips {
-            insert_sorted(self.addresses.entry(*ip).or_default(), endpoint.id);
             for name in &names {
                 let at = NamedAddress { ip: *ip, endpoint: endpoint.id, node: endpoint.node };
                 insert_sorted(self.names.entry(name.clone()).or_default(), at);
@@ -90,8 +98,10 @@ impl Zone {
             insert_sorted(self.virtuals.entry(virtual_ip.alias.key()).or_default(), at);
         }
         let first_alias = endpoint.aliases.first().map(DnsName::key);
-        self.endpoints
-            .insert(endpoint.id, EndpointNames { names, first_alias, ips, readiness: endpoint.readiness });
+        self.endpoints.insert(
+            endpoint.id,
+            EndpointNames { names, first_alias, ips, unused_ips, readiness: endpoint.readiness },
+        );
     }
 
     /// Changes the readiness of an endpoint, if it is there.
@@ -108,7 +118,7 @@ impl Zone {
             remove_values(&mut self.names, name.as_str(), |named| named.endpoint == id);
             remove_values(&mut self.virtuals, name.as_str(), |named| named.endpoint == id);
         }
-        for ip in &entry.ips {
+        for ip in entry.ips.iter().chain(&entry.unused_ips) {
             remove_values(&mut self.addresses, ip, |holder| *holder == id);
         }
     }
@@ -164,7 +174,8 @@ impl Zone {
             self.virtuals.iter().filter(of_alias).map(|(alias, _)| format!("{alias}.{}", self.network)),
         );
         for id in self.addresses.get(&ip).into_iter().flatten() {
-            if let Some(first) = self.endpoints.get(id).and_then(|entry| entry.names.first()) {
+            let holder = self.endpoints.get(id).filter(|entry| entry.ips.contains(&ip));
+            if let Some(first) = holder.and_then(|entry| entry.names.first()) {
                 names.push(format!("{first}.{}", self.network));
             }
         }
@@ -352,8 +363,14 @@ fn answer_localhost(kind: Kind) -> Answer {
 
 fn answer_reverse<'a>(zones: impl IntoIterator<Item = &'a Zone>, ip: IpAddr, kind: Kind) -> Answer {
     let mut names = Vec::new();
-    zones.into_iter().for_each(|zone| zone.reverse(ip, &mut names));
+    let mut is_reserved = false;
+    for zone in zones {
+        zone.reverse(ip, &mut names);
+        is_reserved |= zone.addresses.contains_key(&ip);
+    }
     match kind {
+        // An unknown address would be forwarded to the container engine, which may still have a name for it.
+        _ if names.is_empty() && is_reserved => Answer::Empty,
         _ if names.is_empty() => Answer::Unknown,
         Kind::Ptr | Kind::Any => Answer::Names(names),
         Kind::A | Kind::Aaaa | Kind::Other => Answer::Empty,

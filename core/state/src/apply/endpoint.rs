@@ -169,6 +169,7 @@ fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal
         virtuals,
         readiness: new.readiness,
         labels: new.labels.as_ref().and_then(|labels| labels.on_network(network.predefined)),
+        is_ipv6_disabled: false,
     });
     Ok(Planned::New { endpoint, found })
 }

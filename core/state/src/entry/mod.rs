@@ -236,8 +236,11 @@ pub struct AddSubnet {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetReadiness {
     pub node: NodeId,
-    /// At most `MAX_READINESS_PER_COMMAND`.
+    /// At most `MAX_READINESS_PER_COMMAND`, together with `ipv6_disabled`.
     pub endpoints: Vec<(EndpointId, Readiness)>,
+    /// New values of `Endpoint::is_ipv6_disabled`. Since `IPV6_DISABLED_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ipv6_disabled: Vec<(EndpointId, bool)>,
 }
 
 /// A container engine asks for an address before it says which container the address is for. So the endpoint is created first and

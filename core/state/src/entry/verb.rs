@@ -4,9 +4,9 @@ use super::services::{ServiceChange, Verdict};
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, LOWEST_LEVEL,
-    MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RESTARTS_LEVEL, SCHEDULES_LEVEL,
-    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
+    IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
+    RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -150,6 +150,7 @@ impl Command {
             | Self::AddKeyGeneration(_)
             | Self::NoteIncarnation(_)
             | Self::NameEndpoint(_) => FIRST_RELEASED_LEVEL,
+            Self::SetReadiness(set) if !set.ipv6_disabled.is_empty() => IPV6_DISABLED_LEVEL,
             Self::SetReadiness(_) => READINESS_LEVEL,
             Self::CreateService(_)
             | Self::UpdateService(_)

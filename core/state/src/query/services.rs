@@ -113,6 +113,12 @@ impl State {
         })
     }
 
+    /// True if the endpoint is on this node, and its record differs from the reported IPv6 setting.
+    pub fn is_ipv6_change(&self, node: NodeId, endpoint: &EndpointId, is_disabled: bool) -> bool {
+        self.endpoint(endpoint)
+            .is_some_and(|endpoint| endpoint.node == node && endpoint.is_ipv6_disabled != is_disabled)
+    }
+
     /// How long a task must run to count as stable.
     pub fn monitor_ms(&self, task: &Task) -> u64 {
         self.service(&task.service).map_or(0, |service| service.update_rules().monitor_ms)

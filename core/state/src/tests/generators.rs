@@ -137,7 +137,7 @@ fn command() -> impl Strategy<Value = Command> {
         3 => (0..NODES, collection::vec((0..ENDPOINTS, any::<bool>()), 1..4)).prop_map(|(n, wanted)| {
             let state = |stops| if stops { Readiness::Stopping } else { Readiness::Ready };
             let endpoints = wanted.into_iter().map(|(wish, stops)| (own(n, id(wish), 0), state(stops))).collect();
-            Command::SetReadiness(SetReadiness { node: id(n), endpoints })
+            Command::SetReadiness(SetReadiness { node: id(n), endpoints, ipv6_disabled: vec![] })
         }),
         4 => (0..SERVICES, 0u8..4, service_spec()).prop_map(|(n, text, spec)| {
             services::service(n, ServiceSpec { name: name(&format!("s{text}")), ..spec })

@@ -8,7 +8,7 @@ use swarm_model::*;
 
 fn set(node: u64, endpoints: &[(u64, Readiness)]) -> Command {
     let endpoints = endpoints.iter().map(|(n, readiness)| (id(*n), *readiness)).collect();
-    Command::SetReadiness(SetReadiness { node: id(node), endpoints })
+    Command::SetReadiness(SetReadiness { node: id(node), endpoints, ipv6_disabled: vec![] })
 }
 
 #[test]
@@ -51,4 +51,25 @@ fn readiness_needs_its_level() {
     let mut log = Log::new();
     log.network(1, spec("web"));
     assert_eq!(log.attach(1, not_ready).readiness, Readiness::Starting);
+}
+
+#[test]
+fn disabled_ipv6_of_own_endpoint_reaches_other_nodes() {
+    let report = |is_disabled: bool| {
+        let ipv6_disabled = vec![(id(1), is_disabled), (id(2), is_disabled), (id(77), is_disabled)];
+        Command::SetReadiness(SetReadiness { node: id(1), endpoints: vec![], ipv6_disabled })
+    };
+    assert_eq!(report(true).level(), IPV6_DISABLED_LEVEL);
+    let mut log = Log::new();
+    log.network(1, spec("web"));
+    log.attach(1, endpoint(1, 1, "a"));
+    log.attach(2, endpoint(2, 1, "b"));
+    for is_disabled in [true, false] {
+        log.ask(report(is_disabled));
+        let changes = log.state.changes_for(&id(2), &log.events);
+        let [Change::PutEndpoint(changed)] = changes.as_slice() else { panic!("{changes:?}") };
+        assert_eq!((changed.id, changed.is_ipv6_disabled), (id(1), is_disabled));
+        log.ask(report(is_disabled));
+        assert_eq!(log.events, vec![], "nothing has changed");
+    }
 }

@@ -480,8 +480,13 @@ fn a_task_that_has_to_stop_does_not_become_ready_again() {
     log.ask(service(1, service_spec("web", &[10])));
     log.place(1, 1, (1, 1));
     let endpoint = log.state.task(&task_id(1)).unwrap().endpoints[0];
-    let ready =
-        || Command::SetReadiness(SetReadiness { node: id(1), endpoints: vec![(endpoint, Readiness::Ready)] });
+    let ready = || {
+        Command::SetReadiness(SetReadiness {
+            node: id(1),
+            endpoints: vec![(endpoint, Readiness::Ready)],
+            ipv6_disabled: vec![],
+        })
+    };
     log.ask(ready());
     assert_eq!(log.state.endpoint(&endpoint).unwrap().readiness, Readiness::Ready);
     log.ask(Command::StopTasks(vec![task_id(1)]));

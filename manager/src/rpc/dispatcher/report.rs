@@ -7,7 +7,9 @@ use crate::rpc::ManagerContext;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, Engine, MACVLAN_LEVEL, NodeId, Readiness, SessionId, TaskId, TaskStatus};
+use swarm_model::{
+    EndpointId, Engine, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, Readiness, SessionId, TaskId, TaskStatus,
+};
 use swarm_proto::v1;
 use swarm_state::{
     Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, ReportTasks, SetReadiness, State,
@@ -95,16 +97,23 @@ async fn write_next<R: Report>(ctx: &ManagerContext, node: NodeId, reported: &R)
     }
 }
 
-/// Which of a node's endpoints should get new connections.
+/// Which of a node's endpoints should get new connections, and which have IPv6 disabled.
 #[derive(Clone)]
-pub struct ReportedReadiness(Vec<(EndpointId, Readiness)>);
+pub struct ReportedReadiness {
+    endpoints: Vec<(EndpointId, Readiness)>,
+    ipv6_disabled: Vec<(EndpointId, bool)>,
+}
 
 impl From<v1::ReadinessReport> for ReportedReadiness {
     /// Leaves out endpoints with an invalid ID.
     fn from(report: v1::ReadinessReport) -> Self {
         let parse =
             |entry: &v1::EndpointReadiness| Some((entry.endpoint.parse().ok()?, entry.readiness().into()));
-        Self(report.endpoints.iter().filter_map(parse).collect())
+        let parse_ipv6 = |entry: &v1::EndpointIpv6| Some((entry.endpoint.parse().ok()?, entry.is_disabled));
+        Self {
+            endpoints: report.endpoints.iter().filter_map(parse).collect(),
+            ipv6_disabled: report.ipv6.iter().filter_map(parse_ipv6).collect(),
+        }
     }
 }
 
@@ -113,8 +122,16 @@ impl Report for ReportedReadiness {
         let differs =
             |(id, readiness): &&(EndpointId, Readiness)| state.is_readiness_change(node, id, *readiness);
         let endpoints: Vec<_> =
-            self.0.iter().filter(differs).take(MAX_READINESS_PER_COMMAND).copied().collect();
-        (!endpoints.is_empty()).then_some(Command::SetReadiness(SetReadiness { node, endpoints }))
+            self.endpoints.iter().filter(differs).take(MAX_READINESS_PER_COMMAND).copied().collect();
+        // Below its level, an IPv6 setting would hold back the readiness in the same command.
+        let is_supported = state.feature_level() >= IPV6_DISABLED_LEVEL;
+        let room = if is_supported { MAX_READINESS_PER_COMMAND - endpoints.len() } else { 0 };
+        let ipv6_differs =
+            |(id, is_disabled): &&(EndpointId, bool)| state.is_ipv6_change(node, id, *is_disabled);
+        let ipv6_disabled: Vec<_> =
+            self.ipv6_disabled.iter().filter(ipv6_differs).take(room).copied().collect();
+        let has_changes = !endpoints.is_empty() || !ipv6_disabled.is_empty();
+        has_changes.then_some(Command::SetReadiness(SetReadiness { node, endpoints, ipv6_disabled }))
     }
 }
 

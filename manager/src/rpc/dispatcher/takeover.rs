@@ -77,7 +77,7 @@ async fn create(
 }
 
 /// The listed endpoints that are not in the state, as requests to create them as they were. Endpoints on lost networks are left
-/// out.
+/// out. `is_ipv6_disabled` is not copied: the node reports it again when its assignment lacks it.
 fn lost_endpoints(state: &State, listed: &[Endpoint]) -> Vec<NewEndpoint> {
     let level = state.feature_level();
     let to_new = |endpoint: &Endpoint| {

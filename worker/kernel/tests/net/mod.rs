@@ -234,6 +234,7 @@ impl World {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);

@@ -233,6 +233,7 @@ mod tests {
             virtuals: Vec::new(),
             readiness,
             labels: None,
+            is_ipv6_disabled: false,
         }
     }
 

@@ -117,8 +117,13 @@ impl OpenSession {
             endpoint: endpoint.to_string(),
             readiness: v1::Readiness::from(readiness).into(),
         };
-        let endpoints = outdated.into_iter().map(to_wire).collect();
-        self.send(worker_message::Message::Readiness(v1::ReadinessReport { endpoints }))
+        let ipv6_to_wire = |(endpoint, is_disabled): (EndpointId, bool)| v1::EndpointIpv6 {
+            endpoint: endpoint.to_string(),
+            is_disabled,
+        };
+        let endpoints = outdated.readiness.into_iter().map(to_wire).collect();
+        let ipv6 = outdated.ipv6_disabled.into_iter().map(ipv6_to_wire).collect();
+        self.send(worker_message::Message::Readiness(v1::ReadinessReport { endpoints, ipv6 }))
     }
 
     pub fn send(&self, message: worker_message::Message) -> Result<(), SessionFailure> {

@@ -34,7 +34,7 @@ pub(crate) struct Registration {
     pub(crate) unanswered: watch::Receiver<BTreeSet<NodeId>>,
     /// The incarnation that this node's IPsec keys are derived with; `None`: it needs no keys.
     pub(crate) incarnation: watch::Receiver<Option<Incarnation>>,
-    /// The endpoints of this node whose readiness is not recorded correctly.
+    /// The endpoints of this node whose readiness or IPv6 setting is not recorded correctly.
     pub(crate) readiness: watch::Receiver<Outdated>,
     /// The tasks of this node whose status is not recorded correctly.
     pub(crate) tasks: watch::Receiver<task_board::Outdated>,

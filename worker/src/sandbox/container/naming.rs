@@ -191,6 +191,7 @@ mod tests {
             virtuals: Vec::new(),
             readiness: Default::default(),
             labels: None,
+            is_ipv6_disabled: false,
         }
     }
 
