@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
-    Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId, MacAddr,
-    Network, Node, NodeId, NodeState, Subnet, TASKS_PREFIX, VirtualAddress, mac_for_id, mac_for_ip,
+    Availability, DISCOVERY_LEVEL, Discovery, DnsName, ENCRYPTION_LEVEL, Endpoint, EndpointId, GROWTH_LEVEL,
+    MacAddr, Network, Node, NodeId, NodeState, Subnet, TASKS_PREFIX, VirtualAddress, mac_for_id, mac_for_ip,
 };
 
 /// One endpoint of a command, in the order asked for.
@@ -392,8 +392,12 @@ pub fn rename(step: &mut Step<'_>, named: &NameEndpoint) -> Result<Reply, Refusa
     if step.state.task_with(&existing).is_some() {
         return task_names::set(step, named, existing, placed.revision);
     }
-    let ((virtuals, found), growth) =
-        Growth::plan(step.state, |growth| renamed_virtuals(step, named, &existing, growth))?;
+    let plan = |growth: &Growth| renamed_virtuals(step, named, &existing, growth);
+    // Older managers do not even let `ingress` grow for this command.
+    let ((virtuals, found), growth) = match step.state.feature_level() {
+        ..GROWTH_LEVEL => (plan(&Growth::none(step.state))?, Growth::none(step.state)),
+        _ => Growth::plan(step.state, plan)?,
+    };
     let new = Endpoint {
         sandbox: named.sandbox,
         name: named.name.clone(),

@@ -73,6 +73,12 @@ impl State {
         if self.feature_level() < level || !network.grows_by_itself() || !has_room_for_subnet(network) {
             return None;
         }
+        // An older node cannot start a task in an added subnet, and the planner would not avoid that node.
+        if !network.predefined
+            && self.nodes().any(|node| node.engine.is_some() && node.features < GROWTH_LEVEL)
+        {
+            return None;
+        }
         let mut avoid: Vec<IpNet> = self.nodes().map(|node| IpNet::from(node.data_path_addr)).collect();
         let settings = &self.cluster()?.settings;
         let search = |avoid: &[IpNet]| next_ipv4(settings, cursor, &self.indices, chosen, avoid).ok();
@@ -90,9 +96,13 @@ pub struct Growth {
 }
 
 impl Growth {
+    pub fn none(state: &State) -> Self {
+        Self { networks: BTreeMap::new(), ipv4_cursor: state.tables.cursors.ipv4_block }
+    }
+
     /// Calls `plan` until it succeeds, or fails for another reason than a full network that can grow. A network grows once per command.
     pub fn plan<T>(state: &State, plan: impl Fn(&Self) -> Result<T, Refusal>) -> Result<(T, Self), Refusal> {
-        let mut growth = Self { networks: BTreeMap::new(), ipv4_cursor: state.tables.cursors.ipv4_block };
+        let mut growth = Self::none(state);
         loop {
             match plan(&growth) {
                 Ok(planned) => return Ok((planned, growth)),

@@ -58,6 +58,15 @@ fn network_grows_for_the_virtual_ip_of_a_new_alias() {
 }
 
 #[test]
+fn network_does_not_grow_while_an_older_node_takes_tasks() {
+    let mut log = with_full_network(spec("web"));
+    log.ask(Command::RegisterNode(RegisterNode { features: GROWTH_LEVEL - 1, ..register_node(2, 7) }));
+    assert!(has_room_for_task(&log));
+    log.ask(super::services::engine(2, 7));
+    assert!(!has_room_for_task(&log));
+}
+
+#[test]
 fn network_does_not_grow_below_the_growth_level() {
     let mut log = with_full_network(spec("web"));
     log.set_level(GROWTH_LEVEL - 1);
