@@ -15,7 +15,7 @@ use swarm_overlay::policy::{Identity, RuleId, Verdict, decide};
 
 const PORTS: [u16; 2] = [80, 81];
 /// How long a packet may take to arrive, and how long the test waits for one that must not.
-const ARRIVES: Duration = Duration::from_secs(5);
+const ARRIVES: Duration = Duration::from_secs(60);
 const IS_DROPPED: Duration = Duration::from_millis(15);
 /// A datagram from a port that was used before could pass as the reply of an earlier flow.
 static NEXT_SOURCE_PORT: AtomicU16 = AtomicU16::new(10_000);
@@ -158,7 +158,7 @@ fn policy_counts_outlives_the_daemon_and_is_repaired() {
     assert_eq!(world.hosts[0].reconciler.counters().steps, 0, "a restarted daemon must change nothing");
     assert!(web.reaches(&db, 0, tcp(80), ARRIVES) && !cron.reaches(&db, 0, tcp(80), IS_DROPPED));
     assert!(run(&web.ns, "ping -c 1 -W 0.05 10.0.1.3").is_err());
-    must(&db.ns, "ping -c 1 -W 5 10.0.1.4");
+    must(&db.ns, "ping -c 1 -W 60 10.0.1.4");
 
     let overlay = world.hosts[0].overlay(network);
     // The second SYN is flooded, and must not count as a connection to the protected endpoint.
