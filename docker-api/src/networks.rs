@@ -50,6 +50,13 @@ impl Listed {
         *at(&self.shown, "/ConfigOnly") == true
     }
 
+    /// True if it may be needed although nothing is known to use it: a config-only network by later tasks, and a macvlan network of the
+    /// cluster by standalone containers.
+    pub fn has_unknown_users(&self) -> bool {
+        self.is_config_only()
+            || (self.is_swarm_scoped() && self.is_attachable() && self.config_from().is_some())
+    }
+
     /// The name of the config-only network from which it takes its settings.
     pub fn config_from(&self) -> Option<&str> {
         at(&self.shown, "/ConfigFrom/Network").as_str().filter(|name| !name.is_empty())

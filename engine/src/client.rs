@@ -10,7 +10,6 @@ mod pull;
 pub mod stats;
 mod volumes;
 
-use crate::DRIVER;
 use crate::api::{
     ConnectContainer, ContainerDetails, ContainerSummary, CreateNetwork, CreatedContainer,
     DisconnectContainer, EngineNetwork, EngineVersion, EngineVolume, Event,

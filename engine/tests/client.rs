@@ -84,6 +84,7 @@ async fn error_response_keeps_its_status_and_message() {
         driver: "swarmd".into(),
         internal: false,
         attachable: true,
+        enable_ipv4: None,
         enable_ipv6: false,
         ipam,
         options: Default::default(),

@@ -18,6 +18,14 @@ fn configure(host: &Host, address: &str) -> Result<()> {
     swarm(host, &format!("docker network create --config-only {settings} lan.config"))?.ok().map(drop)
 }
 
+fn expect_reason(manager: &Host, reason: &str) -> Result<()> {
+    eventually("the task says why it does not run", || {
+        let tasks = manager.ctl("service ps hub")?.ok()?;
+        ensure!(tasks.contains(reason), "{tasks}");
+        Ok(())
+    })
+}
+
 /// Waits until the task on this host responds at its LAN address, and at the published port.
 fn expect_reached(w: &World, host: &Host, address: &str) -> Result<()> {
     all_run(w.host(1), "hub", 1)?;
@@ -44,16 +52,15 @@ fn service_runs_on_the_lan_of_a_node_that_has_the_config_only_network() {
         h1.ctl("network create back")?.ok()?;
         let flags = "--network lan --network back -p 8080:80 --stop-grace-period 0s";
         swarm(h1, &format!("docker service create -d --name hub {flags} {IMAGE} sleep 1000"))?.ok()?;
-        eventually("the task says why it waits", || {
-            let tasks = h1.ctl("service ps --no-trunc hub")?.ok()?;
-            ensure!(tasks.contains("h1, h2 have no config-only network lan.config"), "{tasks}");
-            Ok(())
-        })?;
-
+        expect_reason(h1, "h1, h2 have no config-only network lan.config")?;
+        h2.sh("docker network create --config-only -o parent=typo lan.config")?.ok()?;
+        expect_reason(h1, "rejected network \"lan\"")?;
+        h2.sh("docker network rm lan.config")?.ok()?;
         configure(h2, "10.88.0.70")?;
         expect_reached(w, h2, "10.88.0.70")?;
         h1.ctl("network rm lan")?.refused_naming(&[code::FAILED], &["hub"])?;
-        h1.ctl("run --network lan -- true")?.refused_naming(&[code::FAILED], &["only Docker containers"])?;
+        h1.ctl("run --network lan -- true")?
+            .refused_naming(&[code::RUN_FAILED], &["only Docker containers"])?;
         h1.ctl("service run hub -- true")?.ok()?;
         swarm(h2, "docker network prune -f")?.ok()?;
         ensure_healthy(h1)?;
@@ -64,7 +71,11 @@ fn service_runs_on_the_lan_of_a_node_that_has_the_config_only_network() {
         h2.restart()?;
         w.wait_until_ready(2)?;
         ensure!(container_of(h2, "hub", "")? == first, "the container was replaced");
-        h1.ctl("service update --force hub")?.ok()?;
+        swarm(h1, "docker service update -d --network-rm back hub")?.ok()?;
+        eventually("the task is replaced", || {
+            ensure!(container_of(h2, "hub", "")? != first);
+            Ok(())
+        })?;
         expect_reached(w, h2, "10.88.0.71")?;
 
         configure(h1, "10.88.0.72")?;

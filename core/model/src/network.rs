@@ -248,7 +248,7 @@ impl fmt::Display for SpecError {
             Self::ConfigFromWith { flag } => {
                 write!(
                     f,
-                    "{flag} cannot be combined with --config-from: each node's config-only network has the settings"
+                    "{flag} cannot be combined with --config-from: the network has only the settings of each node's config-only network"
                 )
             }
             Self::Labels(e) => fmt::Display::fmt(e, f),

@@ -245,8 +245,7 @@ pub async fn prune(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, A
         let labels = at(&network.shown, "/Labels");
         let is_excluded = !filters.values("label!").is_empty() && filters.allows_labels("label!", labels);
         let is_selected = filters.allows_labels("label", labels) && is_old(&network);
-        // As in Docker, config-only networks stay: a node needs them for tasks that it may get later.
-        if is_excluded || !is_selected || network.is_config_only() {
+        if is_excluded || !is_selected || network.has_unknown_users() {
             continue;
         }
         let is_removed = if network.is_swarm_scoped() {

@@ -250,6 +250,10 @@ fn learn_names(
     };
     let mut order = search_order(found, cluster_network_of);
     order.retain(|network| !matches!(network, SearchedNetwork::OfCluster(id) if is_ingress(id)));
+    if host.task_board.containers.task_of(&found.id).is_some() {
+        // Otherwise a name on a macvlan network would hide a service's virtual IP, or a name in the task's own stack.
+        order.sort_by_key(|network| matches!(network, SearchedNetwork::OfEngine { .. }));
+    }
     host.names.engine_names.set(&found.id, ContainerNetworks { sandbox, order: order.clone(), names });
     // If the container is opened only later, it gets the order then.
     if let Some(live) = sandbox.and_then(|sandbox| host.sandboxes.live.get(sandbox)) {

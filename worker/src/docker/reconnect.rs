@@ -1,7 +1,6 @@
 //! Reconnects stopped containers whose network was removed and recreated. An engine stores the network's id with a container, so such a
 //! container could not start anymore.
 
-use super::DRIVER;
 use super::api::{ContainerDetails, ContainerSummary, EngineNetwork};
 use super::client::DockerClient;
 use super::containers::Containers;

@@ -81,9 +81,9 @@ impl Connections {
         MacvlanNetwork { id, name, config_from }: &MacvlanNetwork,
         in_engine: &BTreeMap<NetworkId, EngineNetwork>,
     ) -> Result<(), String> {
-        let held = in_engine.get(id).ok_or_else(|| {
-            format!("the engine has not created network {name} from {config_from}; run `swarmctl doctor` to find out why")
-        })?;
+        let held = in_engine
+            .get(id)
+            .ok_or_else(|| format!("the engine has not created network {name} from {config_from} yet"))?;
         self.networks.push(ContainerNetwork { id: *id, network: held.id.clone(), ipv4: None, ipv6: None });
         Ok(())
     }
@@ -130,8 +130,12 @@ pub(super) fn lost(
     if !container.state.running {
         return None;
     }
-    let joined = container.network_settings.networks.values();
-    let addresses: Vec<IpAddr> = joined.filter_map(|settings| settings.ip_address.parse().ok()).collect();
+    let joined = &container.network_settings.networks;
+    if let Some(macvlan) = task.macvlans.iter().find(|macvlan| !joined.contains_key(macvlan.name.as_str())) {
+        return Some(macvlan.name.to_string());
+    }
+    let addresses: Vec<IpAddr> =
+        joined.values().filter_map(|settings| settings.ip_address.parse().ok()).collect();
     let is_lost = |endpoint: &&Endpoint| endpoint.ips().any(|ip| ip.is_ipv4() && !addresses.contains(&ip));
     host.cluster.assignments.read(|assigned| {
         let lost =

@@ -15,6 +15,7 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
+use swarm_health::EngineTrouble;
 use swarm_model::{
     AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL, is_one_off, volume_name,
 };
@@ -88,6 +89,27 @@ async fn check_volumes(
     Ok(())
 }
 
+/// A network that this engine rejects fails the start, because another node may have correct settings.
+async fn check_macvlans(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
+    if task.macvlans.is_empty() {
+        return Ok(());
+    }
+    // This also replaces a network with outdated settings, if the previous container was its last user.
+    host.engine.check_now().await;
+    let is_of_task = |trouble: &EngineTrouble| {
+        let (EngineTrouble::NameTaken { network } | EngineTrouble::NetworkRefused { network, .. }) = trouble
+        else {
+            return false;
+        };
+        task.macvlans.iter().any(|macvlan| macvlan.name.as_str() == network)
+    };
+    host.engine
+        .troubles()
+        .into_iter()
+        .find(is_of_task)
+        .map_or(Ok(()), |trouble| Err(StartError::refused(trouble)))
+}
+
 /// Does the work that need not wait until the task's predecessor has stopped.
 pub(super) async fn prepare(
     host: &WorkerContext,
@@ -98,6 +120,7 @@ pub(super) async fn prepare(
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
     template.check_engine(docker.version()).map_err(StartError::refused)?;
     check_volumes(host, docker, task).await?;
+    check_macvlans(host, task).await?;
     fetch_images(host, docker, task).await
 }
 
@@ -171,10 +194,10 @@ pub(super) async fn start(
     task: &AssignedTask,
 ) -> Result<String, StartError> {
     check_host_access(host, task)?;
+    check_macvlans(host, task).await?;
     let mut networks = networks::find(host, docker, task).await?;
-    if networks.is_err() || !task.macvlans.is_empty() {
-        // The engine may lack a network only because its networks have not been synced yet. A macvlan network may have outdated
-        // settings, which can be replaced now that the previous container has exited.
+    if networks.is_err() {
+        // The engine may lack a network only because its networks have not been synced yet.
         host.engine.check_now().await;
         networks = networks::find(host, docker, task).await?;
     }

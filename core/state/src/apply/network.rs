@@ -251,7 +251,11 @@ pub fn prune(step: &mut Step<'_>) -> Reply {
         .map(|attachment| attachment.network)
         .collect();
     let is_used = |id: &NetworkId| needed.contains(id) || state.indices.presence.contains_key(id);
-    let unused = |network: &&Network| !network.predefined && !is_used(&network.id);
+    // The cluster does not know the standalone containers on a macvlan network.
+    let may_have_containers =
+        |network: &Network| network.spec.config_from.is_some() && network.spec.attachable;
+    let unused =
+        |network: &&Network| !network.predefined && !is_used(&network.id) && !may_have_containers(network);
     let pruned: Vec<_> = state.networks().filter(unused).map(|n| (n.id, n.name().clone())).collect();
     for (id, _) in &pruned {
         state.remove_network(*id, &mut step.events);

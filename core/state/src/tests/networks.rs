@@ -208,7 +208,7 @@ fn a_local_driver_is_rejected_for_a_cluster_network() {
 }
 
 #[test]
-fn macvlan_network_has_no_subnets_and_does_not_grow() {
+fn attachable_macvlan_network_gets_no_subnets_and_is_not_pruned() {
     let mut log = Log::new();
     let lan = NetworkSpec { driver: Driver::Macvlan, config_from: Some("config".into()), ..spec("lan") };
     assert_eq!(network(1, lan.clone()).level(), swarm_model::MACVLAN_LEVEL);
@@ -216,6 +216,7 @@ fn macvlan_network_has_no_subnets_and_does_not_grow() {
     assert!(lan.subnets.is_empty() && !log.state.can_grow(&lan));
     let add = crate::AddSubnet { network: lan.id, subnet: "10.9.0.0/24".parse().unwrap(), avoid: Vec::new() };
     assert!(log.refused(Command::AddSubnet(add)).to_string().contains("config-only network"));
+    assert_eq!(log.ask(Command::PruneNetworks), crate::Reply::Pruned(Vec::new()), "containers may use it");
 }
 
 #[test]

@@ -17,6 +17,8 @@ struct Party {
     identity: Identity,
     policy: Option<Policy>,
     networks: BTreeSet<NetworkId>,
+    /// Only known for services.
+    macvlans: Vec<DnsName>,
 }
 
 /// A warning for each of these endpoints' nodes that is too old to enforce a policy. The scheduler moves tasks away from there, but only if
@@ -65,6 +67,13 @@ pub fn test(state: &State, request: &v1::TestPolicyRequest) -> Result<v1::TestPo
         state.protected_endpoints().filter(|endpoint| Identity::of(endpoint) == receiver.identity);
     let mut warnings = unenforced_warnings(state, endpoints);
     warnings.extend(below_level_warning(state).filter(|_| receiver.policy.is_some()));
+    let unprotected = |network| {
+        format!(
+            "\"{}\" is also reachable on macvlan network \"{network}\", where no policy applies",
+            request.to
+        )
+    };
+    warnings.extend(receiver.macvlans.iter().map(unprotected));
     Ok(v1::TestPolicyResponse { verdict: verdict.into(), rule, warnings })
 }
 
@@ -76,6 +85,7 @@ fn find(state: &State, field: &str, name: &str) -> Result<Party, Status> {
             identity: identity_of(service),
             policy: NetworkLabels::of_service(service).policy,
             networks,
+            macvlans: service.spec.macvlans().map(|network| network.name.clone()).collect(),
         });
     }
     let is_ingress =
@@ -87,7 +97,12 @@ fn find(state: &State, field: &str, name: &str) -> Result<Party, Status> {
     })?;
     let networks =
         candidates().filter(|endpoint| endpoint.sandbox == found.sandbox).map(|endpoint| endpoint.network);
-    Ok(Party { identity: Identity::of(found), policy: found.policy().cloned(), networks: networks.collect() })
+    Ok(Party {
+        identity: Identity::of(found),
+        policy: found.policy().cloned(),
+        networks: networks.collect(),
+        macvlans: Vec::new(),
+    })
 }
 
 pub fn identity_of(service: &Service) -> Identity {

@@ -18,7 +18,7 @@ use crate::{ServicesMode, WorkerConfig};
 use clients::OneOffClients;
 use images::Images;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
