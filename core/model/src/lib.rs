@@ -95,14 +95,15 @@ pub use level::{
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
 pub use log_text::log_line_for_terminal;
-pub use macvlan::{MAX_CONFIG_NETWORK_NAME, MAX_CONFIG_NETWORKS, MacvlanNetwork};
+pub use macvlan::{MAX_CONFIG_NETWORKS, MacvlanNetwork};
 pub use name::{
     Alias, DnsName, Labels, LabelsError, MAX_LABEL_BYTES, MAX_LABELS, NameError, check_host_name,
     check_label_limits, check_labels, is_dns_label, is_dns_name,
 };
 pub use name_server::{NAME_SERVER, NETAVARK_OWNER, SEARCH_DOMAIN, name_server_for};
 pub use network::{
-    Driver, HOST_NETWORKS, IpamConfig, Network, NetworkSpec, Scope, SpecError, Subnet, Vni, overlaps,
+    Driver, HOST_NETWORKS, IpamConfig, MAX_CONFIG_NETWORK_NAME, Network, NetworkSpec, Scope, SpecError,
+    Subnet, Vni, overlaps,
 };
 pub use network_labels::{
     KEEP_CLIENT_IP_LABEL, NETWORK_LABELS, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, PREFER_LOCAL_LABEL,

@@ -1,6 +1,5 @@
 //! Networks: what was asked for (`NetworkSpec`) and what was allocated (`Network`).
 
-use crate::macvlan::MAX_CONFIG_NETWORK_NAME;
 use crate::name::check_label_limits;
 use crate::node::text_enum;
 use crate::{DnsName, Labels, LabelsError, NetworkId, TextError, UnknownValue, check_pairs, check_text};
@@ -16,6 +15,8 @@ use serde::{Deserialize, Serialize};
 
 /// The shortest prefix of an IPv4 network: a /16 has 65,534 addresses.
 const SHORTEST_IPV4_PREFIX: u8 = 16;
+
+pub const MAX_CONFIG_NETWORK_NAME: usize = 63;
 
 /// Names of the networks that every host has. A network of the cluster cannot have one of these names.
 pub const HOST_NETWORKS: [&str; 4] = ["bridge", "host", "none", "swarm_gwbridge"];
@@ -297,6 +298,28 @@ impl NetworkSpec {
             .and_then(|()| check_pairs("option", &self.options))
             .and_then(|()| aux_names.try_for_each(|name| check_text("aux-address", name)))
             .map_err(SpecError::Text)
+    }
+
+    fn check_config_from(&self) -> Result<(), SpecError> {
+        let Some(name) = &self.config_from else { return Ok(()) };
+        if self.driver != Driver::Macvlan {
+            return Err(SpecError::ConfigFromWithoutMacvlan);
+        }
+        if name.is_empty() || name.len() > MAX_CONFIG_NETWORK_NAME || name.contains(char::is_control) {
+            return Err(SpecError::ConfigFromName);
+        }
+        let has_options =
+            !self.options.is_empty() || self.encrypted || self.mtu.is_some() || self.vni.is_some();
+        let settings = [
+            (!self.ipam.is_empty(), "--subnet"),
+            (self.ipv6, "--ipv6"),
+            (self.internal, "--internal"),
+            (has_options, "--opt"),
+        ];
+        match settings.into_iter().find(|(is_given, _)| *is_given) {
+            Some((_, flag)) => Err(SpecError::ConfigFromWith { flag }),
+            None => Ok(()),
+        }
     }
 
     fn check_mtu(&self) -> Result<(), SpecError> {

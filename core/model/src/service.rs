@@ -392,6 +392,15 @@ impl Service {
 }
 
 impl ServiceSpec {
+    /// The networks on which its tasks have endpoints, without `ingress`.
+    pub fn overlays(&self) -> impl Iterator<Item = &ServiceNetwork> {
+        self.networks.iter().filter(|attachment| attachment.macvlan.is_none())
+    }
+
+    pub fn macvlans(&self) -> impl Iterator<Item = &MacvlanNetwork> {
+        self.networks.iter().filter_map(|attachment| attachment.macvlan.as_ref())
+    }
+
     /// True if the stored texts or the endpoints of the tasks differ. Below `SLOTS_LEVEL`, tasks are replaced then.
     pub fn needs_new_tasks(&self, other: &Self) -> bool {
         (&self.template, &self.networks, &self.ports, self.discovery, &self.files)
