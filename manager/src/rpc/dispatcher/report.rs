@@ -182,3 +182,21 @@ impl Report for ReportedEngine {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{apply, node_id, of_level};
+
+    #[test]
+    fn engine_is_recorded_without_its_config_only_networks_until_their_level() {
+        let level = MACVLAN_LEVEL - 1;
+        let mut state = of_level(level, &[(1, level)]);
+        let engine = v1::Engine { config_networks: vec!["lan-config".into()], ..Default::default() };
+        let report = ReportedEngine { session: SessionId::from_random([1; 16]), engine: Some(engine.into()) };
+        let first = report.next(&state, node_id(1)).unwrap();
+        assert!(first.level() <= level, "the node would get no tasks");
+        apply(&mut state, first);
+        assert_eq!(report.next(&state, node_id(1)).unwrap().level(), MACVLAN_LEVEL);
+    }
+}
