@@ -67,6 +67,14 @@ impl PausedTask {
 }
 
 impl EngineTrouble {
+    /// The name of the network that the engine could not create.
+    pub fn missing_network(&self) -> Option<&str> {
+        match self {
+            Self::NameTaken { network } | Self::NetworkRefused { network, .. } => Some(network),
+            _ => None,
+        }
+    }
+
     pub fn finding(&self, node: &NodeRef) -> Finding {
         let host = &node.hostname;
         let finding = |code, object: &str| Finding {

@@ -176,6 +176,7 @@ pub enum SpecError {
     BadOption { option: String, value: String, expected: &'static str },
     ConfigFromWithoutMacvlan,
     ConfigFromName,
+    ConfigFromItself,
     ConfigFromWith { flag: &'static str },
     Labels(LabelsError),
     Text(TextError),
@@ -246,6 +247,9 @@ impl fmt::Display for SpecError {
                     "--config-from takes the name of a config-only network, of at most {MAX_CONFIG_NETWORK_NAME} characters"
                 )
             }
+            Self::ConfigFromItself => {
+                f.write_str("a network cannot have the name of its config-only network: choose another")
+            }
             Self::ConfigFromWith { flag } => {
                 write!(
                     f,
@@ -307,6 +311,9 @@ impl NetworkSpec {
         }
         if name.is_empty() || name.len() > MAX_CONFIG_NETWORK_NAME || name.contains(char::is_control) {
             return Err(SpecError::ConfigFromName);
+        }
+        if name == self.name.as_str() {
+            return Err(SpecError::ConfigFromItself);
         }
         let has_options =
             !self.options.is_empty() || self.encrypted || self.mtu.is_some() || self.vni.is_some();

@@ -153,7 +153,7 @@ struct Follower<'h> {
     docker: DockerClient,
     containers: &'h Containers,
     swarm_leave: SwarmLeave,
-    /// The networks that tasks have needed, and until when the engine keeps them.
+    /// The overlay networks that tasks have needed, and until when the engine keeps them.
     kept: BTreeMap<NetworkId, Instant>,
     networks_synced: &'h Notify,
 }
@@ -180,7 +180,7 @@ impl Follower<'_> {
         let of_tasks = self.host.cluster.assignments.read(|assigned| TaskNetworks::of(assigned));
         let now = Instant::now();
         self.kept.retain(|_, until| *until > now);
-        self.kept.extend(of_tasks.ids().into_iter().map(|id| (id, now + KEPT_AFTER_TASK)));
+        self.kept.extend(of_tasks.overlays.iter().map(|network| (network.id, now + KEPT_AFTER_TASK)));
         let has_manager_list = offered.is_some();
         let TaskNetworks { overlays: mut wanted, mut macvlans } = of_tasks;
         for network in offered.unwrap_or_default() {

@@ -15,9 +15,9 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
-use swarm_health::EngineTrouble;
 use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, NO_IMAGE, Platform, STACK_LABEL, is_one_off, volume_name,
+    AssignedTask, EndpointId, FailureReason, MacvlanNetwork, NO_IMAGE, Platform, STACK_LABEL, is_one_off,
+    volume_name,
 };
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
@@ -96,18 +96,17 @@ async fn check_macvlans(host: &WorkerContext, task: &AssignedTask) -> Result<(),
     }
     // This also replaces a network with outdated settings, if the previous container was its last user.
     host.engine.check_now().await;
-    let is_of_task = |trouble: &EngineTrouble| {
-        let (EngineTrouble::NameTaken { network } | EngineTrouble::NetworkRefused { network, .. }) = trouble
-        else {
-            return false;
-        };
-        task.macvlans.iter().any(|macvlan| macvlan.name.as_str() == network)
-    };
-    host.engine
-        .troubles()
-        .into_iter()
-        .find(is_of_task)
-        .map_or(Ok(()), |trouble| Err(StartError::refused(trouble)))
+    let troubles = host.engine.troubles();
+    for MacvlanNetwork { name, config_from, .. } in &task.macvlans {
+        if let Some(trouble) =
+            troubles.iter().find(|trouble| trouble.missing_network() == Some(name.as_str()))
+        {
+            return Err(StartError::refused(format!(
+                "{trouble}; its settings are in config-only network \"{config_from}\""
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Does the work that need not wait until the task's predecessor has stopped.

@@ -190,6 +190,7 @@ mod tests {
             ("--opt mtu=1400 --opt com.docker.network.driver.mtu=1300 net", "given twice"),
             ("--opt speed=fast net", "not known"),
             ("--subnet fd00:1::/64 net", "add --ipv6"),
+            ("-d macvlan --config-from net net", "name of its config-only network"),
             ("--config-from lan-config net", "add -d macvlan"),
             ("-d macvlan --config-from lan-config --subnet 10.1.0.0/24 net", "--subnet cannot be combined"),
             ("-d macvlan --config-from lan-config --opt parent=eth0 net", "--opt cannot be combined"),

@@ -114,7 +114,7 @@ impl fmt::Display for LocalRefusal {
                 write!(f, "a {driver} network has no option {option:?}: expected {expected}")
             }
             Self::NoParent => f.write_str(
-                "a macvlan network needs a parent interface on this host; specify one, such as `--opt parent=eth0`",
+                "a macvlan network needs a parent interface on this host; specify one, such as `--opt parent=eth0`, or use `--config-from` for a network of services",
             ),
             Self::Parent(given) => write!(f, "parent={given:?} is not the name of an interface"),
             Self::Mode(error) => write!(f, "macvlan_mode: {error}"),

@@ -238,6 +238,11 @@ impl<'r> References<'r> {
 
     fn network(&mut self, name: &str, found: Option<&Json>) -> Json {
         let found = found.unwrap_or(&Json::Null);
+        if let Some(config) =
+            get(get(found, "ConfigFrom"), "Network").as_str().filter(|name| !name.is_empty())
+        {
+            return self.network_from_config(name, get(found, "Driver").as_str().unwrap_or_default(), config);
+        }
         let options = get(found, "Options").as_object().into_iter().flatten();
         // The old swarm has chosen the VNIs itself, so they are left out.
         let options = options.filter(|(key, _)| !key.ends_with("vxlanid_list"));
@@ -268,6 +273,18 @@ impl<'r> References<'r> {
             network.put("ipam", json!({ "config": config }));
         }
         network.into_json()
+    }
+
+    /// A stack file cannot describe a network whose settings are on the nodes.
+    fn network_from_config(&mut self, name: &str, driver: &str, config: &str) -> Json {
+        let (word, config) = (shell_word(name), shell_word(config));
+        self.notes.push(match driver {
+            "macvlan" => format!(
+                "network \"{name}\" has its settings on the nodes; create it with `swarmctl network create -d macvlan --config-from {config} {word}`"
+            ),
+            _ => format!("network \"{name}\" has the driver {driver}, which services cannot use; create an overlay or macvlan network instead"),
+        });
+        json!({ "name": name, "external": true })
     }
 }
 

@@ -45,6 +45,16 @@ fn exported_file_describes_the_same_service() {
 }
 
 #[test]
+fn macvlan_network_is_external_and_keeps_its_config_only_network() {
+    let mut running = running("services: {web: {image: 'nginx:1'}}");
+    running.networks[0]["Driver"] = json!("macvlan");
+    running.networks[0]["ConfigFrom"] = json!({ "Network": "lan-config" });
+    let exported = export(&running).remove(0);
+    assert!(exported.notes[0].contains("-d macvlan --config-from lan-config shop_default`"), "{exported:?}");
+    assert!(exported.text.contains("external: true"), "{}", exported.text);
+}
+
+#[test]
 fn configs_become_files_and_other_objects_are_named() {
     let mut running = running(
         "services: {web: {image: 'nginx:1', configs: [motd], environment: {PRICE: '5$$'}}}\nconfigs: {motd: {file: ./s1}}",

@@ -46,7 +46,7 @@ pub static ATTACHMENT: Section = Section {
         ignored(&["interface_name"], "the engine names the interface"),
         ignored(
             &["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"],
-            "the cluster assigns task IP addresses; use the service name",
+            "the cluster assigns task IP addresses; use the service name, or on a macvlan network an `--ip-range` of one address",
         ),
     ],
 };

@@ -42,7 +42,7 @@ pub static NETWORK: Section = Section {
         ignored_unless(
             &["driver"],
             &["overlay", "default"],
-            "the network is an overlay network that spans all nodes",
+            "the network is an overlay network that spans all nodes; a macvlan network must be `external`",
         ),
         ignored_unless(&["enable_ipv4"], &["true"], "every network has IPv4 addresses"),
     ],

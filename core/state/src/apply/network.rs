@@ -101,8 +101,19 @@ fn check_new_network(step: &Step<'_>, id: NetworkId, spec: &NetworkSpec) -> Resu
     }
     match spec.driver {
         Driver::Overlay => Ok(()),
-        Driver::Macvlan if spec.config_from.is_some() => Ok(()),
+        Driver::Macvlan if spec.config_from.is_some() => check_config_unused(step, spec),
         Driver::Bridge | Driver::Macvlan => Err(Refusal::DriverNotOfCluster(spec.driver)),
+    }
+}
+
+/// An engine can have only one network with the subnets of a config-only network.
+fn check_config_unused(step: &Step<'_>, spec: &NetworkSpec) -> Result<(), Refusal> {
+    match step.state.networks().find(|network| network.spec.config_from == spec.config_from) {
+        Some(user) => Err(Refusal::Invalid(format!(
+            "network \"{}\" already uses this config-only network; use that network, or another config-only network",
+            user.name()
+        ))),
+        None => Ok(()),
     }
 }
 

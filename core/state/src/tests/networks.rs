@@ -212,7 +212,9 @@ fn attachable_macvlan_network_gets_no_subnets_and_is_not_pruned() {
     let mut log = Log::new();
     let lan = NetworkSpec { driver: Driver::Macvlan, config_from: Some("config".into()), ..spec("lan") };
     assert_eq!(network(1, lan.clone()).level(), swarm_model::MACVLAN_LEVEL);
+    let second = NetworkSpec { name: name("lan2"), ..lan.clone() };
     let lan = log.network(1, lan);
+    assert!(log.refused(network(2, second)).to_string().contains("\"lan\" already uses"));
     assert!(lan.subnets.is_empty() && !log.state.can_grow(&lan));
     let add = crate::AddSubnet { network: lan.id, subnet: "10.9.0.0/24".parse().unwrap(), avoid: Vec::new() };
     assert!(log.refused(Command::AddSubnet(add)).to_string().contains("config-only network"));
