@@ -63,13 +63,11 @@ impl SandboxReadiness {
     fn find_outdated_ipv6(&self, assignments: &Assignments) -> Vec<(EndpointId, bool)> {
         let observed = self.ipv6_disabled.lock().clone();
         assignments.read(|assigned| {
-            let is_supported = assigned.settings.feature_level >= IPV6_DISABLED_LEVEL;
+            if assigned.settings.feature_level < IPV6_DISABLED_LEVEL {
+                return Vec::new();
+            }
             let is_outdated = |(id, is_disabled): &(EndpointId, bool)| {
-                is_supported
-                    && assigned
-                        .endpoints
-                        .get(id)
-                        .is_some_and(|endpoint| endpoint.is_ipv6_disabled != *is_disabled)
+                assigned.endpoints.get(id).is_some_and(|endpoint| endpoint.is_ipv6_disabled != *is_disabled)
             };
             observed.into_iter().filter(is_outdated).collect()
         })

@@ -185,7 +185,8 @@ impl Follower<'_> {
         let TaskNetworks { overlays: mut wanted, mut macvlans } = of_tasks;
         for network in offered.unwrap_or_default() {
             match network.as_macvlan() {
-                Some(offer) => macvlans.extend(macvlan::request(&offer, &existing).map(|_| offer)),
+                Some(offer) if macvlan::find_config(&offer, &existing).is_some() => macvlans.push(offer),
+                Some(_) => {}
                 None => wanted.push(network),
             }
         }

@@ -22,9 +22,16 @@ pub(super) fn config_names(held: &[EngineNetwork]) -> BTreeSet<String> {
     names.into_iter().take(MAX_CONFIG_NETWORKS).cloned().collect()
 }
 
+pub(super) fn find_config<'h>(
+    network: &MacvlanNetwork,
+    held: &'h [EngineNetwork],
+) -> Option<&'h EngineNetwork> {
+    held.iter().find(|held| held.config_only && held.name == network.config_from)
+}
+
 /// `None` if the engine lacks the config-only network.
 pub(super) fn request(network: &MacvlanNetwork, held: &[EngineNetwork]) -> Option<CreateNetwork> {
-    let config = held.iter().find(|held| held.config_only && held.name == network.config_from)?;
+    let config = find_config(network, held)?;
     let labels = [
         (NETWORK_OPTION, network.id.as_str()),
         (CONFIG_NAME_LABEL, config.name.as_str()),

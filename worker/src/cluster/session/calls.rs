@@ -151,11 +151,8 @@ impl Calls {
         if response.revision == seen {
             return Ok((seen, None));
         }
-        let networks = [response.networks, response.macvlans]
-            .concat()
-            .into_iter()
-            .map(Network::try_from)
-            .collect::<Result<_, _>>();
+        let offered = response.networks.into_iter().chain(response.macvlans);
+        let networks = offered.map(Network::try_from).collect::<Result<_, _>>();
         let networks =
             networks.map_err(|e| WorkerError::Internal(format!("invalid response from a manager: {e}")))?;
         Ok((response.revision, Some(networks)))
