@@ -113,7 +113,7 @@ fn only_listed_services_reach_a_protected_service() {
 }
 
 #[test]
-fn standalone_container_is_protected_from_its_start_also_after_an_engine_restart() {
+fn standalone_container_is_protected_from_every_start() {
     scenario(Setup::hosts(1), |w| {
         let engines = form(w, 1)?;
         let (h1, engine) = (w.host(1), &engines[0]);
