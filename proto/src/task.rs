@@ -2,7 +2,7 @@
 
 use crate::convert::{ConvertError, ID, NAME, each, narrow, optional, parse, parse_all, required};
 use crate::enums::enum_field;
-use crate::v1;
+use crate::v1::{self, task_status::MissingData};
 use swarm_model as model;
 
 const PORT: &str = "a port: 1 to 65535";
@@ -103,6 +103,11 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             is_prepared: status.is_prepared,
             attempts: status.attempts,
             last_attempt: status.last_attempt.as_ref().map(Into::into),
+            anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
+            missing_data: status.data.missing.clone().map(|missing| match missing {
+                model::MissingData::Volume(name) => MissingData::MissingVolume(name),
+                model::MissingData::Path(path) => MissingData::MissingPath(path),
+            }),
         }
     }
 }
@@ -122,7 +127,32 @@ impl From<v1::TaskStatus> for model::TaskStatus {
             is_prepared: status.is_prepared,
             attempts: status.attempts,
             last_attempt: status.last_attempt.map(Into::into),
+            data: model::DataStatus {
+                anonymous_volumes: status.anonymous_volumes.into_iter().map(Into::into).collect(),
+                missing: status.missing_data.map(Into::into),
+            },
         }
+    }
+}
+
+impl From<MissingData> for model::MissingData {
+    fn from(missing: MissingData) -> Self {
+        match missing {
+            MissingData::MissingVolume(name) => Self::Volume(name),
+            MissingData::MissingPath(path) => Self::Path(path),
+        }
+    }
+}
+
+impl From<&model::AnonymousVolume> for v1::AnonymousVolume {
+    fn from(volume: &model::AnonymousVolume) -> Self {
+        Self { name: volume.name.clone(), target: volume.target.clone() }
+    }
+}
+
+impl From<v1::AnonymousVolume> for model::AnonymousVolume {
+    fn from(v1::AnonymousVolume { name, target }: v1::AnonymousVolume) -> Self {
+        Self { name, target }
     }
 }
 
@@ -223,6 +253,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             spec_of_task: String::new(),
             checked_volumes: task.checked_volumes.clone(),
             macvlans: task.macvlans.iter().map(Into::into).collect(),
+            expected_volumes: task.expected_volumes.clone(),
         }
     }
 }
@@ -256,6 +287,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             earlier_attempts: task.earlier_attempts,
             checked_volumes: task.checked_volumes,
             macvlans: each("macvlans", task.macvlans)?,
+            expected_volumes: task.expected_volumes,
         })
     }
 }

@@ -95,7 +95,12 @@ prop_compose! {
         TaskState::Shutdown]), message in text(), container in text(), output in text(), exit_code: Option<i32>, failures: u32,
         since_ms: u64, ports in vec(port(), 0..3), progress: (bool, u32), last_attempt in option::of(attempt_end())) -> TaskStatus {
         let (is_prepared, attempts) = progress;
-        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt }
+        let missing = [None, Some(MissingData::Volume("data".into())), Some(MissingData::Path("/srv".into()))];
+        let data = DataStatus {
+            anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
+            missing: missing[attempts as usize % 3].clone(),
+        };
+        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data }
     }
 }
 prop_compose! {
@@ -116,6 +121,7 @@ prop_compose! {
         AssignedTask {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
             files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
+            expected_volumes: vec!["db".into()],
             macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }],
         }
     }

@@ -363,6 +363,15 @@ impl Service {
         }
     }
 
+    /// The last stable version, while the rollout of another one is open or paused.
+    pub fn stable_version(&self) -> Option<Revision> {
+        let is_unfinished = !self.is_good && (self.is_in_update() || self.is_paused());
+        self.previous
+            .as_ref()
+            .map(|stable| stable.version)
+            .filter(|stable| is_unfinished && *stable != self.version)
+    }
+
     /// True while its tasks get another version.
     pub fn is_in_update(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase.is_open())

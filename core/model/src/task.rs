@@ -3,9 +3,9 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort, RegistryLogin, Revision,
-    SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId, UnknownValue,
-    is_control_character,
+    DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
+    RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId,
+    UnknownValue, is_control_character,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -74,6 +74,9 @@ pub struct Task {
     /// The node on which a rebalance replaces this task. Since `REBALANCE_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves_to: Option<NodeId>,
+    /// Those of `volumes` that have had data on its node. Since `DATA_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expected_volumes: Vec<String>,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -141,6 +144,8 @@ pub struct TaskStatus {
     pub attempts: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_attempt: Option<AttemptEnd>,
+    #[serde(default, skip_serializing_if = "DataStatus::is_empty")]
+    pub data: DataStatus,
 }
 
 /// The longest text that a node can record with a task.
@@ -162,6 +167,17 @@ impl TaskStatus {
         !self.container.is_empty()
             || self.exit_code.is_some()
             || self.failure() == Some(FailureReason::ContainerRemoved)
+    }
+
+    /// True if a container runs, even if it is not healthy yet.
+    pub fn has_running_container(&self) -> bool {
+        let has_exited =
+            self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == self.container);
+        match self.state {
+            TaskState::Running => true,
+            TaskState::Starting => !self.container.is_empty() && !has_exited,
+            TaskState::Complete | TaskState::Failed | TaskState::Shutdown => false,
+        }
     }
 
     /// True if this status reports a failure that `before` does not.
@@ -202,6 +218,7 @@ impl TaskStatus {
                 container: one_line(&attempt.container),
                 ..attempt
             }),
+            data: if level >= DATA_LEVEL { self.data.bounded() } else { DataStatus::default() },
             ..self
         };
         if level >= SLOTS_LEVEL {
@@ -212,7 +229,7 @@ impl TaskStatus {
     }
 }
 
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut line = String::new();
     for c in text.chars().map(|c| if is_control_character(c) { ' ' } else { c }) {
         if line.len() + c.len_utf8() > MAX_TEXT_BYTES {
@@ -269,6 +286,11 @@ pub enum FailureReason {
 impl FailureReason {
     pub fn is_missing_image(self) -> bool {
         matches!(self, Self::ImagePull | Self::RegistryLogin)
+    }
+
+    /// True if it counts against the task. A reboot or a restart of the engine does not.
+    pub fn is_own(self) -> bool {
+        self != Self::EngineStopped
     }
 
     /// True if the attempt has an exit code.
@@ -339,6 +361,9 @@ pub struct AssignedTask {
     /// The networks on which the engine gives it addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub macvlans: Vec<MacvlanNetwork>,
+    /// The local volumes that have had data on this node. The task waits while one of them is missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expected_volumes: Vec<String>,
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The records of moving local volumes between nodes.
 
-use crate::{NodeId, RequestId, Revision};
+use crate::{NodeId, RequestId, Revision, ServiceId};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,13 @@ pub struct VolumeMove {
     pub copied_bytes: u64,
     /// The revision of the last change.
     pub revision: Revision,
+    /// The services and slots that ran when the move stopped them, until they are stable on the target. If one fails there, the volumes
+    /// return. This field and the next exist since `DATA_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub watched: BTreeSet<(ServiceId, u32)>,
+    /// Set if the move has turned around for this reason. `to` is then the node on which it began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_reason: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +47,11 @@ impl VolumeMove {
     pub fn is_active(&self) -> bool {
         !matches!(self.phase, MovePhase::Complete | MovePhase::Aborted(_))
     }
+
+    /// True if the data has moved, and may still return.
+    pub fn is_watching(&self) -> bool {
+        self.phase == MovePhase::Complete && !self.watched.is_empty()
+    }
 }
 
 /// A volume that a move has left behind: on the source, or on the target if the move was aborted. A later move may overwrite it.
@@ -50,4 +62,7 @@ pub struct OutdatedCopy {
     pub node: NodeId,
     /// The node's hostname when the record was written.
     pub hostname: String,
+    /// The node that has the current copy of this data. Since `DATA_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current_on: Option<NodeId>,
 }

@@ -81,6 +81,7 @@ fn task(stack: &str) -> AssignedTask {
         is_held: false,
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
+        expected_volumes: Vec::new(),
         macvlans: Vec::new(),
     }
 }

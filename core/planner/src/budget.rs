@@ -66,7 +66,12 @@ impl Budget {
 
     /// True if one more running task may be stopped before its replacement runs.
     pub fn may_take_down(&self) -> bool {
-        self.switching < self.limit
+        self.may_take_down_beside(0)
+    }
+
+    /// Like `may_take_down`, with further slots that count as down.
+    pub fn may_take_down_beside(&self, others: usize) -> bool {
+        self.switching + others < self.limit
     }
 
     /// Counts a task that stops without a replacement.

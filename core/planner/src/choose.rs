@@ -2,6 +2,7 @@
 
 use crate::classify::MANY_FAILURES;
 use crate::load::Loads;
+use crate::lost::is_node_lost;
 use crate::obstacle::{Blocked, Obstacle, mismatch, unavailability};
 use crate::slots::ServiceView;
 use crate::volumes;
@@ -176,9 +177,18 @@ impl<'v, 'a> Candidates<'v, 'a> {
     fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         self.rejected_host_access(spec, node)
             .or_else(|| mismatch(spec, node))
-            .or_else(|| unavailability(node))
+            .or_else(|| self.unavailability(node))
             .or_else(|| self.outdated_copy(spec, node))
             .or_else(|| self.loads.shortage(spec, node, freed))
+    }
+
+    fn unavailability(&self, node: &Node) -> Option<Obstacle> {
+        match unavailability(node)? {
+            Obstacle::State(NodeState::Down) if !is_node_lost(node, self.view.now_ms) => {
+                Some(Obstacle::Restarting)
+            }
+            obstacle => Some(obstacle),
+        }
     }
 
     /// Only a name that all slots share matters here: a slot with a name of its own has a record that leads to the current copy.

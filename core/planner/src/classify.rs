@@ -16,7 +16,7 @@ pub const MANY_FAILURES: u32 = 5;
 pub enum Replacement {
     /// It has another version. It stays until a replacement is possible.
     Outdated,
-    /// The node is drained, or no longer matches the task's own placement rules. The task stops even if nothing can replace it.
+    /// The node is drained, or no longer matches the task's own placement rules. The task stops even if no node can replace it.
     Evicted,
     /// It keeps failing on its node.
     Failing,
@@ -122,7 +122,7 @@ pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> boo
     let (Some(node), Some(spec)) = (view.state.node(&task.node), view.service.spec_of(version)) else {
         return true;
     };
-    let is_running_job = spec.mode.is_job() && task.is_running();
+    let is_running_job = spec.mode.is_job() && task.status.has_running_container();
     let is_node_unsuitable = node.is_drained() || mismatch(spec, node).is_some();
     !is_running_job && is_node_unsuitable
 }

@@ -1,6 +1,7 @@
 //! Reports how far the drain of a node has come. It changes nothing: `replace` moves the tasks.
 
 use crate::classify::keeps_failing;
+use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
 use crate::slots::{ServiceView, SlotView};
@@ -10,10 +11,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Node, Service, ServiceId, SlotId, SlotResult, Task};
+use swarm_services::{DataMount, data_left_behind};
 use swarm_state::State;
-
-/// A replacement counts after it has run this long, so that one that crashes at startup does not.
-const SETTLE_MS: u64 = 5_000;
 
 /// A slot that the drain affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +29,8 @@ pub struct DrainSlot {
     pub volumes: Vec<String>,
     /// True if the task may start elsewhere without them.
     pub leaves_volumes: bool,
+    /// Other data of the task on the node, which its replacement may not find.
+    pub left_behind: Vec<DataMount>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,7 @@ pub fn drain_status(
             is_on_node: true,
             volumes: Vec::new(),
             leaves_volumes: false,
+            left_behind: Vec::new(),
         };
         slots.insert((service, slot), entry);
     }
@@ -85,7 +87,32 @@ pub fn drain_status(
             slots.extend(drain.report(slot, followed.contains(&key)).map(|entry| (key, entry)));
         }
     }
+    if node.is_drained() && !is_node_lost(node, now_ms) && !state.is_scheduling_paused() {
+        note_last_stops(state, node, &mut slots, now_ms);
+    }
     slots.into_values().collect()
+}
+
+/// The tasks that stop last share the fate of the tasks that they wait for.
+fn note_last_stops(
+    state: &State,
+    node: &Node,
+    slots: &mut BTreeMap<(ServiceId, u32), DrainSlot>,
+    now_ms: u64,
+) {
+    let mut order = DrainOrder::new(state, now_ms);
+    let last: BTreeSet<(ServiceId, u32)> = state
+        .tasks_on(&node.id)
+        .filter(|task| order.cannot_move(task))
+        .map(|task| (task.service, task.slot))
+        .collect();
+    let is_blocked = slots
+        .iter()
+        .any(|(key, slot)| !last.contains(key) && slot.is_on_node && slot.phase == DrainPhase::Stuck);
+    for (_, slot) in slots.iter_mut().filter(|(key, _)| last.contains(key)) {
+        slot.phase = if is_blocked { DrainPhase::Stuck } else { DrainPhase::Moving };
+        slot.message = "cannot move; it stops after the other tasks have left".into();
+    }
 }
 
 /// A scheduled job needs no node between its runs, so the drain affects it only if its data is on the node.
@@ -102,6 +129,7 @@ fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
         is_on_node: false,
         volumes,
         leaves_volumes: job.spec.leaves_volumes,
+        left_behind: Vec::new(),
     })
 }
 
@@ -111,7 +139,7 @@ fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
     let is_alternative = |node: &Node| {
         node.id != task.node && unavailability(node).is_none() && mismatch(spec, node).is_none()
     };
-    if spec.mode.is_job() && task.is_running() {
+    if spec.mode.is_job() && task.status.has_running_container() {
         "would be left to finish"
     } else if spec.mode.is_global() {
         "would stop"
@@ -181,6 +209,10 @@ impl<'a> ServiceDrain<'a> {
             is_on_node: old.is_some(),
             volumes,
             leaves_volumes: service.spec.leaves_volumes,
+            left_behind: old
+                .filter(|_| !service.spec.mode.is_job())
+                .map(|old| data_left_behind(service, old))
+                .unwrap_or_default(),
         })
     }
 
@@ -198,6 +230,10 @@ impl<'a> ServiceDrain<'a> {
         let new = elsewhere.max_by_key(|task| (task.is_running(), task.created_ms));
         match (old, new.map(|new| self.start_progress(slot, new))) {
             (None, None) => self.placement_progress(slot),
+            (Some(old), None) if old.wanted && self.node.is_drained() && self.has_given_up(slot) => (
+                DrainPhase::Stuck,
+                "keeps running, because its replacement has failed and is not restarted".into(),
+            ),
             (Some(old), Some(start))
                 if start.0 != DrainPhase::Done
                     && (old.wanted || self.view.is_lost(old) || new.is_some_and(Task::is_running)) =>
@@ -207,6 +243,10 @@ impl<'a> ServiceDrain<'a> {
             (Some(old), _) => stop_progress(self.view.state, self.node, old, self.view.now_ms),
             (None, Some(start)) => start,
         }
+    }
+
+    fn has_given_up(&self, slot: &SlotView<'a>) -> bool {
+        slot.result(self.view.service, self.view.service.version) == Some(SlotResult::GaveUp)
     }
 
     /// The progress of a slot without a task.
@@ -224,10 +264,13 @@ impl<'a> ServiceDrain<'a> {
 
     fn start_progress(&self, slot: &SlotView<'a>, new: &Task) -> Progress {
         let host = self.view.state.node(&new.node).map_or("another node", |node| node.hostname.as_str());
-        let has_settled =
-            new.is_running() && self.view.now_ms.saturating_sub(new.status.since_ms) >= SETTLE_MS;
+        let has_settled = new.is_running()
+            && self.view.now_ms.saturating_sub(new.status.since_ms)
+                >= self.view.service.spec.update.monitor_ms;
         if has_settled || new.status.is_periodic() {
             (DrainPhase::Done, format!("running on {host}"))
+        } else if new.status.data.missing.is_some() {
+            (DrainPhase::Stuck, format!("waiting on {host}: {}", new.status.message))
         } else if new.status.failures > 0 {
             let phase = if keeps_failing(new) { DrainPhase::Stuck } else { DrainPhase::Moving };
             (phase, format!("failing on {host}: {}", new.status.without_details().failure_message()))

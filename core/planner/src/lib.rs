@@ -5,10 +5,10 @@
 //!
 //! One plan reads in this order:
 //!
-//! 1. `slots`: which slots the service should have. `surplus` empties the others.
+//! 1. `slots`: which slots the service should have. `surplus` empties the others. `slot_version`: which version each should have.
 //! 2. `classify`: sorts the tasks of each slot into named sets, after `adopt` has found those that a new version keeps.
 //! 3. `replace`: the next step for each slot. Updates, drains and failing nodes all take this path, within one `budget`. `choose`
-//!    picks the nodes.
+//!    picks the nodes. `drain_order` stops the tasks that get none.
 //! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move.
@@ -25,8 +25,10 @@ mod classify;
 mod commands;
 mod counts;
 mod drain;
+mod drain_order;
 mod load;
 mod lost;
+mod move_result;
 mod obstacle;
 mod pace;
 mod rebalance;
@@ -34,10 +36,12 @@ mod replace;
 mod rollout;
 mod room;
 mod runs;
+mod slot_version;
 mod slots;
 mod status;
 mod surplus;
 mod timers;
+mod unstable;
 mod volume_move;
 mod volumes;
 mod waiting;
@@ -45,7 +49,9 @@ mod waiting;
 pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
+use drain_order::DrainOrder;
 pub use lost::is_task_lost;
+pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, WaitCause, Waiting};
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 use replace::Pass;
@@ -74,11 +80,17 @@ pub fn plan(
     }
     let view = ServiceView::new(state, service, now.wall_ms);
     timers.observe(&view, now);
-    let steps = Pass::run(&view, timers, random);
+    let mut steps = Pass::run(&view, timers, random);
     let judgment = rollout::judge(&view, &steps, timers);
+    let last_stops = DrainOrder::new(state, now.wall_ms).stop(&steps.unreplaced);
+    steps.changes.extend(last_stops.changes);
+    let lost_in_ms = view.lost_in_ms(&steps.waiting);
     Plan {
-        due_in_ms: [steps.due_in_ms, judgment.due_in_ms, view.lost_in_ms()].into_iter().flatten().min(),
-        is_waiting: !steps.waiting.is_empty(),
+        due_in_ms: [steps.due_in_ms, judgment.due_in_ms, last_stops.due_in_ms, lost_in_ms]
+            .into_iter()
+            .flatten()
+            .min(),
+        is_waiting: !steps.waiting.is_empty() || last_stops.is_waiting,
         commands: commands::from_decisions(&view, steps.changes, judgment.verdict),
     }
 }

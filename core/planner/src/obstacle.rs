@@ -16,6 +16,8 @@ const MAX_NAMED: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     State(NodeState),
+    /// The node is Down, but its daemon has announced a restart.
+    Restarting,
     Availability(Availability),
     NoEngine,
     EngineAway,
@@ -63,7 +65,7 @@ pub enum WaitCause {
     Volume,
     /// A network has no free address.
     NetworkFull,
-    /// An alias or a published port belongs to an endpoint of something else.
+    /// The task cannot get its endpoints, for example because an alias or a published port belongs to something else.
     NameOrPort,
     /// The cluster has the maximum number of tasks, endpoints, slots or volumes.
     Limit,
@@ -77,7 +79,7 @@ pub enum WaitCause {
 /// Whether waiting can help a task that cannot be placed. The best prospect among all nodes counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Prospect {
-    /// A node has only been out of contact for a moment.
+    /// A node is restarting, or has only been out of contact for a moment.
     Soon,
     /// A node that matches the placement rules is paused, drained or lost.
     NodeUnavailable,
@@ -113,6 +115,10 @@ impl Blocked {
     /// The node with the task's volume cannot run it.
     pub fn by_volume(volume: &str, host: &str, obstacle: &Obstacle) -> Self {
         let (singular, _) = obstacle.phrases();
+        let move_help = format!(
+            "; `swarmctl volume move {volume} NODE` moves the data, or the service label swarm.leave-volumes=true lets the task \
+             start elsewhere without it"
+        );
         let help = match obstacle.prospect() {
             Prospect::NoMatch if matches!(obstacle, Obstacle::CannotBindPorts) => {
                 "; upgrade swarmd there and deploy again. Until then the old task keeps its ports"
@@ -128,9 +134,7 @@ impl Blocked {
             Prospect::NoMatch if matches!(obstacle, Obstacle::NoConfigNetwork(_)) => {
                 "; create that network there"
             }
-            Prospect::NoMatch => {
-                "; the service label swarm.leave-volumes=true lets it start elsewhere, without the data"
-            }
+            Prospect::NoMatch => &move_help,
             Prospect::Soon | Prospect::NodeUnavailable | Prospect::NoRoom => "",
         };
         let reason = format!("no suitable node (its volume {volume} is on {host}, which {singular}){help}");
@@ -141,7 +145,8 @@ impl Blocked {
     pub fn by_lost_volume(volume: &str, host: &str) -> Self {
         let reason = format!(
             "no suitable node (its volume {volume} is on {host}, which is no longer a member); if that host has rejoined, run \
-             `swarmctl volume adopt {host}`; to start without the data, run `swarmctl volume forget --node {host} {volume}`"
+             `swarmctl volume adopt {host}`; to restore an export, run `swarmctl volume import --node NODE {volume} FILE`; \
+             to start without the data, run `swarmctl volume forget --node {host} {volume}`"
         );
         Self::new(WaitCause::Volume, Prospect::NodeUnavailable, reason)
     }
@@ -155,7 +160,7 @@ impl Obstacle {
 
     fn prospect(&self) -> Prospect {
         match self {
-            Self::State(NodeState::Unknown) | Self::EngineAway => Prospect::Soon,
+            Self::State(NodeState::Unknown) | Self::Restarting | Self::EngineAway => Prospect::Soon,
             Self::State(_) | Self::Availability(_) | Self::NoEngine => Prospect::NodeUnavailable,
             Self::Cpus
             | Self::Memory
@@ -181,6 +186,7 @@ impl Obstacle {
         let does_not = |text: &str| (format!("does not {text}"), format!("do not {text}"));
         match self {
             Self::State(state) => is(state.as_str()),
+            Self::Restarting => has("a swarmd that is restarting"),
             Self::Availability(Availability::Pause) => is("paused"),
             Self::Availability(_) => is("drained"),
             Self::NoEngine => has("no Docker engine that accepts tasks"),

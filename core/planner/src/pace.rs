@@ -54,15 +54,7 @@ impl<'t> Pace<'t> {
             || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// True if `old` can stop now that `new` runs beside it. `new` must run for `monitor` first, unless it has the same version as
-    /// `old` and has never failed: then it only needs to be healthy.
-    pub fn can_take_over(&mut self, new: &Task, old: &Task) -> bool {
-        let is_proven = new.version == old.version && new.status.failures == 0;
-        has_finished_periodic_run(new)
-            || self.has_run_for(new, if is_proven { 0 } else { self.rules.monitor_ms })
-    }
-
-    /// True if the next slot need not wait for this task. Outside of a rollout, a failure holds nothing up: a drain has to end.
+    /// True if the next slot need not wait for this task. Outside of a rollout, it only holds up stops (see `unstable`).
     pub fn is_settled(&mut self, task: &Task) -> bool {
         if !self.is_rollout {
             return task.is_running() || has_been_tried(task);
@@ -93,7 +85,7 @@ fn has_finished_periodic_run(task: &Task) -> bool {
     task.was_good && task.status.is_periodic()
 }
 
-/// True if a container of the task has exited, or could not start.
+/// True if a container of the task has exited, could not start, or waits for its data.
 pub fn has_been_tried(task: &Task) -> bool {
-    task.status.failures > 0 || task.status.exit_code.is_some()
+    task.status.failures > 0 || task.status.exit_code.is_some() || task.status.data.missing.is_some()
 }

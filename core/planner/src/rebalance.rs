@@ -11,7 +11,7 @@ use crate::slots::{ServiceView, SlotView};
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
 use swarm_model::{NodeId, Revision, SLOTS_LEVEL, Service, ServiceMode, Task};
-use swarm_services::asks_for_stop_first;
+use swarm_services::moves_stop_first;
 use swarm_state::{MAX_MOVES_PER_COMMAND, State};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ fn choose_moves<'a>(view: &ServiceView<'a>) -> Vec<TaskMove<'a>> {
             .push((loads.tasks_of_service(node.id), node.id));
     }
     let (mut candidates, mut moves) = (Candidates::new(view, loads), Vec::new());
-    if asks_for_stop_first(&service.spec) {
+    if moves_stop_first(&service.spec) {
         // An older node cannot pull the image before the old task stops.
         candidates.avoid(state.nodes().filter(|node| node.features < SLOTS_LEVEL).map(|node| node.id));
     }

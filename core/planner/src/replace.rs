@@ -16,10 +16,12 @@ use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::rebalance::FailingNodes;
 use crate::room::{ForTask, Room};
+use crate::slot_version;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::{SlotStatus, has_usable_node};
 use crate::surplus;
 use crate::timers::Timers;
+use crate::unstable::UnstableSlots;
 use crate::volumes;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -27,9 +29,8 @@ use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{
     EndpointId, Id, Node, Revision, SLOTS_LEVEL, ServiceSpec, SlotResult, Task, TaskId, UpdateOrder,
-    UpdatePhase,
 };
-use swarm_services::asks_for_stop_first;
+use swarm_services::moves_stop_first;
 use swarm_state::{NewTask, TaskChange, endpoints_of_task};
 
 /// A plan places at most this many tasks, so that other services get their turn.
@@ -37,8 +38,10 @@ const MAX_PLACED: usize = 1024;
 
 /// The result of one pass over the slots.
 #[derive(Default)]
-pub struct Steps {
+pub struct Steps<'a> {
     pub changes: Vec<TaskChange>,
+    /// The tasks that have to leave their nodes and get no replacement. `drain_order` decides when they stop.
+    pub unreplaced: Vec<&'a Task>,
     pub waiting: Vec<Waiting>,
     /// One for each slot that counts for the rollout.
     pub statuses: Vec<SlotStatus>,
@@ -63,11 +66,13 @@ pub struct Pass<'v, 'a> {
     room: Room<'a>,
     adopted: BTreeSet<TaskId>,
     /// Read from the service's document when a drain first needs it.
-    asks_for_stop_first: OnceCell<bool>,
+    moves_stop_first: OnceCell<bool>,
     failing_nodes: OnceCell<FailingNodes>,
+    /// Found when a drain or a rebalance first wants to stop a running task.
+    unstable: Option<UnstableSlots>,
     is_any_stopping: bool,
     placed: usize,
-    steps: Steps,
+    steps: Steps<'a>,
 }
 
 impl<'v, 'a> Pass<'v, 'a> {
@@ -75,7 +80,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         view: &'v ServiceView<'a>,
         timers: &'v Timers,
         random: &'v mut dyn FnMut() -> [u8; 16],
-    ) -> Steps {
+    ) -> Steps<'a> {
         let (pace, mut loads) = (Pace::new(view, timers), Loads::new(view));
         let adopted = adoptable(view, &mut loads);
         let mut pass = Self {
@@ -90,8 +95,9 @@ impl<'v, 'a> Pass<'v, 'a> {
                 ..Steps::default()
             },
             adopted,
-            asks_for_stop_first: OnceCell::new(),
+            moves_stop_first: OnceCell::new(),
             failing_nodes: OnceCell::new(),
+            unstable: None,
             is_any_stopping: view.is_any_stopping(),
             placed: 0,
         };
@@ -103,7 +109,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             _ => 0,
         });
         targets.into_iter().for_each(|target| pass.advance_slot(target));
-        pass.steps.changes.extend(surplus::remove(view, &mut pass.budget));
+        surplus::remove(view, &mut pass.budget, &mut pass.steps);
         pass.note_missing_nodes();
         // A failure still counts when the node of a global slot is lost or drained afterward.
         let failed = view.surplus.iter().filter(|slot| {
@@ -113,29 +119,13 @@ impl<'v, 'a> Pass<'v, 'a> {
         Steps { due_in_ms: pass.pace.due_in_ms, ..pass.steps }
     }
 
-    /// A slot should have the current version. While the rollout is paused, it keeps the one that it has.
     fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {
-        let service = self.view.service;
-        let version = match self.earlier_version(slot) {
-            Some(earlier) if service.is_paused() => earlier,
-            Some(_) | None => service.version,
-        };
+        let (service, version) = (self.view.service, slot_version::wanted(self.view, slot));
         let mut target = self.target(slot, version, Stage::Idle)?;
         let stage =
             Stage::of(&target.tasks, service.is_in_update() && slot.has_failed_rollout(), &mut self.pace);
         self.budget.set(&mut target.stage, stage);
         Some(target)
-    }
-
-    /// The earlier version that a slot has, if it can still run.
-    fn earlier_version(&self, slot: &SlotView<'_>) -> Option<Revision> {
-        let (state, service) = (self.view.state, self.view.service);
-        let version = slot.record.as_ref()?.version;
-        let can_run = || {
-            slot.live().any(|task| task.version == version)
-                || service.spec_of(version).is_some_and(|spec| state.has_attachments(spec))
-        };
-        (version != service.version && can_run()).then_some(version)
     }
 
     fn target(&self, slot: &'v SlotView<'a>, version: Revision, stage: Stage) -> Option<Target<'v, 'a>> {
@@ -206,13 +196,11 @@ impl<'v, 'a> Pass<'v, 'a> {
         }
     }
 
-    /// An update that cannot be placed must not keep the slot from recovering with the version that it has. In a rollback, that version
-    /// is the bad one.
+    /// An update that cannot be placed must not keep the slot from recovering with the version that it had.
     fn target_before_update(&self, target: &Target<'v, 'a>) -> Option<Target<'v, 'a>> {
-        if self.view.service.update.as_ref()?.phase != UpdatePhase::Updating {
-            return None;
-        }
-        self.target(target.slot, self.earlier_version(target.slot)?, target.stage)
+        let version =
+            slot_version::fallback(self.view, target.slot).filter(|version| *version != target.version)?;
+        self.target(target.slot, version, target.stage)
     }
 
     /// Stops the superseded tasks, and an evicted one unless a node for its replacement is expected soon.
@@ -221,7 +209,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         if let Some((old, Replacement::Evicted)) = tasks.old
             && prospect != Prospect::Soon
         {
-            self.stop([old]);
+            self.steps.unreplaced.push(old);
         }
     }
 
@@ -239,14 +227,14 @@ impl<'v, 'a> Pass<'v, 'a> {
             Some((old, Replacement::Evicted)) if !old.is_running() => self.stop([old]),
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => self.release(target, new)?,
-            Some((old, _)) if self.pace.can_take_over(new, old) => self.stop([old]),
+            Some((old, _)) if self.pace.has_run_for_monitor(new) => self.stop([old]),
             None if keeps_failing(new) => self.leave_failing_node(target, new),
             _ => {}
         }
         Ok(())
     }
 
-    /// A finished slot gets no new task. If the new version has given up, an outdated task keeps running.
+    /// A finished slot gets no new task. If a replacement has given up, the task that it should replace keeps running.
     fn finish(
         &mut self,
         Target { slot, tasks, .. }: &Target<'v, 'a>,
@@ -254,6 +242,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     ) -> Result<(), Blocked> {
         let old = match (result, tasks.old) {
             (SlotResult::GaveUp, Some((_, Replacement::Moving | Replacement::Outdated))) => None,
+            (SlotResult::GaveUp, Some((old, Replacement::Evicted))) if old.is_running() => None,
             (_, old) => old.map(|(task, _)| task),
         };
         let unstarted = tasks.current.filter(|task| task.is_held);
@@ -316,10 +305,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         self.stop(tasks.superseded.iter().copied().chain(idle_evicted.map(|(old, _)| old)));
         if is_held && !self.can_hold(choice.node) {
             // A later plan places the new task, after the old one has exited.
-            if let Some(old) = old {
-                self.take_down(target, old);
-            }
-            return Ok(());
+            return old.map_or(Ok(()), |old| self.take_down(target, old));
         }
         self.candidates.place(spec, choice.node, &replaces);
         self.place(target, choice.node, is_held);
@@ -329,13 +315,15 @@ impl<'v, 'a> Pass<'v, 'a> {
     }
 
     /// The order of the update rules applies to new versions. A drain or a rebalance starts the new task first, unless the service
-    /// says otherwise.
+    /// says otherwise or both tasks could write to the same files.
     fn orders_stop_first(&self, target: &Target<'v, 'a>) -> bool {
         let spec = &self.view.service.spec;
         match target.tasks.old {
             _ if spec.mode.is_job() => true,
             Some((old, Replacement::Evicted | Replacement::Rebalanced)) if old.version == target.version => {
-                *self.asks_for_stop_first.get_or_init(|| asks_for_stop_first(spec))
+                let has_own_mounts = target.version != self.view.service.version;
+                *self.moves_stop_first.get_or_init(|| moves_stop_first(spec))
+                    || (has_own_mounts && moves_stop_first(target.spec))
             }
             _ => self.pace.rules.order == UpdateOrder::StopFirst,
         }
@@ -375,16 +363,22 @@ impl<'v, 'a> Pass<'v, 'a> {
         let is_reachable = self.view.state.node(&new.node).is_some_and(|node| unavailability(node).is_none());
         if new.status.is_prepared && is_reachable {
             self.room.check_endpoints(target.version, target.spec, ForTask::Held, &[old])?;
-            self.take_down(target, old);
+            self.take_down(target, old)?;
         }
         Ok(())
     }
 
-    fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) {
+    fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
+        let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
+        if old.is_running() && is_moved && self.budget.may_take_down() {
+            let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
+            unstable.check(&self.budget)?;
+        }
         if !old.is_running() || self.budget.may_take_down() {
             self.stop([old]);
             self.budget.set(&mut target.stage, Stage::Switching);
         }
+        Ok(())
     }
 
     /// Lets a held task start once the tasks before it, and the previous users of its volumes, have exited.

@@ -65,7 +65,7 @@ impl<'s> Tally<'s> {
     }
 }
 
-pub fn judge(view: &ServiceView<'_>, steps: &Steps, timers: &mut Timers) -> Judgment {
+pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> Judgment {
     let (service, tally) = (view.service, Tally::of(&steps.statuses));
     if !service.is_in_update() {
         timers.reset_stall();
@@ -108,7 +108,12 @@ fn has_succeeded(view: &ServiceView<'_>, tally: &Tally<'_>) -> bool {
 }
 
 /// Fails a rollout that has stalled for too long.
-fn judge_progress(view: &ServiceView<'_>, steps: &Steps, tally: &Tally<'_>, timers: &mut Timers) -> Judgment {
+fn judge_progress(
+    view: &ServiceView<'_>,
+    steps: &Steps<'_>,
+    tally: &Tally<'_>,
+    timers: &mut Timers,
+) -> Judgment {
     let has_only_skipped_slots_left = tally.open == 0;
     let blocked = if has_only_skipped_slots_left { tally.skipped } else { tally.blocked };
     // These waits end by themselves, or when an operator brings a node back.
@@ -165,7 +170,7 @@ fn first_failure(view: &ServiceView<'_>) -> String {
     format!("failure or early termination of task {} on {host}: {}", failure.task, failure.description)
 }
 
-fn why_not_running<'s>(view: &ServiceView<'s>, steps: &'s Steps) -> &'s str {
+fn why_not_running<'s>(view: &ServiceView<'s>, steps: &'s Steps<'_>) -> &'s str {
     let new_tasks =
         view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == view.service.version);
     let mut reasons =

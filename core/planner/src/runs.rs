@@ -9,7 +9,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use swarm_model::{RunResult, Service, SlotResult, Task};
 use swarm_services::next_due_ms;
-use swarm_state::{ChangeRun, Command, RunChange, State};
+use swarm_state::{ChangeRun, Command, RunChange, State, TaskChange};
 
 /// A clock that goes back by less than this repeats no due time. A larger step corrects a wrong clock, and the schedule follows it.
 const MAX_CLOCK_SETBACK_MS: u64 = 3 * 3_600_000;
@@ -43,13 +43,15 @@ pub fn plan(
     if let Some(result) = result {
         return propose(service, RunChange::End { run: run.id, result });
     }
-    let due_in_ms = [times_out_in_ms, abandoned_in_ms, view.lost_in_ms()].into_iter().flatten().min();
+    let due_in_ms = [times_out_in_ms, abandoned_in_ms, view.lost_in_ms(&[])].into_iter().flatten().min();
     let is_left_from_last_run =
         |task: &Task| task.version != run.version && task.is_stopping() && !view.is_lost(task);
     if state.tasks_of(&service.id).any(is_left_from_last_run) {
         return Plan { due_in_ms, ..Plan::default() };
     }
-    let steps = Pass::run(&view, timers, random);
+    let mut steps = Pass::run(&view, timers, random);
+    // These tasks have no container, so no other task depends on them.
+    steps.changes.extend(steps.unreplaced.iter().map(|task| TaskChange::Stop(task.id)));
     Plan {
         due_in_ms: due_in_ms.into_iter().chain(steps.due_in_ms).min(),
         is_waiting: !steps.waiting.is_empty(),

@@ -1,7 +1,7 @@
 //! Decides which slots a service should have. Slot numbers are stable: a slot stays until the service is scaled down.
 
 use crate::lost::{awaited_until, is_node_lost, is_task_lost};
-use crate::obstacle::mismatch;
+use crate::obstacle::{Prospect, Waiting, mismatch};
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
@@ -179,7 +179,9 @@ impl<'a> ServiceView<'a> {
                 true
             } else if !self.suits(node) {
                 // A run of a job is not interrupted.
-                is_job && live(node).any(|task| task.version == service.version && task.is_running())
+                is_job
+                    && live(node)
+                        .any(|task| task.version == service.version && task.status.has_running_container())
             } else if is_node_lost(node, self.now_ms) {
                 // A rollout does not wait for a lost node. A job waits for a run that has begun there.
                 is_job && live(node).any(|task| task.version == service.version)
@@ -203,11 +205,14 @@ impl<'a> ServiceView<'a> {
             && mismatch(&self.service.spec, node).is_none()
     }
 
-    /// The time until a node counts as lost because its daemon has not come back from an announced restart.
-    pub fn lost_in_ms(&self) -> Option<u64> {
+    /// The time until a node counts as lost because its daemon has not come back from an announced restart. A slot that is
+    /// `waiting` may wait for any node.
+    pub fn lost_in_ms(&self, waiting: &[Waiting]) -> Option<u64> {
+        let is_any_awaited = waiting.iter().any(|waiting| waiting.prospect == Prospect::Soon);
+        let others = is_any_awaited.then(|| self.state.nodes().map(|node| node.id)).into_iter().flatten();
         let with_tasks =
             self.wanted.iter().chain(&self.surplus).flat_map(|slot| &slot.tasks).map(|task| task.node);
-        let nodes = with_tasks.chain(self.wanted.iter().filter_map(|slot| slot.id.node()));
+        let nodes = with_tasks.chain(self.wanted.iter().filter_map(|slot| slot.id.node())).chain(others);
         let deadlines = nodes.filter_map(|node| awaited_until(self.state.node(&node)?));
         deadlines.filter_map(|deadline| deadline.checked_sub(self.now_ms)).filter(|left| *left > 0).min()
     }

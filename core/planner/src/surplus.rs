@@ -2,26 +2,22 @@
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
+use crate::replace::Steps;
 use crate::slots::{ServiceView, SlotView};
 use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
-pub fn remove(view: &ServiceView<'_>, budget: &mut Budget) -> Vec<TaskChange> {
+pub fn remove<'a>(view: &ServiceView<'a>, budget: &mut Budget, steps: &mut Steps<'a>) {
+    let recorded = view.surplus.iter().filter(|slot| slot.record.is_some());
     match view.service.spec.mode {
-        ServiceMode::Replicated { .. } => {
-            view.surplus.iter().filter(|slot| slot.record.is_some()).map(remove_slot).collect()
-        }
+        ServiceMode::Replicated { .. } => steps.changes.extend(recorded.map(remove_slot)),
         ServiceMode::ReplicatedJob { completions, .. } => {
-            let is_scaled_away = |slot: &&SlotView<'_>| {
-                slot.id.number() > completions && slot.record.is_some() && slot.tasks.is_empty()
-            };
-            let mut changes = stop_runs(view);
-            changes.extend(view.surplus.iter().filter(is_scaled_away).map(remove_slot));
-            changes
+            let scaled_away = recorded.filter(|slot| slot.id.number() > completions && slot.tasks.is_empty());
+            steps.changes.extend(stop_runs(view).into_iter().chain(scaled_away.map(remove_slot)));
         }
-        ServiceMode::GlobalJob => stop_runs(view),
-        ServiceMode::Global => on_excluded_nodes(view, budget).into_iter().map(stop).collect(),
+        ServiceMode::GlobalJob => steps.changes.extend(stop_runs(view)),
+        ServiceMode::Global => steps.unreplaced.extend(on_excluded_nodes(view, budget)),
     }
 }
 

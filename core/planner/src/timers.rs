@@ -52,6 +52,12 @@ struct RunState {
     failures: u32,
 }
 
+impl RunState {
+    fn of(task: &Task) -> Self {
+        Self { is_running: task.is_running(), since_ms: task.status.since_ms, failures: task.status.failures }
+    }
+}
+
 /// Changes whenever a rollout gets further.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Progress {
@@ -62,15 +68,18 @@ pub(crate) struct Progress {
 
 impl Timers {
     pub(crate) fn observe(&mut self, view: &ServiceView<'_>, now: Now) {
-        // Run times matter while a version has to prove that it is stable, and in a slot where one task takes over from another.
+        // Run times matter while a version has to prove that it is stable, in a slot where one task takes over from another, and for
+        // a task that has just started.
         let is_judged = !view.service.is_good || view.service.is_in_update();
-        let slots = view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1);
+        let monitor_ms = view.service.spec.update.monitor_ms;
+        let is_young = |task: &Task| match self.tasks.contains_key(&task.id) {
+            true => self.has_changed(task) || self.until_run_for(task, monitor_ms) != Some(0),
+            false => !task.is_running() || now.wall_ms.saturating_sub(task.status.since_ms) < monitor_ms,
+        };
+        let slots =
+            view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1 || slot.live().any(is_young));
         let see = |task: &Task| {
-            let state = RunState {
-                is_running: task.is_running(),
-                since_ms: task.status.since_ms,
-                failures: task.status.failures,
-            };
+            let state = RunState::of(task);
             let seen = match self.tasks.get(&task.id) {
                 Some(seen) if seen.state == state => *seen,
                 Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0 },
@@ -86,12 +95,16 @@ impl Timers {
         self.steady_ms = now.steady_ms;
     }
 
+    fn has_changed(&self, task: &Task) -> bool {
+        self.tasks.get(&task.id).is_some_and(|seen| seen.state != RunState::of(task))
+    }
+
     /// The time until a task has been running for `duration_ms`; 0 if it has. `None` if it is not running.
     pub(crate) fn until_run_for(&self, task: &Task, duration_ms: u64) -> Option<u64> {
         if !task.is_running() {
             return None;
         }
-        // `observe` skips the only task in a slot of a stable service. Nothing has to wait for such a task.
+        // `observe` skips only tasks that nothing has to wait for.
         let Some(seen) = self.tasks.get(&task.id) else { return Some(0) };
         let ran_ms = self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
         Some(duration_ms.saturating_sub(ran_ms))

@@ -1,19 +1,23 @@
 //! Decides the next step of a volume move.
 //!
 //! During a move, the target counts as the home of the volumes, so `plan` places held tasks there. They reserve resources and pull their
-//! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual.
+//! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual. If they
+//! fail on the target, the move turns around.
 
+use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use swarm_model::{MovePhase, Node, NodeId, NodeState, Task, VOLUME_MOVES_LEVEL, VolumeMove};
-use swarm_state::{State, VolumeConflict};
+use swarm_state::{BeginMove, State, VolumeConflict};
 
 /// How long a move waits for a node or an engine to come back. The service is down in the meantime.
 const OUTAGE_MS: u64 = 30_000;
 /// How long the target may pull images, and how long the old tasks may take to exit.
 const PHASE_MS: u64 = 30 * 60_000;
+/// How long the tasks may take to become stable or to fail on the target. Updates of their slots wait that long.
+const WATCH_MS: u64 = 10 * 60_000;
 /// Attempts to copy, by all leaders together.
 pub const MAX_COPY_ATTEMPTS: u32 = 5;
 
@@ -28,12 +32,18 @@ pub enum MoveAction {
     /// Begin to copy, or continue.
     Copy,
     Abort(String),
+    /// The tasks are starting on the target. Keep the volumes there if the action is still the same after `limit_ms`.
+    Watch {
+        limit_ms: u64,
+    },
+    Keep,
+    Return(String),
 }
 
 /// `None` if the move has ended.
 pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Option<MoveAction> {
     if !record.is_active() {
-        return None;
+        return record.is_watching().then(|| watch(state, record, now_ms));
     }
     if let Some(hindrance) = move_hindrance(state, &record.volumes, record.from, record.to) {
         return Some(match hindrance {
@@ -54,6 +64,20 @@ pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Opti
     }))
 }
 
+fn watch(state: &State, record: &VolumeMove, now_ms: u64) -> MoveAction {
+    let back = BeginMove::back(record);
+    let can_return = state.check_move(&back).is_ok()
+        && !matches!(
+            move_hindrance(state, &back.volumes, back.from, back.to),
+            Some(MoveHindrance::Permanent(_))
+        );
+    match move_result(state, record, now_ms, |task| record.watched.contains(&(task.service, task.slot))) {
+        MoveResult::Pending if can_return => MoveAction::Watch { limit_ms: WATCH_MS },
+        MoveResult::Failed(reason) if can_return => MoveAction::Return(reason),
+        MoveResult::Pending | MoveResult::Failed(_) | MoveResult::Stable => MoveAction::Keep,
+    }
+}
+
 /// `None` if the task's replacement could start at once.
 fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64) -> Option<MoveAction> {
     let (service, host) = (state.service(&old.service)?, state.hostname(record.to));
@@ -65,6 +89,7 @@ fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64
         .find(|task| task.is_live() && task.is_held && task.node == record.to)
     {
         Some(new) if new.status.is_prepared => return None,
+        Some(new) if new.status.data.missing.is_some() => return Some(abort(&new.status.message)),
         Some(new) if new.status.failures > 0 => return Some(abort(&new.status.describe_failure())),
         Some(_) => {}
         None => {

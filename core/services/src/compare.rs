@@ -1,14 +1,14 @@
 //! Compares two versions of a service.
 
 use crate::container::{ContainerConfig, container_config, driver_options};
+use crate::document::parse_stored;
 use crate::placeholders::Placeholders;
 use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, UpdateOrder,
-    has_read_socket,
+    DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, has_read_socket,
 };
 use swarm_spec::{Field, MountType, ServiceSpec, Style, TaskTemplate, capability_name, image};
 
@@ -32,9 +32,9 @@ fn is_same_template(a: &StoredSpec, b: &StoredSpec) -> bool {
     }
 }
 
-/// True if the service sets `stop-first` itself, instead of getting it by default.
-pub fn asks_for_stop_first(spec: &StoredSpec) -> bool {
-    ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update.order == Some(UpdateOrder::StopFirst))
+/// See [`ServiceSpec::moves_stop_first`].
+pub fn moves_stop_first(spec: &StoredSpec) -> bool {
+    parse_stored(spec).moves_stop_first()
 }
 
 /// True if the service has any update settings of its own.

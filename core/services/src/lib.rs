@@ -8,12 +8,14 @@ extern crate alloc;
 
 mod compare;
 mod container;
+mod data_guard;
 mod document;
 mod engine_errors;
 mod engine_run;
 mod expand;
 mod file_access;
 mod health;
+mod left_behind;
 mod local_image;
 mod login;
 mod manual_start;
@@ -31,17 +33,19 @@ mod testing;
 mod unprivileged;
 mod work;
 
-pub use compare::{asks_for_stop_first, has_update_config, is_same_container, treats_success_differently};
+pub use compare::{has_update_config, is_same_container, moves_stop_first, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
     RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
 };
+pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
 pub use document::{AcceptedService, DocumentError, FoundNetwork, parse_stored, read_service, with_host_ips};
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
+pub use left_behind::data_left_behind;
 pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages, is_replaced};
 pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};
 pub use manual_start::{is_manual_start_error, manual_start_error};
@@ -56,7 +60,9 @@ pub use redact::SpecView;
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use swarm_spec::image::canonical as canonical_image;
-pub use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in};
+pub use swarm_spec::{
+    DataMount, RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in,
+};
 pub use unprivileged::describe_host_access;
 pub use work::{
     Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, refuse_task,

@@ -72,7 +72,7 @@ pub fn one_off_job(
     // The output may be a database dump, and only the client needs it.
     job.task.log_driver = Driver { name: "none".to_owned(), ..Driver::default() };
     let mounts = &mut job.task.container.mounts;
-    let omitted = mounts.extract_if(.., |mount| !options.volumes && may_hold_data(mount));
+    let omitted = mounts.extract_if(.., |mount| !options.volumes && is_shared_with_tasks(mount));
     let omitted_mounts = omitted.map(|mount| mount.target).collect();
     for mount in mounts.iter_mut().filter(|mount| mount.kind == Some(MountType::Volume)) {
         mount.source = first_slots_volume(&mount.source, origin);
@@ -100,7 +100,8 @@ fn labels(of_service: &Labels, stack: Option<&str>, origin: &OneOff) -> Labels {
     inherited.chain(stack).chain([(ONE_OFF_LABEL.to_owned(), origin.to_string())]).collect()
 }
 
-fn may_hold_data(mount: &Mount) -> bool {
+/// Stricter than `Mount::data_kind`, because a socket of the host can change as much as a directory. An anonymous volume would be new.
+fn is_shared_with_tasks(mount: &Mount) -> bool {
     match mount.kind {
         Some(MountType::Tmpfs | MountType::Image) => false,
         Some(MountType::Volume) => !mount.source.is_empty(),

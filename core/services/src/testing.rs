@@ -24,6 +24,7 @@ pub fn task(template: &str) -> AssignedTask {
         is_held: false,
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
+        expected_volumes: Vec::new(),
         macvlans: Vec::new(),
     }
 }

@@ -8,7 +8,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
-    AssignedTask, AttemptEnd, FailureReason, PublishedPort, RegistryLogin, TaskState, TaskStatus,
+    AnonymousVolume, AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort,
+    RegistryLogin, TaskState, TaskStatus,
 };
 use swarm_spec::RestartPolicy;
 
@@ -115,6 +116,7 @@ pub struct TaskHistory {
     /// The deadline for sending the task its stop signal.
     stops_at: Option<Duration>,
     is_signaled: bool,
+    data: DataStatus,
 }
 
 impl TaskHistory {
@@ -122,11 +124,13 @@ impl TaskHistory {
     pub fn note_start(&mut self, now: Duration) {
         self.started = Some(now);
         self.next_start = None;
+        self.data.missing = None;
     }
 
     /// Call this when the node has the image of a held task.
     pub fn note_prepared(&mut self) {
         self.is_prepared = true;
+        self.data.missing = None;
         self.next_start = None;
         self.reason.clear();
         // Failed pulls say nothing about the container.
@@ -139,6 +143,18 @@ impl TaskHistory {
     pub fn note_wait(&mut self, reason: String, until: Duration) {
         self.reason = reason;
         self.next_start = Some(until);
+        self.data.missing = None;
+    }
+
+    /// Like `note_wait`, for data without which the container must not start.
+    pub fn note_missing_data(&mut self, missing: MissingData, until: Duration) {
+        self.note_wait(missing.to_string(), until);
+        self.data.missing = Some(missing);
+    }
+
+    /// `volumes`: the anonymous volumes of the last container that have files.
+    pub fn note_anonymous_volumes(&mut self, volumes: Vec<AnonymousVolume>) {
+        self.data.anonymous_volumes = volumes;
     }
 
     /// True if `next` will count this container's exit.
@@ -158,6 +174,7 @@ impl TaskHistory {
         now: Duration,
     ) {
         self.output.clear();
+        self.data.missing = None;
         self.refused_login.clone_from(&task.login);
         // An earlier container may still be there, and its exit must not be counted again.
         let container =
@@ -211,6 +228,10 @@ impl TaskHistory {
             is_prepared: self.is_prepared,
             attempts: self.attempts.count(),
             last_attempt: self.last_attempt.clone(),
+            data: DataStatus {
+                missing: self.data.missing.clone().filter(|_| running.is_none() && !state.is_final()),
+                anonymous_volumes: self.data.anonymous_volumes.clone(),
+            },
         };
         self.end = state.is_final().then(|| status.clone());
         (action, status)
@@ -326,7 +347,7 @@ impl TaskHistory {
 
     fn end_attempt(&mut self, failure: Option<FailureReason>, message: String, container: String) {
         let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
-        self.failures = self.failures.saturating_add(failure.is_some().into());
+        self.failures = self.failures.saturating_add(failure.is_some_and(FailureReason::is_own).into());
         self.started = None;
         self.start_period_end = None;
         self.reason.clone_from(&message);
@@ -335,8 +356,11 @@ impl TaskHistory {
 
     /// Decides what follows the attempt that has just ended.
     fn apply_policy(&mut self, task: &AssignedTask, policy: &RestartPolicy, now: Duration) {
-        self.attempts.add(policy, now);
-        let is_success = self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_none());
+        let failure = self.last_attempt.as_ref().and_then(|attempt| attempt.failure);
+        if failure.is_none_or(FailureReason::is_own) {
+            self.attempts.add(policy, now);
+        }
+        let is_success = failure.is_none();
         if let Some(attempt) = &mut self.last_attempt
             && is_success
             && is_periodic(policy, task.is_job)

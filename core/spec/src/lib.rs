@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod container;
+mod data;
 mod defaults;
 mod field;
 mod file_document;
@@ -27,6 +28,7 @@ pub use container::{
     ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, Healthcheck, Isolation,
     SecretOrConfigTarget, SecretReference, Ulimit, capability_name,
 };
+pub use data::{DataKind, DataMount};
 pub use field::{Field, Style, Unparsed};
 pub use file_document::SecretOrConfigDocument;
 pub use host_access::{HostAccess, HostAccessKind};

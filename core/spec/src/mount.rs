@@ -63,16 +63,3 @@ keywords! {
         Cluster = "cluster",
     } expected "bind, volume, tmpfs or image"
 }
-
-/// With these values of the option `type`, the local driver mounts storage of other machines.
-const NETWORK_FILE_SYSTEMS: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "glusterfs"];
-
-impl Mount {
-    /// True for a named volume whose data is on one node.
-    pub(crate) fn is_local_volume(&self) -> bool {
-        let Driver { name, options, .. } = &self.volume.driver;
-        let is_remote = options.get("type").is_some_and(|kind| NETWORK_FILE_SYSTEMS.contains(&kind.as_str()));
-        let is_named_volume = self.kind == Some(MountType::Volume) && !self.source.is_empty();
-        is_named_volume && matches!(name.as_str(), "" | "local") && !is_remote
-    }
-}

@@ -88,12 +88,6 @@ impl TaskTemplate {
         let mounts = self.container.mounts.iter().filter(|mount| mount.kind == Some(MountType::Image));
         core::iter::once(self.container.image.as_str()).chain(mounts.map(|mount| mount.source.as_str()))
     }
-
-    /// The named volumes that exist only on the node where they were created.
-    pub fn local_volumes(&self) -> Vec<String> {
-        let local = self.container.mounts.iter().filter(|mount| mount.is_local_volume());
-        local.map(|mount| mount.source.clone()).collect()
-    }
 }
 
 impl NetworkAttachment {

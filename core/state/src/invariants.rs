@@ -55,6 +55,7 @@ impl State {
             ("tasks", tables.tasks.len(), MAX_TASKS),
             ("slots", tables.slots.len(), MAX_SLOTS),
             ("volumes", tables.volumes.len(), MAX_VOLUMES),
+            ("volumes of global services", tables.global_volumes.len(), MAX_VOLUMES),
             ("secrets and configs", tables.files.len(), MAX_SECRETS_AND_CONFIGS),
         ];
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {

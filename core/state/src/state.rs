@@ -241,10 +241,14 @@ impl State {
 
     /// Removes the specs and container records of a service's earlier versions that no task or slot uses.
     pub(crate) fn forget_unused_versions(&mut self, id: ServiceId) {
+        let keeps_stable_version = self.has_data_rules();
         let Some(service) = self.tables.services.get_mut(&id) else { return };
+        // New slots get this version while a rollout is paused.
+        let stable = service.stable_version().filter(|_| keeps_stable_version);
         let of_open_run = service.runs.open().map(|run| run.version);
         let is_used = |version: &Revision| {
-            of_open_run == Some(*version) || self.indices.version_uses.contains_key(&(id, *version))
+            [of_open_run, stable].contains(&Some(*version))
+                || self.indices.version_uses.contains_key(&(id, *version))
         };
         let rollback_versions =
             [&service.previous, &service.last_changed].map(|kept| kept.as_ref().map(|kept| kept.version));
@@ -308,8 +312,9 @@ impl State {
     }
 
     /// Removes the tasks and slots on a node that is no longer a member, after its endpoints have been removed. The records of its
-    /// volumes stay.
+    /// volumes stay, except those of global services.
     pub(crate) fn remove_tasks_on(&mut self, node: NodeId, events: &mut Vec<Event>) {
+        self.tables.global_volumes.retain(|(_, holder), _| *holder != node);
         for task in self.task_ids_on(&node) {
             let Some(task) = self.tables.tasks.get(&task).cloned() else { continue };
             // A container may have run without being reported.

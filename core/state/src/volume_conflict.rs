@@ -23,7 +23,7 @@ pub enum VolumeConflict {
     #[error("job {service:?} is using volume {name:?}; wait until it has finished")]
     RunningJob { name: String, service: String },
     #[error(
-        "the current copy of volume {name:?} is on {host}; import it there, or run `swarmctl volume forget {name}` first"
+        "the current copy of volume {name:?} is on {host}; import it there, or remove that node first if it is lost"
     )]
     Elsewhere { name: String, host: String },
     #[error("the services that mount the volume have changed; try again")]

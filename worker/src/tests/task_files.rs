@@ -28,6 +28,7 @@ fn task(number: u8, wanted: bool) -> AssignedTask {
         is_held: false,
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
+        expected_volumes: Vec::new(),
         macvlans: Vec::new(),
     }
 }

@@ -26,8 +26,8 @@ use alloc::vec::Vec;
 use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
-use swarm_model::{AssignedTask, NetworkId, NodeId, Platform, ServicePort};
-use swarm_spec::{EngineTooOld, Field, ParseError, Style, TaskTemplate};
+use swarm_model::{AssignedTask, NetworkId, NodeId, ONE_OFF_LABEL, Platform, ServicePort, is_one_off};
+use swarm_spec::{EngineTooOld, Field, Mount, ParseError, Style, TaskTemplate};
 
 /// The node that runs the task.
 #[derive(Debug, Clone)]
@@ -144,6 +144,13 @@ pub fn container_request(
     })
 }
 
+/// Each mount of the task as given, and with its placeholders expanded.
+pub(crate) fn expanded_mounts(task: &AssignedTask, host: &Host) -> Result<Vec<(Mount, Mount)>, RequestError> {
+    let template = TaskTemplate::parse(&task.template)?.with_defaults();
+    let expanded = container_config(&template, &placeholders(task, host))?.host.mounts;
+    Ok(template.container.mounts.into_iter().zip(expanded).collect())
+}
+
 fn placeholders<'t>(task: &'t AssignedTask, host: &Host) -> Placeholders<'t> {
     let values = TaskValues {
         service_id: task.service.to_string(),
@@ -185,6 +192,8 @@ fn task_labels(task: &AssignedTask, host: &Host, name: &str) -> BTreeMap<String,
     let mut labels =
         BTreeMap::from(labels.map(|(label, value)| (format!("com.docker.swarm.{label}"), value)));
     labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.label());
+    // The container outlives its task, and its anonymous volumes must not outlive the container.
+    labels.extend(is_one_off(&task.service_labels).then(|| (ONE_OFF_LABEL.to_owned(), String::new())));
     labels
 }
 

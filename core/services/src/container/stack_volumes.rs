@@ -3,12 +3,11 @@
 //! An engine mounts an existing volume by name, and ignores the labels and options of the mount. That volume can hold another
 //! application's data, or be a bind mount of any host path.
 
-use super::config::container_config;
-use super::{Host, RequestError, placeholders};
+use super::{Host, RequestError, expanded_mounts};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{AssignedTask, STACK_LABEL};
-use swarm_spec::{MountType, TaskTemplate};
+use swarm_spec::MountType;
 
 /// A volume that must be new or belong to the stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,10 +31,7 @@ impl StackVolume {
         if task.checked_volumes.is_empty() {
             return Ok(Vec::new());
         }
-        let template = TaskTemplate::parse(&task.template)?.with_defaults();
-        let expanded = container_config(&template, &placeholders(task, host))?.host.mounts;
-        let mounts = template.container.mounts.iter().zip(expanded);
-        let checked = mounts.filter(|(given, _)| {
+        let checked = expanded_mounts(task, host)?.into_iter().filter(|(given, _)| {
             given.kind == Some(MountType::Volume) && task.checked_volumes.contains(&given.source)
         });
         Ok(checked

@@ -58,7 +58,7 @@ fn update_that_is_only_written_differently_keeps_the_stored_text() {
     verbose["UpdateConfig"]["Order"] = "stop-first".into();
     let updated = accept(&verbose, Some(&stored)).unwrap().spec;
     assert_eq!(updated.template, stored.template);
-    assert_eq!([&stored, &updated].map(crate::asks_for_stop_first), [false, true]);
+    assert_eq!([&stored, &updated].map(crate::moves_stop_first), [false, true]);
 }
 
 #[test]

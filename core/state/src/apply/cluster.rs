@@ -1,13 +1,13 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, network, node, ownership, slot};
+use super::{Step, global_volume, network, node, ownership, slot};
 use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Cluster, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
+    Cluster, DATA_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
     POLICY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
 };
 
@@ -98,6 +98,9 @@ pub fn set_feature_level(
     }
     if newly_reached.contains(&SLOTS_LEVEL) {
         slot::migrate(step);
+    }
+    if newly_reached.contains(&DATA_LEVEL) {
+        global_volume::migrate(step);
     }
     if newly_reached.contains(&STACK_NAMES_LEVEL) {
         let state = &*step.state;

@@ -10,6 +10,7 @@ mod closing_networks;
 mod cluster;
 mod endpoint;
 mod eviction;
+mod global_volume;
 mod growth;
 mod hand_over;
 mod job;

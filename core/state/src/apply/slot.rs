@@ -83,7 +83,9 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     // A task that was stable before the rollout, and was kept, does not count as new.
     let is_new =
         !task.was_good || service.update.as_ref().is_some_and(|update| Some(slot.placed) > update.started);
-    if service.is_in_update() && task.version == service.version && is_new && fails_rollout(before, task) {
+    let is_excused = step.state.has_data_rules() && restarts_after_engine(task);
+    let is_judged = service.is_in_update() && task.version == service.version && is_new && !is_excused;
+    if is_judged && fails_rollout(before, task) {
         let description = task.status.describe_failure();
         slot.failure.get_or_insert(RolloutFailure { task: task.id, node: task.node, description });
     }
@@ -127,6 +129,11 @@ fn result_of(service: &Service, task: &Task) -> Option<SlotResult> {
 /// it replaces a server, or the exit has not completed it.
 fn is_early_termination(task: &Task) -> bool {
     !task.was_good && (task.replaces_server || task.status.state != TaskState::Complete)
+}
+
+/// True if the task's last container was stopped with its engine, and the next one follows.
+fn restarts_after_engine(task: &Task) -> bool {
+    task.is_live() && task.status.failure().is_some_and(|failure| !failure.is_own())
 }
 
 /// Any failure counts while the rollout is open. So does an early exit with 0, unless the service runs to completion or periodically.

@@ -120,6 +120,7 @@ fn place_one(
         host_ports: Vec::new(),
         failed_attempts: Vec::new(),
         moves_to: None,
+        expected_volumes: Vec::new(),
         stack: service.stack.clone(),
     };
     if step.state.has_slots() {
@@ -129,6 +130,7 @@ fn place_one(
         note_resources(service, &mut task);
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;
+        volume::note_expected(step, service, &mut task);
     }
     if !is_held {
         task_endpoints::create(step, service, spec, new)?;
@@ -200,6 +202,7 @@ fn release(
     check_node(step, node)?;
     inherit_runs(step, service, &mut task)?;
     volume::check(step, service, &task)?;
+    volume::note_expected(step, service, &mut task);
     task_endpoints::create(step, service, spec, &new)?;
     step.state.put_task(task, &mut step.events);
     Ok(())

@@ -19,6 +19,9 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
         for text in status.last_attempt.iter().flat_map(|attempt| [&attempt.message, &attempt.container]) {
             size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
         }
+        if status.data != status.data.bounded() {
+            return Err(Refusal::Invalid("the report on a task's data is too large".into()));
+        }
     }
     let is_unfinished_on_node = |state: &State, id| {
         state.task(id).is_some_and(|task| task.node == report.node && !task.status.state.is_final())
@@ -51,6 +54,9 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     let was_good = before.was_good || has_run_for_monitor || has_finished_periodic_run;
     let mut task =
         Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..Task::clone(&before) };
+    if step.state.has_data_rules() && task.status.has_had_container() {
+        task.expected_volumes.clone_from(&task.volumes);
+    }
     if has_ended {
         task_endpoints::release_all(step, &mut task);
     } else if task.status.has_new_failure(&before.status) {

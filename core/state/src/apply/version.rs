@@ -66,7 +66,14 @@ fn change_to(
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
+    let keeps_pause = step.state.has_data_rules()
+        && before.is_paused()
+        && !update.is_redeploy
+        && only_scales(&before.spec, &spec);
     let mut service = with_spec(step, before, spec, &update.same_container)?;
+    if keeps_pause {
+        service.update.clone_from(&before.update);
+    }
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
     if update.is_redeploy && !service.is_scheduled() && slot::retry_given_up(step, &service) {
@@ -75,6 +82,12 @@ fn change_to(
     }
     put(step, before, service);
     Ok(())
+}
+
+/// The document has the replica count too. Its other parts have fields of their own.
+fn only_scales(before: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let unscaled = ServiceSpec { mode: before.mode, document: Arc::clone(&before.document), ..spec.clone() };
+    spec.mode != before.mode && unscaled == *before
 }
 
 /// Returns the service with the spec that an operator has given. Starts a rollout if that needs a new version.

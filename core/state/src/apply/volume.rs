@@ -2,7 +2,7 @@
 //!
 //! The home of a slot's volume is the record that says on which node the volume is (`State::volume_for`).
 
-use super::{Step, node, volume_move};
+use super::{Step, global_volume, node, task, volume_move};
 use crate::limits::MAX_VOLUMES;
 use crate::tables::VolumeKey;
 use crate::tables::rows::Row;
@@ -10,7 +10,7 @@ use crate::{ReassignVolumes, Refusal, Reply};
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{NodeId, NodeState, Service, Task, Volume};
+use swarm_model::{NodeId, NodeState, Service, Task, TaskId, Volume};
 
 /// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
@@ -45,7 +45,14 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
     Ok(())
 }
 
-/// The tasks of a global service have slot 0. Each node has its own volume for them, so they need no records.
+/// Tells the task's node which volumes must not be new.
+pub fn note_expected(step: &Step<'_>, service: &Service, task: &mut Task) {
+    if step.state.has_data_rules() {
+        task.expected_volumes = step.state.volumes_with_data(service, task);
+    }
+}
+
+/// The tasks of a global service have slot 0. `global_volume` records their volumes.
 fn is_global(task: &Task) -> bool {
     task.slot == 0
 }
@@ -106,6 +113,7 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
     if has_first_container {
         task.volumes.iter().for_each(|name| volume_move::unmark_outdated(step, task.node, name));
+        global_volume::note_data(step, task);
     }
     let service = step.state.tables.services.get(&task.service).cloned();
     if has_first_container
@@ -183,14 +191,13 @@ pub fn reassign(step: &mut Step<'_>, reassign: &ReassignVolumes) -> Result<Reply
     }
     let reply = names_of(&volumes);
     for volume in volumes {
-        volume_move::unmark_outdated(step, to.id, &volume.name);
-        step.state
-            .put_volume(Volume { node: to.id, hostname: to.hostname.clone(), ..volume }, &mut step.events);
+        volume_move::move_record(step, volume, to.id);
     }
     Ok(reply)
 }
 
 /// Removes the records of a volume and its outdated copies, on one node or on all, unless a task there still uses the volume.
+/// Tasks that wait for the missing volume stop, and their replacements start with a new one.
 pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<Reply, Refusal> {
     let matches = |volume: &&Volume| volume.name == name && node.is_none_or(|node| volume.node == node);
     let volumes: Vec<Volume> = step.state.volumes().filter(matches).cloned().collect();
@@ -198,18 +205,33 @@ pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<R
         .state
         .outdated_copies()
         .filter(|copy| copy.name == name && node.is_none_or(|node| copy.node == node));
-    let nodes: BTreeSet<NodeId> =
-        volumes.iter().map(|volume| volume.node).chain(outdated.map(|copy| copy.node)).collect();
+    let of_global_services = step.state.global_volumes().filter(matches);
+    let is_waiting = |task: &&Task| {
+        task.is_live()
+            && task.status.data.is_missing_volume(name)
+            && node.is_none_or(|node| task.node == node)
+    };
+    let waiting: Vec<&Task> = step.state.tasks().filter(is_waiting).collect();
+    let nodes: BTreeSet<NodeId> = (volumes.iter().chain(of_global_services).map(|volume| volume.node))
+        .chain(outdated.map(|copy| copy.node))
+        .chain(waiting.iter().map(|task| task.node))
+        .collect();
     if nodes.is_empty() {
         return Err(Refusal::VolumeNotFound(name.to_string()));
     }
     nodes.iter().try_for_each(|node| step.state.check_not_moving(*node, name))?;
     let uses = |task: &&Task| !task.status.state.is_final() && task.volumes.iter().any(|used| used == name);
-    if let Some(user) = nodes.iter().flat_map(|node| step.state.tasks_on(node)).find(uses) {
+    let users: Vec<&Task> = nodes.iter().flat_map(|node| step.state.tasks_on(node)).filter(uses).collect();
+    if let Some(user) = users.iter().find(|user| user.status.data.missing.is_none()) {
         return Err(in_use(step, name, user));
     }
+    let users: Vec<TaskId> = users.iter().map(|user| user.id).collect();
+    users.into_iter().for_each(|id| task::stop_one(step, id));
     volumes.iter().for_each(|volume| step.state.remove_volume(&volume.key(), &mut step.events));
-    nodes.into_iter().for_each(|node| volume_move::unmark_outdated(step, node, name));
+    for node in nodes {
+        volume_move::unmark_outdated(step, node, name);
+        global_volume::remove(step, node, name);
+    }
     Ok(Reply::Volumes([name.to_string()].into()))
 }
 

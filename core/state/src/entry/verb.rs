@@ -1,10 +1,11 @@
 //! The name of each command, and the feature level that is required to propose it.
 
 use super::services::{ServiceChange, Verdict};
+use super::volumes::MoveStep;
 use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    BOUND_PORTS_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
+    BOUND_PORTS_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
     RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
@@ -150,6 +151,9 @@ impl Command {
             | Self::AddKeyGeneration(_)
             | Self::NoteIncarnation(_)
             | Self::NameEndpoint(_) => FIRST_RELEASED_LEVEL,
+            Self::ReportTasks(report) if report.tasks.iter().any(|(_, status)| !status.data.is_empty()) => {
+                DATA_LEVEL
+            }
             Self::SetReadiness(set) if !set.ipv6_disabled.is_empty() => IPV6_DISABLED_LEVEL,
             Self::SetReadiness(_) => READINESS_LEVEL,
             Self::CreateService(_)
@@ -169,6 +173,11 @@ impl Command {
             Self::MoveTasks(_) => REBALANCE_LEVEL,
             Self::LabelEndpoint(_) => POLICY_LEVEL,
             Self::AddSubnet(_) => GROWTH_LEVEL,
+            Self::AdvanceMove(advance)
+                if matches!(advance.step, MoveStep::Keep | MoveStep::Return { .. }) =>
+            {
+                DATA_LEVEL
+            }
             Self::BeginMove(_) | Self::AdvanceMove(_) | Self::AbortMove { .. } | Self::NoteImport(_) => {
                 VOLUME_MOVES_LEVEL
             }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
-use swarm_model::{NodeId, RequestId};
+use swarm_model::{NodeId, RequestId, VolumeMove};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginMove {
@@ -13,6 +13,13 @@ pub struct BeginMove {
     pub volumes: BTreeSet<String>,
     pub from: NodeId,
     pub to: NodeId,
+}
+
+impl BeginMove {
+    /// The move that would undo a completed one.
+    pub fn back(record: &VolumeMove) -> Self {
+        Self { id: record.id, volumes: record.volumes.clone(), from: record.to, to: record.from }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +44,12 @@ pub enum MoveStep {
     },
     /// Makes the target's copies the current ones.
     Switch,
+    /// Ends the watch over the tasks, so the volumes stay on the target. This step and the next exist since `DATA_LEVEL`.
+    Keep,
+    /// A task has failed on the target. The move runs again in the other direction, because the task may have written to the volumes.
+    Return {
+        reason: String,
+    },
 }
 
 /// A node is about to replace a volume's contents with those of an archive.

@@ -192,6 +192,12 @@ impl State {
             earlier_attempts: task.earlier_attempts,
             checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
             macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
+            expected_volumes: match spec {
+                Some(spec) if spec.leaves_volumes || !task.is_live() => Vec::new(),
+                // A task from before `DATA_LEVEL` has no list.
+                _ if task.status.has_had_container() => task.volumes.clone(),
+                _ => task.expected_volumes.clone(),
+            },
         })
     }
 

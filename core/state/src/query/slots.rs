@@ -3,12 +3,17 @@
 use crate::{State, legacy};
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
-use swarm_model::{SLOTS_LEVEL, Service, ServiceId, Slot, SlotId, Task};
+use swarm_model::{DATA_LEVEL, SLOTS_LEVEL, Service, ServiceId, Slot, SlotId, Task};
 
 impl State {
     /// True if the cluster records slots and volumes, and can hold tasks.
     pub fn has_slots(&self) -> bool {
         self.feature_level() >= SLOTS_LEVEL
+    }
+
+    /// True from `DATA_LEVEL` on.
+    pub fn has_data_rules(&self) -> bool {
+        self.feature_level() >= DATA_LEVEL
     }
 
     /// The slots of a service, sorted by id.

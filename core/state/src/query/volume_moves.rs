@@ -5,7 +5,9 @@ use crate::{BeginMove, Refusal, State, VolumeConflict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, NodeId, OutdatedCopy, RequestId, Service, Task, Volume, VolumeMove};
+use swarm_model::{
+    DnsName, NodeId, NodeState, OutdatedCopy, RequestId, Service, ServiceId, Task, Volume, VolumeMove,
+};
 
 impl State {
     /// Also returns a move that has ended recently.
@@ -15,6 +17,18 @@ impl State {
 
     pub fn active_moves(&self) -> impl Iterator<Item = &VolumeMove> {
         self.tables.volume_moves.values().map(|record| &**record).filter(|record| record.is_active())
+    }
+
+    /// The moves that need a leader: the active ones, and those that may still return.
+    pub fn unfinished_moves(&self) -> impl Iterator<Item = &VolumeMove> {
+        let records = self.tables.volume_moves.values().map(|record| &**record);
+        records.filter(|record| record.is_active() || record.is_watching())
+    }
+
+    /// The completed move that returns if this slot fails.
+    pub fn move_watching(&self, service: ServiceId, slot: u32) -> Option<&VolumeMove> {
+        self.unfinished_moves()
+            .find(|record| record.is_watching() && record.watched.contains(&(service, slot)))
     }
 
     /// The move that reads or writes this volume on this node. No task may start on the volume until it ends.
@@ -113,8 +127,10 @@ impl State {
         }
     }
 
+    /// A task that waits for missing data does not count, so that the data can be imported.
     pub fn check_volume_unused(&self, node: NodeId, name: &str) -> Result<(), Refusal> {
-        let Some(user) = self.volume_users(node, name).next() else { return Ok(()) };
+        let mut users = self.volume_users(node, name);
+        let Some(user) = users.find(|task| task.status.data.missing.is_none()) else { return Ok(()) };
         let (service, host) = (user.service_name.to_string(), self.hostname(node));
         Err(Refusal::VolumeInUse { name: name.into(), service, host })
     }
@@ -164,6 +180,7 @@ impl State {
             return Ok(());
         }
         match self.volumes_named(name).next() {
+            Some(_) if self.former_holder(name).is_some() => Ok(()),
             Some(other) => {
                 Err(VolumeConflict::Elsewhere { name: name.into(), host: other.hostname.clone() }.into())
             }
@@ -172,6 +189,15 @@ impl State {
             }
             None => Ok(()),
         }
+    }
+
+    /// The node whose records of this volume an import takes over: the only holder that is no longer a member.
+    pub fn former_holder(&self, name: &str) -> Option<NodeId> {
+        let is_gone =
+            |id: &NodeId| self.node(id).is_none_or(|node| node.status.state == NodeState::Disconnected);
+        let gone: BTreeSet<NodeId> =
+            self.volumes_named(name).map(|volume| volume.node).filter(is_gone).collect();
+        gone.first().copied().filter(|_| gone.len() == 1 && self.has_data_rules())
     }
 
     /// A global service or job that mounts this volume.

@@ -14,6 +14,24 @@ impl State {
         self.tables.volumes.values().map(|volume| &**volume)
     }
 
+    /// The volumes of global services, sorted by name and node. `volumes` does not include them.
+    pub fn global_volumes(&self) -> impl Iterator<Item = &Volume> {
+        self.tables.global_volumes.values().map(|volume| &volume.0)
+    }
+
+    pub(crate) fn has_global_volume(&self, node: NodeId, name: &str) -> bool {
+        self.tables.global_volumes.contains_key(&(name.to_string(), node))
+    }
+
+    /// The volumes of a new task that have data on its node.
+    pub(crate) fn volumes_with_data(&self, service: &Service, task: &Task) -> Vec<String> {
+        let has_data = |name: &&String| match self.volume_for(service, task.slot, name) {
+            Some(home) => home.node == task.node && home.has_data,
+            None => task.slot == 0 && self.has_global_volume(task.node, name),
+        };
+        task.volumes.iter().filter(has_data).cloned().collect()
+    }
+
     /// How many more records fit.
     pub fn room_for_volumes(&self) -> usize {
         MAX_VOLUMES.saturating_sub(self.tables.volumes.len())

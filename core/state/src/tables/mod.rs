@@ -70,7 +70,14 @@ pub struct Tables {
     /// The routes that a manager reported last, which networks avoid when they grow by themselves. Since `GROWTH_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manager_routes: Vec<IpNet>,
+    /// Since `DATA_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub global_volumes: BTreeMap<(String, NodeId), Arc<GlobalVolume>>,
 }
+
+/// The volume of a global service on one node. Its slot is 0.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GlobalVolume(pub Volume);
 
 /// The service's name, the slot and the volume's name.
 pub type VolumeKey = (DnsName, u32, String);

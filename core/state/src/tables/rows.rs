@@ -1,6 +1,6 @@
 //! Stores a table as a list of its rows. The key is part of the row, so it is not stored twice.
 
-use super::{EndpointRow, VolumeKey};
+use super::{EndpointRow, GlobalVolume, VolumeKey};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -78,6 +78,12 @@ impl Row for Volume {
     type Key = VolumeKey;
     fn key(&self) -> VolumeKey {
         (self.service.clone(), self.slot, self.name.clone())
+    }
+}
+impl Row for GlobalVolume {
+    type Key = (String, NodeId);
+    fn key(&self) -> Self::Key {
+        (self.0.name.clone(), self.0.node)
     }
 }
 impl Row for VolumeMove {

@@ -1,0 +1,75 @@
+//! What a node has found out about the data of a task. `swarm_spec::DataMount` defines which mounts hold data.
+
+use crate::task::one_line;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// The anonymous volumes that are recorded with one task.
+const MAX_ANONYMOUS_VOLUMES: usize = 8;
+
+/// A part of the task's status. Since `DATA_LEVEL`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataStatus {
+    /// Those of the last container that have files. Only the node knows the volumes that an image declares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anonymous_volumes: Vec<AnonymousVolume>,
+    /// Set while the task has no container because its data is not there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<MissingData>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnonymousVolume {
+    /// The random name that the engine has given it.
+    pub name: String,
+    /// The path in the container.
+    pub target: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MissingData {
+    /// A local volume, by [`crate::volume_name`]. It is gone, or an empty one has taken its place.
+    Volume(String),
+    /// The source of a bind mount.
+    Path(String),
+}
+
+impl DataStatus {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn is_missing_volume(&self, name: &str) -> bool {
+        matches!(&self.missing, Some(MissingData::Volume(missing)) if missing == name)
+    }
+
+    /// Within the limits of a record: few volumes, and texts of one short line.
+    pub fn bounded(&self) -> Self {
+        let volumes = self.anonymous_volumes.iter().take(MAX_ANONYMOUS_VOLUMES);
+        Self {
+            anonymous_volumes: volumes
+                .map(|volume| AnonymousVolume {
+                    name: one_line(&volume.name),
+                    target: one_line(&volume.target),
+                })
+                .collect(),
+            missing: self.missing.as_ref().map(|missing| match missing {
+                MissingData::Volume(name) => MissingData::Volume(one_line(name)),
+                MissingData::Path(path) => MissingData::Path(one_line(path)),
+            }),
+        }
+    }
+}
+
+impl fmt::Display for MissingData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(name) => {
+                write!(f, "volume \"{name}\" had data on this node, but is missing or empty")
+            }
+            Self::Path(path) => write!(f, "bind source \"{path}\" existed on this node, but is missing"),
+        }
+    }
+}

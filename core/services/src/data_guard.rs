@@ -1,0 +1,210 @@
+//! Decides whether the data that a task had on this node is still there. An engine creates a missing volume or directory without a word,
+//! and a database then starts empty.
+
+use crate::container::{Host, RequestError, expanded_mounts};
+use alloc::collections::VecDeque;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use swarm_model::{AssignedTask, MissingData, ServiceId, is_one_off, volume_name};
+use swarm_spec::{DataKind, Mount};
+
+/// The volumes and paths that a node remembers. Those that were seen least recently make room.
+const MAX_SEEN: usize = 4096;
+
+/// The mounts of a task whose absence its node can notice.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GuardedMounts {
+    pub volumes: Vec<GuardedVolume>,
+    pub binds: Vec<GuardedBind>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuardedVolume {
+    /// The engine's name for it.
+    pub name: String,
+    /// Its name in the cluster's records, if they say that it has data on this node.
+    pub expected_as: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuardedBind {
+    pub path: String,
+    /// True if the engine creates the path when it is missing.
+    pub is_created: bool,
+    is_writable: bool,
+}
+
+impl GuardedMounts {
+    pub fn of_task(task: &AssignedTask, host: &Host) -> Result<Self, RequestError> {
+        let mut guarded = Self::default();
+        for (given, expanded) in expanded_mounts(task, host)? {
+            if given.is_storage_bind() {
+                let (is_created, is_writable) = (given.bind.create_mountpoint, !given.read_only);
+                guarded.binds.push(GuardedBind { path: expanded.source, is_created, is_writable });
+            } else {
+                guarded.volumes.extend(guarded_volume(task, &given, expanded.source));
+            }
+        }
+        Ok(guarded)
+    }
+}
+
+fn guarded_volume(task: &AssignedTask, given: &Mount, name: String) -> Option<GuardedVolume> {
+    // The files of a volume with options are elsewhere, so creating it again loses nothing.
+    if given.data_kind() != Some(DataKind::LocalVolume) || !given.volume.driver.options.is_empty() {
+        return None;
+    }
+    let recorded = volume_name(&given.source, &task.service_name, task.service, task.slot)?;
+    // The slots of a job count from 0 in the engine's names and from 1 in records, so a record may be about another volume.
+    let is_same_volume = recorded == name || recorded.contains("{{");
+    let is_expected = is_same_volume && task.expected_volumes.contains(&recorded);
+    Some(GuardedVolume { name, expected_as: is_expected.then_some(recorded) })
+}
+
+/// Tells a directory from a later one at the same path. File systems reuse inode numbers, and some record no time of birth.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryId {
+    pub inode: u64,
+    pub born_ms: Option<u64>,
+}
+
+/// What a node finds under the name of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FoundVolume {
+    Missing,
+    Empty(DirectoryId),
+    WithFiles(DirectoryId),
+    /// It exists, but the node cannot look into it.
+    Opaque,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum Seen {
+    /// The directory in which a volume has had files.
+    Volume(String, DirectoryId),
+    /// A service has had a container while this path existed.
+    Bind(ServiceId, String),
+}
+
+/// The data that tasks have had on this node. It outlives the tasks, whose history the managers trim.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenData(VecDeque<Seen>);
+
+impl SeenData {
+    /// Returns true if that is new.
+    pub fn note_files(&mut self, volume: &str, directory: DirectoryId) -> bool {
+        let is_new = self.directory_of(volume) != Some(directory);
+        self.forget_volume(volume);
+        self.push(Seen::Volume(volume.to_string(), directory));
+        is_new
+    }
+
+    /// Call this when an operator replaces a volume's directory. Returns true if it was known.
+    pub fn forget_volume(&mut self, volume: &str) -> bool {
+        self.remove(|seen| matches!(seen, Seen::Volume(name, _) if name == volume))
+    }
+
+    /// Call this when the task has a container and the path exists. Returns true if that is new.
+    pub fn note_bind(&mut self, task: &AssignedTask, bind: &GuardedBind) -> bool {
+        // No later task mounts these paths.
+        if is_one_off(&task.service_labels) || bind.path.contains(task.id.as_str()) {
+            return false;
+        }
+        let entry = Seen::Bind(task.service, bind.path.clone());
+        let was_known = self.remove(|seen| *seen == entry);
+        self.push(entry);
+        !was_known
+    }
+
+    /// An empty volume passes if it is the directory that had the files: then a container has deleted them.
+    pub fn check_volume(&self, volume: &GuardedVolume, found: FoundVolume) -> Result<(), MissingData> {
+        let is_lost = match found {
+            FoundVolume::Missing => true,
+            FoundVolume::Empty(directory) => {
+                self.directory_of(&volume.name).is_some_and(|had| had != directory)
+            }
+            FoundVolume::WithFiles(_) | FoundVolume::Opaque => false,
+        };
+        match &volume.expected_as {
+            Some(name) if is_lost => Err(MissingData::Volume(name.clone())),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// True if the task has to wait while the path is missing, because a share may not be mounted yet. A read-only path that the engine
+    /// does not create fails the start instead, so that another node is tried.
+    pub fn awaits(&self, task: &AssignedTask, bind: &GuardedBind) -> bool {
+        (bind.is_created || bind.is_writable) && self.0.contains(&Seen::Bind(task.service, bind.path.clone()))
+    }
+
+    fn directory_of(&self, volume: &str) -> Option<DirectoryId> {
+        self.0.iter().find_map(|seen| match seen {
+            Seen::Volume(name, directory) if name == volume => Some(*directory),
+            Seen::Volume(..) | Seen::Bind(..) => None,
+        })
+    }
+
+    fn remove(&mut self, matches: impl Fn(&Seen) -> bool) -> bool {
+        self.0.iter().position(matches).and_then(|index| self.0.remove(index)).is_some()
+    }
+
+    fn push(&mut self, seen: Seen) {
+        if self.0.len() >= MAX_SEEN {
+            self.0.pop_front();
+        }
+        self.0.push_back(seen);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::tests::host;
+    use crate::testing::task;
+    use alloc::{format, vec};
+
+    fn with_mount(mount: &str) -> (AssignedTask, GuardedMounts) {
+        let template = format!(r#"{{"ContainerSpec": {{"Mounts": [{{"Target": "/data", {mount}}}]}}}}"#);
+        let task = AssignedTask { expected_volumes: vec!["data".into()], ..task(&template) };
+        let guarded = GuardedMounts::of_task(&task, &host()).unwrap();
+        (task, guarded)
+    }
+
+    #[test]
+    fn expected_volume_must_exist_and_not_be_a_new_empty_directory() {
+        let [first, second] = [1, 2].map(|born_ms| DirectoryId { inode: 7, born_ms: Some(born_ms) });
+        let expected = with_mount(r#""Type": "volume", "Source": "data""#).1.volumes.remove(0);
+        let mut seen = SeenData::default();
+        assert_eq!(seen.check_volume(&expected, FoundVolume::Empty(second)), Ok(()), "it never had files");
+        seen.note_files("data", first);
+        let findings = [
+            FoundVolume::Missing,
+            FoundVolume::Empty(second),
+            FoundVolume::Empty(first),
+            FoundVolume::WithFiles(second),
+        ];
+        assert_eq!(
+            findings.map(|found| seen.check_volume(&expected, found).is_ok()),
+            [false, false, true, true]
+        );
+        let new = with_mount(r#""Type": "volume", "Source": "new""#).1.volumes.remove(0);
+        assert_eq!(seen.check_volume(&new, FoundVolume::Missing), Ok(()));
+    }
+
+    #[test]
+    fn volume_with_its_files_elsewhere_may_be_created_again() {
+        let device = r#""VolumeOptions": {"DriverConfig": {"Options": {"o": "bind", "device": "/srv"}}}"#;
+        assert_eq!(with_mount(&format!(r#""Type": "volume", "Source": "data", {device}"#)).1.volumes, []);
+    }
+
+    #[test]
+    fn bind_path_is_awaited_only_after_the_first_start_of_its_service() {
+        let (task, guarded) = with_mount(r#""Type": "bind", "Source": "/mnt/share/db""#);
+        let (mut seen, bind) = (SeenData::default(), &guarded.binds[0]);
+        assert!(!seen.awaits(&task, bind));
+        assert_eq!([seen.note_bind(&task, bind), seen.note_bind(&task, bind)], [true, false]);
+        assert!(seen.awaits(&task, bind));
+        assert!(!seen.awaits(&AssignedTask { service: ServiceId::from_random([99; 16]), ..task }, bind));
+    }
+}

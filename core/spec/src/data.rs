@@ -1,0 +1,166 @@
+//! Defines which data a task has. Whatever stops, moves or removes tasks asks here.
+
+use crate::{Mount, MountType, ServiceSpec, TaskTemplate};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use swarm_model::{AnonymousVolume, UpdateOrder};
+
+/// With these values of the option `type`, the local driver mounts storage of other machines.
+const NETWORK_FILE_SYSTEMS: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "glusterfs"];
+/// These paths, and those below them, hold the host's interfaces and settings, or do not survive a reboot.
+const SYSTEM_PATHS: [&str; 7] =
+    ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DataKind {
+    /// A named or external volume on one node. The task stays with it.
+    LocalVolume,
+    /// Belongs to one container. The next one starts with a new volume.
+    AnonymousVolume,
+    /// A writable directory of the host. It may be local, or a share that all nodes have mounted.
+    BindMount,
+    /// A writable volume on a network file system, or of a volume plugin.
+    SharedVolume,
+}
+
+impl DataKind {
+    /// True if a task on another node may not find this data.
+    pub fn may_stay_behind(self) -> bool {
+        matches!(self, Self::AnonymousVolume | Self::BindMount)
+    }
+
+    /// True if a task on another node may write to the same files.
+    pub fn may_be_shared(self) -> bool {
+        matches!(self, Self::BindMount | Self::SharedVolume)
+    }
+}
+
+/// A place where a task keeps data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataMount {
+    pub kind: DataKind,
+    /// The volume or the host's path. Empty for an anonymous volume that its node has not reported.
+    pub source: String,
+    /// The path in the container.
+    pub target: String,
+}
+
+impl fmt::Display for DataMount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, source, target } = self;
+        match kind {
+            DataKind::LocalVolume | DataKind::SharedVolume => write!(f, "volume {source}"),
+            DataKind::AnonymousVolume => write!(f, "the anonymous volume at {target}"),
+            DataKind::BindMount => write!(f, "the bind mount {source}"),
+        }
+    }
+}
+
+impl From<&AnonymousVolume> for DataMount {
+    fn from(AnonymousVolume { name, target }: &AnonymousVolume) -> Self {
+        Self { kind: DataKind::AnonymousVolume, source: name.clone(), target: target.clone() }
+    }
+}
+
+impl Mount {
+    /// `None` if the mount holds none of the task's data. A local volume counts even if it is read-only, because only one node has it.
+    pub fn data_kind(&self) -> Option<DataKind> {
+        let driver = &self.volume.driver;
+        let is_remote =
+            driver.options.get("type").is_some_and(|kind| NETWORK_FILE_SYSTEMS.contains(&kind.as_str()));
+        let is_local = matches!(driver.name.as_str(), "" | "local") && !is_remote;
+        match self.kind {
+            Some(MountType::Volume) if is_local && !self.source.is_empty() => Some(DataKind::LocalVolume),
+            _ if self.read_only => None,
+            Some(MountType::Volume) if is_local => Some(DataKind::AnonymousVolume),
+            Some(MountType::Volume | MountType::Cluster) => Some(DataKind::SharedVolume),
+            _ => self.is_storage_bind().then_some(DataKind::BindMount),
+        }
+    }
+
+    /// True for a bind mount of ordinary files, as opposed to a device, a socket or the kernel's file systems.
+    pub fn is_storage_bind(&self) -> bool {
+        let is_below = |path: &&str| {
+            self.source.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        // Some distributions mount disks below `/run/media`.
+        let is_system = SYSTEM_PATHS.iter().any(is_below) && !is_below(&"/run/media");
+        let is_socket = self.source.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "sock");
+        matches!(self.kind, None | Some(MountType::Bind)) && !is_system && !is_socket
+    }
+}
+
+impl TaskTemplate {
+    /// All data of a task. `reported`: its anonymous volumes that have files, which include those that only the image declares.
+    pub fn data(&self, reported: &[AnonymousVolume]) -> Vec<DataMount> {
+        let mounts = self.container.mounts.iter();
+        let declared = mounts.filter(|mount| reported.iter().all(|volume| volume.target != mount.target));
+        declared.filter_map(data_mount).chain(reported.iter().map(DataMount::from)).collect()
+    }
+
+    /// The data that a task on another node may not find, and for which the scheduler does not wait.
+    pub fn data_left_behind(&self, reported: &[AnonymousVolume]) -> Vec<DataMount> {
+        self.data(reported).into_iter().filter(|data| data.kind.may_stay_behind()).collect()
+    }
+
+    /// The named volumes that exist only on the node where they were created.
+    pub fn local_volumes(&self) -> Vec<String> {
+        let local = self.data(&[]).into_iter().filter(|data| data.kind == DataKind::LocalVolume);
+        local.map(|data| data.source).collect()
+    }
+}
+
+fn data_mount(mount: &Mount) -> Option<DataMount> {
+    Some(DataMount { kind: mount.data_kind()?, source: mount.source.clone(), target: mount.target.clone() })
+}
+
+impl ServiceSpec {
+    /// True if a drain or a rebalance stops a task before its replacement starts.
+    pub fn moves_stop_first(&self) -> bool {
+        match self.update.order {
+            Some(order) => order == UpdateOrder::StopFirst,
+            None => self.task.data(&[]).iter().any(|data| data.kind.may_be_shared()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::format;
+
+    fn service(mount: &str, update: &str) -> ServiceSpec {
+        let task = format!(r#"{{"ContainerSpec": {{"Mounts": [{{"Target": "/data", {mount}}}]}}}}"#);
+        ServiceSpec::parse(&format!(r#"{{"TaskTemplate": {task}, "UpdateConfig": {{{update}}}}}"#)).unwrap()
+    }
+
+    #[test]
+    fn kind_of_data_decides_the_order_of_a_move() {
+        let nfs = r#""Type": "volume", "Source": "v", "VolumeOptions": {"DriverConfig": {"Options": {"type": "nfs"}}}"#;
+        for (mount, kind, stops_first) in [
+            (r#""Type": "volume", "Source": "v", "ReadOnly": true"#, Some(DataKind::LocalVolume), false),
+            (r#""Type": "volume""#, Some(DataKind::AnonymousVolume), false),
+            (nfs, Some(DataKind::SharedVolume), true),
+            (r#""Type": "bind", "Source": "/runners/a""#, Some(DataKind::BindMount), true),
+            (r#""Source": "/run/media/nas""#, Some(DataKind::BindMount), true),
+            (r#""Type": "bind", "Source": "/srv", "ReadOnly": true"#, None, false),
+            (r#""Type": "bind", "Source": "/var/run/docker.sock""#, None, false),
+            (r#""Type": "bind", "Source": "/etc/localtime""#, None, false),
+            (r#""Type": "tmpfs""#, None, false),
+        ] {
+            let spec = service(mount, "");
+            let found = spec.task.data(&[]).first().map(|data| data.kind);
+            assert_eq!((found, spec.moves_stop_first()), (kind, stops_first), "{mount}");
+        }
+        assert!(!service(nfs, r#""Order": "start-first""#).moves_stop_first());
+    }
+
+    #[test]
+    fn volume_of_the_image_counts_and_a_declared_one_counts_once() {
+        let reported = ["/data", "/var/lib/db"]
+            .map(|target| AnonymousVolume { name: "0a".into(), target: target.into() });
+        let data = service(r#""Type": "volume""#, "").task.data_left_behind(&reported);
+        assert_eq!(data, reported.each_ref().map(DataMount::from));
+    }
+}
