@@ -119,9 +119,13 @@ fn read_timeout(text: &str) -> Result<u64, ScheduleError> {
 }
 
 fn parse_cron(text: &str) -> Result<Cron, CronError> {
+    // As in crontab, a day must match both day fields if one of them begins with `*`, even if it has a step.
+    let mut day_fields = text.split_whitespace().rev().step_by(2).take(2);
+    let needs_both_days = day_fields.any(|field| field.starts_with('*'));
     // With this rule, `30 2,14 * * *` also runs exactly twice on the days when the clocks change.
     CronParser::builder()
         .year(Year::Disallowed)
+        .dom_and_dow(needs_both_days)
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .build()
         .parse(text)

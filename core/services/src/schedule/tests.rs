@@ -55,6 +55,15 @@ fn weekdays_are_numbered_as_in_crontab() {
 }
 
 #[test]
+fn day_field_that_begins_with_a_star_never_widens_the_other() {
+    assert_eq!(year("0 2 */1 * 3", "UTC"), year("0 2 * * 3", "UTC"));
+    assert_eq!(year("0 0 2 */1 * 3", "UTC"), year("0 2 * * 3", "UTC"));
+    assert_eq!(year("0 2 1-7 * */7", "UTC").len(), 12);
+    // Without a star, either field is enough. 2027 has 52 Wednesdays, and one is the first of a month in each of September and December.
+    assert_eq!(year("0 2 1 * 3", "UTC").len(), 52 + 12 - 2);
+}
+
+#[test]
 fn step_that_exceeds_its_field_is_rejected() {
     for cron in ["*/90 * * * *", "0 1,*/48 * * *", "0 0 */45 * *", "*/120 * * * * *"] {
         assert!(read_cron(cron).unwrap_err().to_string().contains("exceeds"), "{cron}");
