@@ -211,7 +211,7 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
         ),
         service_containers(
             "swarmd_service_containers_wanted",
-            "Desired tasks, by service. For a job, the desired number of completions.",
+            "Desired tasks, by service. For a job, the tasks that have not completed, up to its concurrency.",
             figures.services.iter().map(|(service, [_, wanted])| (service, *wanted)),
         ),
         count_findings(

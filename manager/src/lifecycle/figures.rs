@@ -5,8 +5,8 @@ use crate::rpc::ManagerContext;
 use crate::rpc::health::FindingList;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::{NodeId, NodeState};
-use swarm_planner::{count_running, count_wanted};
+use swarm_model::{NodeId, NodeState, Service, ServiceMode, SlotResult};
+use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_state::State;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -87,8 +87,35 @@ fn slowest_by_hostname(
 
 fn containers_by_service(state: &State, now_ms: u64) -> BTreeMap<String, [usize; 2]> {
     let services = state.services().map(|service| {
-        let containers = [count_running(state, service, now_ms), count_wanted(state, service, now_ms)];
+        let containers = [count_running(state, service, now_ms), count_desired(state, service, now_ms)];
         (service.spec.name.to_string(), containers)
     });
     services.collect()
+}
+
+/// How many of the service's tasks should be running now.
+fn count_desired(state: &State, service: &Service, now_ms: u64) -> usize {
+    let Some(current) = service.in_effect() else { return 0 };
+    let completed = || finished_slots(state, &current, SlotResult::Completed).len();
+    without_completed(current.spec.mode, count_wanted(state, service, now_ms), completed)
+}
+
+/// A job's task that has given up still counts, so that the failed job raises an alert.
+fn without_completed(mode: ServiceMode, wanted: usize, completed: impl FnOnce() -> usize) -> usize {
+    match mode {
+        ServiceMode::Replicated { .. } | ServiceMode::Global => wanted,
+        ServiceMode::GlobalJob => wanted.saturating_sub(completed()),
+        ServiceMode::ReplicatedJob { concurrent, .. } => {
+            wanted.saturating_sub(completed()).min(concurrent as usize)
+        }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn job_desires_only_the_tasks_that_it_can_run_now() {
+    let job = ServiceMode::ReplicatedJob { concurrent: 2, completions: 5 };
+    assert_eq!([0, 4, 5].map(|completed| without_completed(job, 5, || completed)), [2, 1, 0]);
+    assert_eq!(without_completed(ServiceMode::GlobalJob, 3, || 2), 1);
+    assert_eq!(without_completed(ServiceMode::Replicated { replicas: 3 }, 3, || 2), 3);
 }
