@@ -37,14 +37,16 @@ impl LocalImage {
 }
 
 /// True if the task has ended and no longer needs its image. A task that ends by itself, such as the run of a job, stays wanted. It keeps
-/// its image for the next run, until the node has a later task in its slot.
+/// its image for the next run, until the node has a later task in its slot. So does a run that was stopped because it failed or timed out:
+/// its container has the log.
 pub fn is_replaced<'a>(task: &AssignedTask, on_node: impl IntoIterator<Item = &'a AssignedTask>) -> bool {
+    let is_kept = |task: &AssignedTask| task.wanted || task.is_job;
     let is_successor = |other: &AssignedTask| {
-        other.wanted
+        is_kept(other)
             && (other.service, other.slot) == (task.service, task.slot)
             && other.status.since_ms > task.status.since_ms
     };
-    task.status.state.is_final() && (!task.wanted || on_node.into_iter().any(is_successor))
+    task.status.state.is_final() && (!is_kept(task) || on_node.into_iter().any(is_successor))
 }
 
 /// Why a task needs an image.

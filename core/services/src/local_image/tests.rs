@@ -189,6 +189,18 @@ fn only_the_last_run_of_a_job_needs_its_image() {
 }
 
 #[test]
+fn last_run_of_a_job_needs_its_image_even_if_it_was_stopped() {
+    let stopped_run = |state, since_ms| AssignedTask {
+        is_job: true,
+        wanted: false,
+        status: TaskStatus { state, since_ms, ..TaskStatus::default() },
+        ..crate::testing::task("{}")
+    };
+    let runs = [stopped_run(TaskState::Failed, 1), stopped_run(TaskState::Shutdown, 2)];
+    assert_eq!(runs.each_ref().map(|task| is_replaced(task, &runs)), [true, false]);
+}
+
+#[test]
 fn untagged_image_is_referenced_by_the_digests_of_own_pulls() {
     let record = PulledImages::parse("a:1 old\nb:1 old\na:1 new\nb:1 new\n", 0).unwrap();
     let digests = ["a@sha256:d", "b@sha256:d", "of-a-user@sha256:d"].map(String::from).into();
