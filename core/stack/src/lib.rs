@@ -4,6 +4,7 @@
 //! The crate does no I/O. Files and variables come from functions that the caller provides.
 
 mod budget;
+mod clean_path;
 mod container;
 mod deploy;
 mod devices;

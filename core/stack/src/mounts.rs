@@ -1,5 +1,6 @@
 //! Volumes and mounts, in the short and long syntax.
 
+use crate::clean_path::clean;
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
 use crate::scope::Scope;
@@ -219,7 +220,9 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
             if is_file {
                 mount.bind.create_mountpoint = false;
             }
-            mount.source = (scope.inputs.absolute)(path);
+            // A node may lack the directories that a relative path passes through, such as that of the stack file.
+            let absolute = (scope.inputs.absolute)(path);
+            mount.source = if path.starts_with('/') { absolute } else { clean(&absolute) };
         }
         (Some(MountType::Image), "") => findings.error(at, "an image mount requires `source`, the image"),
         (Some(MountType::Image), _) | (_, "") => {}

@@ -166,10 +166,17 @@ fn split_paths(list: Option<&String>, separator: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The directory of the first file, against which the relative paths in all files are resolved.
+/// The directory of the first file, against which the relative paths in all files are resolved. A piped file has none, so the
+/// working directory is used.
 fn directory_of(paths: &[PathBuf]) -> &Path {
     let parent = paths.first().and_then(|path| path.parent());
-    parent.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    parent.filter(|parent| !parent.as_os_str().is_empty() && !holds_pipes(parent)).unwrap_or(Path::new("."))
+}
+
+/// True for the directories of `/dev/stdin` and of a shell's `<(…)`. Others under `/dev`, such as `/dev/shm`, hold ordinary files.
+fn holds_pipes(directory: &Path) -> bool {
+    let is_of_process = directory.starts_with("/proc") && directory.ends_with("fd");
+    is_of_process || directory == Path::new("/dev") || directory == Path::new("/dev/fd")
 }
 
 fn source(path: &Path) -> Result<Source, CliError> {
@@ -184,6 +191,7 @@ fn source(path: &Path) -> Result<Source, CliError> {
 fn expand_home(path: &str) -> PathBuf {
     match (path.strip_prefix("~/"), std::env::var_os("HOME")) {
         (Some(rest), Some(home)) => Path::new(&home).join(rest),
+        (None, Some(home)) if path == "~" => PathBuf::from(home),
         _ => PathBuf::from(path),
     }
 }
@@ -206,4 +214,23 @@ pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     });
     let text = serde_json::to_string_pretty(&shown).map_err(|e| CliError::Failed(e.to_string()))?;
     print(&format!("{}\n", escape_json(&text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_in_a_piped_file_begin_at_the_working_directory() {
+        for file in ["-", "/dev/stdin", "/dev/fd/63", "/proc/self/fd/11"] {
+            assert_eq!(directory_of(&[file.into()]), Path::new("."), "{file}");
+        }
+        assert_eq!(directory_of(&["/dev/shm/stack.yml".into()]), Path::new("/dev/shm"));
+    }
+
+    #[test]
+    fn tilde_alone_is_the_home_directory() {
+        assert_eq!(expand_home("~"), expand_home("~/"));
+        assert_eq!(expand_home("~backup"), Path::new("~backup"));
+    }
 }

@@ -1,10 +1,11 @@
 //! Compares two specs of a service.
 
 use crate::IMAGE;
+use crate::clean_path::clean;
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
+use std::mem::{replace, take};
 use swarm_model::SecretOrConfigKind;
-use swarm_spec::{Mode, Mount, ServiceSpec, image};
+use swarm_spec::{Mode, Mount, MountType, ServiceSpec, image};
 
 /// A reason to update a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +20,11 @@ pub enum Change {
     },
     /// Only the names of the variables, because their values may be secret.
     Environment(Vec<String>),
+    /// A bind mount gets another path on the host. The data stays at the old one.
+    BindSource {
+        from: String,
+        to: String,
+    },
     /// Any other part of the spec, named as in a stack file.
     Setting(&'static str),
     SecretOrConfigData(SecretOrConfigKind, String),
@@ -50,6 +56,14 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
     if !variables.is_empty() {
         changes.push(Change::Environment(variables));
     }
+    for mount in &mut now.task.container.mounts {
+        if let Some(old) = bind_at_same_target(&before.task.container.mounts, mount)
+            && old.source != mount.source
+        {
+            let to = replace(&mut mount.source, old.source.clone());
+            changes.push(Change::BindSource { from: old.source.clone(), to });
+        }
+    }
     changes.extend(changed_settings(before, now).map(Change::Setting));
     changes
 }
@@ -59,6 +73,14 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
 pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> ServiceSpec {
     let (task, existing) = (&mut spec.task, &existing.task);
     task.force_update = existing.force_update;
+    // A path keeps its deployed spelling. With a symbolic link before a `..`, the cleaned one would even be another directory.
+    for mount in &mut task.container.mounts {
+        if let Some(deployed_mount) = bind_at_same_target(&existing.container.mounts, mount)
+            && clean(&deployed_mount.source) == mount.source
+        {
+            mount.source.clone_from(&deployed_mount.source);
+        }
+    }
     // If the path of an existing mount is missing on a node, so is its data. The task should keep failing there.
     let requires_source = |deployed_mount: &&Mount| !deployed_mount.bind.create_mountpoint;
     for deployed_mount in existing.container.mounts.iter().filter(requires_source) {
@@ -80,6 +102,12 @@ pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> Se
         }
     }
     spec
+}
+
+/// `None` unless both mounts are bind mounts.
+fn bind_at_same_target<'m>(deployed: &'m [Mount], wanted: &Mount) -> Option<&'m Mount> {
+    let is_bind = |mount: &Mount| mount.kind == Some(MountType::Bind);
+    deployed.iter().find(|mount| mount.target == wanted.target && is_bind(mount) && is_bind(wanted))
 }
 
 fn take_replicas(mode: &mut Mode) -> Option<u32> {

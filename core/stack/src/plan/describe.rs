@@ -62,6 +62,7 @@ impl fmt::Display for Change {
             Self::Image { from, to } => write!(f, "image {}", image_change(from, to)),
             Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
+            Self::BindSource { from, to } => write!(f, "bind mount {from} → {to}"),
             Self::Setting(name) => f.write_str(name),
             Self::SecretOrConfigData(kind, name) => write!(f, "{kind} {name}"),
             Self::RegistryLogin => f.write_str("registry login"),

@@ -181,6 +181,16 @@ fn existing_bind_mount_does_not_begin_to_create_its_directory() {
 }
 
 #[test]
+fn bind_path_keeps_its_deployed_spelling_and_another_path_is_shown() {
+    let file = |source: &str| format!("services: {{db: {{image: a, volumes: ['{source}:/d']}}}}");
+    let lines = |deployed: &str| plan_for(&file("./deploy/../db"), &cluster_with(&file(deployed))).lines();
+    for same in ["/srv/db", "/srv/db/", "/srv/deploy/../db"] {
+        assert_eq!(lines(same), [""; 0], "{same}");
+    }
+    assert_eq!(lines("/dev/db"), ["~ service shop_db: bind mount /dev/db → /srv/db"]);
+}
+
+#[test]
 fn writable_bind_mount_that_could_move_gets_a_warning() {
     for (nodes, more, expected) in [
         (2, "volumes: ['/srv/db:/d']", 1),
