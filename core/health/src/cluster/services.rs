@@ -80,7 +80,7 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
             "Change the service's placement constraints or other requirements, or add a node that meets them.",
         ),
         ServiceTrouble::NameOrPortTaken(reason) => {
-            unplaced(reason, "Change the service's alias or published port, or remove whatever uses it.")
+            unplaced(reason, "Change the service's networks, aliases or published ports, or remove whatever uses them.")
         }
         ServiceTrouble::GaveUp(reason) => unplaced(reason, "Fix the service and deploy it again."),
         ServiceTrouble::VolumeAway(reason) => (

@@ -5,7 +5,7 @@ use crate::schedule::ScheduleError;
 use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use swarm_model::{ConstraintError, DnsName};
+use swarm_model::{ConstraintError, DnsName, ReservedName};
 use swarm_spec::{ParseError, SpecTooLarge};
 
 /// The messages match Docker's where it has one, because scripts look for them. They reach the audit log, so they quote only what
@@ -24,6 +24,10 @@ pub enum DocumentError {
     LongName,
     #[error("network {0} not found")]
     NoNetwork(String),
+    #[error("network \"{0}\" is attached more than once; list it once, with all its aliases")]
+    NetworkTwice(String),
+    #[error("invalid alias: {0}")]
+    ReservedAlias(ReservedName),
     #[error("TaskTemplate: missing in service spec")]
     NoTemplate,
     #[error("ContainerSpec: missing in service spec")]

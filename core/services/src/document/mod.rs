@@ -3,6 +3,7 @@
 //! The document is stored as it was sent, because clients compare it and send it back. Only network IDs and the fields that Docker's API
 //! always returns are added.
 
+mod attachments;
 mod derive;
 mod error;
 mod support;
@@ -66,8 +67,9 @@ pub fn read_service(
         spec.name = name.to_string();
     }
     let mut spec = spec.with_required_fields();
-    let networks = resolve_networks(&mut spec.task.networks, find_network)?;
-    let legacy_networks = resolve_networks(&mut spec.legacy_networks, find_network)?;
+    let attached = previous.map(|stored| stored.networks.as_slice()).unwrap_or_default();
+    let networks = resolve_networks(&mut spec.task.networks, attached, find_network)?;
+    let legacy_networks = resolve_networks(&mut spec.legacy_networks, attached, find_network)?;
     let previous = previous.map(|stored| PreviousSpec { stored, parsed: parse_stored(stored) });
     let mut warnings = support::check(&spec, previous.as_ref().map(|previous| &previous.parsed))?;
     validate::check(&spec)?;
@@ -160,9 +162,10 @@ fn keep_unchanged_text(stored: &mut StoredSpec, spec: ServiceSpec, previous: Pre
     }
 }
 
-/// Replaces the names of cluster networks by their IDs, and returns these networks.
+/// Replaces the names of cluster networks by their IDs, and returns these networks. `previous` are those of the spec that an update replaces.
 fn resolve_networks(
     attachments: &mut [NetworkAttachment],
+    previous: &[ServiceNetwork],
     find: &dyn Fn(&str) -> Option<FoundNetwork>,
 ) -> Result<Vec<ServiceNetwork>, DocumentError> {
     let mut networks = Vec::new();
@@ -176,8 +179,10 @@ fn resolve_networks(
         };
         let aliases = attachment.aliases.iter().map(|text| text.parse().map(|Alias(name)| name));
         let aliases = aliases.collect::<Result<_, _>>().map_err(DocumentError::invalid)?;
+        let resolved = ServiceNetwork { network, aliases, macvlan };
+        attachments::check(&attachment.target, &resolved, &networks, previous)?;
         attachment.target = network.to_string();
-        networks.push(ServiceNetwork { network, aliases, macvlan });
+        networks.push(resolved);
     }
     Ok(networks)
 }

@@ -279,3 +279,17 @@ fn address_that_the_port_would_not_be_bound_to_is_rejected() {
     assert_eq!(bound_to("0.0.0.0", "ingress", "front"), Ok(None));
     assert!(bound_to("::1", "ingress", "front").is_err() && bound_to("::1", "host", "host").is_err());
 }
+
+#[test]
+fn attachment_that_no_task_could_get_is_rejected_unless_it_is_stored() {
+    let with = |networks: Value| json!({ "TaskTemplate": { "ContainerSpec": { "Image": "busybox" }, "Networks": networks } });
+    let mut stored = read(&with(json!([{ "Target": "front" }]))).unwrap();
+    let twice = with(json!([{ "Target": stored.networks[0].network.as_str() }, { "Target": "front" }]));
+    let reserved = with(json!([{ "Target": "front", "Aliases": ["localhost"] }]));
+    assert_eq!(accept(&twice, Some(&stored)), Err(DocumentError::NetworkTwice("front".into())));
+    assert!(matches!(read(&reserved), Err(DocumentError::ReservedAlias(_))));
+
+    let Alias(alias) = "localhost".parse().unwrap();
+    stored.networks.push(ServiceNetwork { aliases: [alias].into(), ..stored.networks[0].clone() });
+    assert!(accept(&twice, Some(&stored)).is_ok() && accept(&reserved, Some(&stored)).is_ok());
+}

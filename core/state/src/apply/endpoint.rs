@@ -135,14 +135,21 @@ fn check_existing(
     }
 }
 
-fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal> {
-    let Placement { step, network, node, .. } = *placement;
+/// Endpoints exist only on overlay networks.
+pub fn check_overlay(network: &Network) -> Result<(), Refusal> {
     if network.spec.config_from.is_some() {
         return Err(Refusal::Invalid(format!(
             "only Docker containers can use macvlan network \"{}\"; create a local network with `swarmctl network create -d macvlan --opt parent=INTERFACE`",
             network.name()
         )));
     }
+    Ok(())
+}
+
+/// `State::check_task_endpoints` must make each check here that depends on neither the node nor the free addresses.
+fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal> {
+    let Placement { step, network, node, .. } = *placement;
+    check_overlay(network)?;
     if !placement.is_for_task() {
         ports::check_network(network, new)?;
     }

@@ -1,16 +1,17 @@
 //! Creates and releases the endpoints of tasks.
 
-use super::{Step, endpoint, names, ports};
+use super::{Step, endpoint, names, ownership, ports};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
 use crate::{NewEndpoint, NewTask, Refusal, State, endpoints_of_task};
+use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, EndpointId, Id, NetworkId, PublishedPort, Readiness, Revision, Service, ServiceSpec,
-    TASKS_PREFIX, Task,
+    Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, Readiness,
+    Revision, Service, ServiceMode, ServiceSpec, TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -24,26 +25,81 @@ pub fn create(
     spec: &ServiceSpec,
     new: &NewTask,
 ) -> Result<(), Refusal> {
-    let endpoints = endpoints_for(step.state, service, spec, new);
+    let endpoints = endpoints_for(step.state, spec, new, &FromService::new(step.state, service, spec));
     endpoint::create_for_task(step, new.node, &endpoints, spec.discovery)
 }
 
 impl State {
-    /// Checks the names and published ports that the endpoints of a new task would have, as `create` does. Addresses are not checked.
+    /// Finds what would make `create` reject a new task on every node. Free addresses are not checked.
     pub fn check_task_endpoints(&self, service: &Service, version: Revision) -> Result<(), Refusal> {
         let Some(spec) = service.spec_of(version) else { return Ok(()) };
-        // The task does not exist yet, so its ids are placeholders.
-        let id = Id::from_random([0; 16]);
-        let node = Id::from_random([0; 16]);
-        let endpoints = alloc::vec![Id::from_random([0; 16]); endpoints_of_task(spec)];
-        let sample =
-            NewTask { id, service: service.id, version, slot: 0, node, endpoints, earlier_failures: 0 };
-        endpoints_for(self, service, spec, &sample).iter().try_for_each(|new| {
-            size::check_object("the endpoint", size::of_endpoint(new))?;
+        let endpoints = endpoints_for(self, spec, &sample_task(spec), &FromService::new(self, service, spec));
+        let mut networks = BTreeSet::new();
+        for new in &endpoints {
+            let network = self.open_network(&new.network);
+            let network = network.ok_or_else(|| Refusal::NetworkNotFound(new.network.to_string()))?;
+            endpoint::check_overlay(network)?;
+            // Both endpoints would have the same name.
+            if !networks.insert(new.network) {
+                return Err(Refusal::Invalid(format!(
+                    "network \"{}\" is attached more than once",
+                    network.name()
+                )));
+            }
+            check_size(new)?;
             names::check_endpoint(self, new)?;
             let is_of_task = true;
-            ports::check(self, new, is_of_task, core::iter::empty())
-        })
+            ports::check(self, new, is_of_task, core::iter::empty())?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the endpoints of a spec's tasks would not be too large, before the spec is stored.
+    pub fn check_task_endpoint_sizes(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
+        let stack = ownership::first_owner(self, &spec.labels);
+        let labels = NetworkLabels { stack, ..NetworkLabels::of_container(&spec.labels) };
+        let on_ingress = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
+        // The numbers do not affect the size.
+        let ports = on_ingress.map(|port| PublishedPort { protocol: port.protocol, published: 0, target: 0 });
+        let from_service = FromService { labels: Some(Arc::new(labels)), ports: ports.collect() };
+        endpoints_for(self, spec, &sample_task(spec), &from_service).iter().try_for_each(check_size)
+    }
+}
+
+/// The size check of `create`, in the words of a service's spec.
+fn check_size(new: &NewEndpoint) -> Result<(), Refusal> {
+    let what = "the list of aliases, published ports and swarm.allow-from rules on one network";
+    size::check_object(what, size::of_endpoint(new))
+}
+
+/// A task in the last slot, whose endpoints have the longest name. Its ids are placeholders.
+fn sample_task(spec: &ServiceSpec) -> NewTask {
+    let slot = match spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { completions, .. } => completions,
+        ServiceMode::Global | ServiceMode::GlobalJob => 0,
+    };
+    NewTask {
+        id: Id::from_random([0; 16]),
+        service: Id::from_random([0; 16]),
+        version: 0,
+        slot,
+        node: Id::from_random([0; 16]),
+        endpoints: alloc::vec![Id::from_random([0; 16]); endpoints_of_task(spec)],
+        earlier_failures: 0,
+    }
+}
+
+/// What the endpoints of a task get from the service as it is now, whichever version the task has.
+struct FromService {
+    labels: Option<Arc<NetworkLabels>>,
+    /// For the endpoint on `ingress`.
+    ports: Vec<PublishedPort>,
+}
+
+impl FromService {
+    fn new(state: &State, service: &Service, spec: &ServiceSpec) -> Self {
+        Self { labels: state.labels_of_tasks(service).map(Arc::new), ports: ingress_ports(service, spec) }
     }
 }
 
@@ -63,8 +119,12 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 }
 
 /// One endpoint for each overlay network of the service, then one on `ingress` if it publishes ports there.
-fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &NewTask) -> Vec<NewEndpoint> {
-    let labels = state.labels_of_tasks(service).map(Arc::new);
+fn endpoints_for(
+    state: &State,
+    spec: &ServiceSpec,
+    new: &NewTask,
+    FromService { labels, ports }: &FromService,
+) -> Vec<NewEndpoint> {
     let endpoint = |id: EndpointId, network: NetworkId, aliases: &[DnsName]| NewEndpoint {
         id,
         network,
@@ -89,7 +149,7 @@ fn endpoints_for(state: &State, service: &Service, spec: &ServiceSpec, new: &New
         && let Some(ingress) = state.indices.predefined.first()
         && let Some(id) = new.endpoints.get(endpoints.len())
     {
-        endpoints.push(NewEndpoint { ports: ingress_ports(service, spec), ..endpoint(*id, *ingress, &[]) });
+        endpoints.push(NewEndpoint { ports: ports.clone(), ..endpoint(*id, *ingress, &[]) });
     }
     endpoints
 }

@@ -518,3 +518,25 @@ fn the_network_for_published_ports_can_be_replaced_while_nothing_is_published() 
     log.place(1, 2, (1, 1));
     assert_eq!(log.state.endpoints_on(&id(77)).count(), 1);
 }
+
+#[test]
+fn placement_that_is_always_rejected_is_found_beforehand() {
+    let with_aliases = |aliases: Vec<DnsName>| ServiceSpec {
+        networks: vec![ServiceNetwork { network: id(10), aliases, macvlan: None }],
+        ..service_spec("web", &[])
+    };
+    let many = |count: usize| with_aliases((0..count).map(|n| name(&format!("alias{n}"))).collect());
+    for (spec, fits, is_placed) in [
+        (service_spec("web", &[10, 10]), true, false),
+        (with_aliases(vec![name("localhost")]), true, false),
+        (many(300), false, false),
+        (many(64), true, true),
+    ] {
+        let mut log = Log::with_engines();
+        assert_eq!(log.state.check_task_endpoint_sizes(&spec).is_ok(), fits);
+        log.ask(service(1, spec));
+        let stored = log.state.service(&id(1)).unwrap();
+        assert_eq!(log.state.check_task_endpoints(stored, stored.version).is_ok(), is_placed);
+        assert_eq!(log.place(1, 1, (1, 1)).is_empty(), is_placed);
+    }
+}

@@ -80,6 +80,11 @@ fn read_spec(
         )));
     }
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
+    let check_endpoints = |spec: &ServiceSpec| records.read(|state| state.check_task_endpoint_sizes(spec));
+    // A service that is over the limit already must remain updatable.
+    if previous.is_none_or(|previous| check_endpoints(previous).is_ok()) {
+        check_endpoints(&accepted.spec).map_err(|e| refusal(&e))?;
+    }
     if has_read_socket(&accepted.spec.labels)
         && records.read(|state| state.feature_level()) < READ_SOCKET_LEVEL
     {
