@@ -37,11 +37,13 @@ fn volume_is_exported_imported_moved_and_removed() {
         in_volume(&engines[0], FILL)?;
         let files = in_volume(&engines[0], LIST)?;
         let archive = w.dir().join("data.tar").display().to_string();
-        h1.ctl(&format!("volume export --node h1 data {archive}"))?.ok()?;
+        h1.ctl(&format!("volume export --sparse --node h1 data {archive}"))?.ok()?;
         h1.ctl(&format!("volume import --node h2 data {archive}"))?.ok()?;
         h1.ctl(&format!("volume import data {archive}"))?.refused_naming(&[1], &["--replace"])?;
         h1.sh(&format!("truncate -s 1M {archive}"))?.ok()?;
         h1.ctl(&format!("volume import --replace data {archive}"))?.refused_naming(&[1], &["truncated"])?;
+        h1.sh(&format!("head -c 10240 /dev/zero >{archive}"))?.ok()?;
+        h1.ctl(&format!("volume import --replace data {archive}"))?.refused_naming(&[1], &["no entries"])?;
         create_database(h1)?;
         ensure!(all_run(h1, "db", 1)?[0].starts_with("db.1 h2 "));
         h1.ctl("volume export data -")?.refused_naming(&[1], &["in use", "--live"])?;

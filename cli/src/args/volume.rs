@@ -19,7 +19,7 @@ pub enum VolumeCommand {
     Export(VolumeExportArgs),
     /// Fill a volume from an uncompressed tar archive
     ///
-    /// The volume changes only after the whole archive has been unpacked. No container may be using it.
+    /// The volume changes only after the whole archive has been unpacked and verified. No container may be using it.
     Import(VolumeImportArgs),
     /// Delete volumes with their data
     #[command(visible_alias = "remove")]
@@ -74,6 +74,9 @@ pub struct VolumeExportArgs {
     /// Allow exporting a copy that a move has left behind
     #[arg(long, requires = "node")]
     pub outdated: bool,
+    /// Keep the holes of sparse files instead of writing zeros; BusyBox tar cannot unpack such files
+    #[arg(long)]
+    pub sparse: bool,
     /// Replace FILE if it exists
     #[arg(short, long)]
     pub force: bool,
@@ -112,7 +115,7 @@ pub struct VolumeRmArgs {
     /// Delete only the copies that moves have left behind
     #[arg(long)]
     pub outdated: bool,
-    /// Delete the data of a service that is scaled down, or an outdated copy while no ready node has a current one
+    /// Delete the data of a global or scaled-down service, or an outdated copy while no ready node has a current one
     #[arg(short, long)]
     pub force: bool,
     /// Volume names, as shown by `volume ls`

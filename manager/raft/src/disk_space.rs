@@ -48,9 +48,14 @@ pub fn required_bytes(reserve: u64, snapshot: u64) -> u64 {
     reserve.saturating_add(snapshot.saturating_mul(2))
 }
 
+/// The free bytes with which a disk does not count as full, even if it did before.
+pub fn with_margin(needed: u64) -> u64 {
+    needed.saturating_add(needed / 2)
+}
+
 /// Whether the disk counts as full. A full disk stops being full only when one and a half times `needed` is free.
 pub fn is_full(was_full: bool, free: u64, needed: u64) -> bool {
-    let threshold = if was_full { needed.saturating_add(needed / 2) } else { needed };
+    let threshold = if was_full { with_margin(needed) } else { needed };
     free < threshold
 }
 
@@ -78,7 +83,7 @@ fn mib(bytes: u64) -> u64 {
 /// The free space that a new manager needs, so that its disk does not count as full at the start or soon afterwards.
 fn required_to_start(reserve: u64, state: u64) -> u64 {
     let needed = required_bytes(reserve, state);
-    needed.saturating_add(needed / 2).saturating_add(state).saturating_add(INITIAL_FILES_BYTES)
+    with_margin(needed).saturating_add(state).saturating_add(INITIAL_FILES_BYTES)
 }
 
 /// Checks whether `dir` has space for a manager whose state has `state` bytes. `dir` need not exist yet. If the file

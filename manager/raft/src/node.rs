@@ -27,6 +27,7 @@ use tokio::time::timeout;
 use crate::api::{Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, SenderCheck, Status};
 use crate::apply::Raft;
 use crate::config::{RaftConfig, StoreKey, Timing};
+use crate::disk_space::{largest_file, required_bytes, with_margin};
 use crate::error::{MemberError, ProposeError, ReadError, StartError, WaitError};
 use crate::file_check::FileCheck;
 use crate::log::{LogHandle, RunEvidence};
@@ -67,6 +68,9 @@ struct Inner {
     /// The timeouts that fit the measured round trips to the voters.
     suitable_timing: watch::Receiver<Timing>,
     disk: watch::Receiver<DiskState>,
+    /// See [`RaftConfig`].
+    reserve_bytes: u64,
+    snapshots_dir: PathBuf,
     files: FileCheck,
     /// See [`RaftConfig`].
     outdated_file: PathBuf,
@@ -106,6 +110,13 @@ impl RaftNode {
             .await
             .map_err(io::Error::other)??;
         self.inner.log.change_key(key.clone()).await
+    }
+
+    /// The space that other writers should leave on a manager's disk, so that it keeps accepting changes.
+    pub async fn disk_reserve_bytes(&self) -> u64 {
+        let dir = self.inner.snapshots_dir.clone();
+        let snapshot = tokio::task::spawn_blocking(move || largest_file(&dir)).await.unwrap_or(0);
+        with_margin(required_bytes(self.inner.reserve_bytes, snapshot))
     }
 
     /// Commits one command and returns its reply. Does not retry.

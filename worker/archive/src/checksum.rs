@@ -16,6 +16,18 @@ impl Checksum {
     pub(crate) fn add_entry(&mut self, Entry { path, kind, attributes }: &Entry) {
         self.entries += 1;
         self.add_field(path.as_os_str().as_bytes());
+        self.add_kind(kind);
+        let Attributes { mode, uid, gid, modified, xattrs } = attributes;
+        self.add_data([*mode, *uid, *gid].map(u32::to_le_bytes).as_flattened());
+        // File systems round fractions of a second differently.
+        self.add_data(&modified.tv_sec.to_le_bytes());
+        for (name, value) in xattrs {
+            self.add_field(name.as_bytes());
+            self.add_field(value);
+        }
+    }
+
+    pub(crate) fn add_kind(&mut self, kind: &Kind) {
         let (tag, detail) = match kind {
             Kind::File { size } => {
                 self.bytes = self.bytes.wrapping_add(*size);
@@ -30,14 +42,7 @@ impl Checksum {
             }
         };
         self.add_field(&detail);
-        let Attributes { mode, uid, gid, modified, xattrs } = attributes;
-        self.add_data([tag, *mode, *uid, *gid].map(u32::to_le_bytes).as_flattened());
-        // File systems round fractions of a second differently.
-        self.add_data(&modified.tv_sec.to_le_bytes());
-        for (name, value) in xattrs {
-            self.add_field(name.as_bytes());
-            self.add_field(value);
-        }
+        self.add_data(&u32::to_le_bytes(tag));
     }
 
     pub(crate) fn add_data(&mut self, data: &[u8]) {
@@ -53,6 +58,13 @@ impl Checksum {
             register.combine(&Hasher::new_with_initial_len(0, length));
             self.crc = !register.finalize();
         }
+    }
+
+    /// Has the effect of adding the `length` bytes that `data` covers.
+    pub(crate) fn append(&mut self, data: Self, length: u64) {
+        let mut hasher = Hasher::new_with_initial(self.crc);
+        hasher.combine(&Hasher::new_with_initial_len(data.crc, length));
+        self.crc = hasher.finalize();
     }
 
     fn add_field(&mut self, field: &[u8]) {

@@ -4,6 +4,7 @@ use crate::entry::{
     Attributes, BLOCK, Entry, Extents, Kind, MAX_EXTENTS, MAX_PATH_BYTES, Xattrs, invalid, padding,
     stored_bytes, with_path,
 };
+use crate::foreign::ForeignMetadata;
 use crate::pax::{Records, number, parse_time};
 use crate::xattrs::ACLS;
 use rustix::fs::Timespec;
@@ -26,6 +27,7 @@ pub struct Decoder<R> {
     /// Apply to all later entries.
     global: Records,
     global_bytes: u64,
+    pub foreign: ForeignMetadata,
 }
 
 /// Reads a whole archive without unpacking it.
@@ -43,7 +45,7 @@ impl<R: BufRead> Decoder<R> {
         if let Some((_, tool)) = COMPRESSORS.iter().find(|(magic, _)| start.starts_with(magic)) {
             return Err(invalid(format!("the archive is compressed; pipe it through `{tool} -dc`")));
         }
-        Ok(Self { input, global: Records::default(), global_bytes: 0 })
+        Ok(Self { input, global: Records::default(), global_bytes: 0, foreign: ForeignMetadata::default() })
     }
 
     /// `None` at the end of a complete archive. Call `read_data` before the next entry, unless there are no extents.
@@ -131,7 +133,10 @@ impl<R: BufRead> Decoder<R> {
             },
             _ => return Err(invalid("this type of entry is not supported")),
         };
-        Ok((Entry { path, kind, attributes: attributes(header, records)? }, extents))
+        let entry = Entry { path, kind, attributes: attributes(header, records)? };
+        self.foreign.note_entry(&entry);
+        records.unsupported().for_each(|key| self.foreign.note_skipped(key));
+        Ok((entry, extents))
     }
 
     /// Returns the file's size.

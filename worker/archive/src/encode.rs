@@ -1,4 +1,4 @@
-//! Writes entries in the POSIX (pax) format, with GNU's sparse format 1.0. GNU tar, bsdtar and Docker read both.
+//! Writes entries in the POSIX (pax) format, with GNU's sparse format 1.0. GNU tar, bsdtar and Docker read both, BusyBox only the former.
 
 use crate::entry::{BLOCK, Entry, Kind, stored_bytes};
 use crate::pax::{Records, format_time};
@@ -10,6 +10,8 @@ use tar::{EntryType, Header};
 /// The largest numbers that fit the octal fields of a header.
 const MAX_SHORT: u64 = 0o7_777_777;
 const MAX_LONG: u64 = 0o77_777_777_777;
+/// BusyBox skips a larger extended header.
+const MAX_BUSYBOX_RECORD_BYTES: usize = 0xfff;
 
 /// The blocks before an entry's data.
 pub fn headers(Entry { path, kind, attributes }: &Entry, extents: &[Range<u64>]) -> io::Result<Vec<u8>> {
@@ -66,7 +68,7 @@ pub fn headers(Entry { path, kind, attributes }: &Entry, extents: &[Range<u64>])
     records.set("mtime", format_time(attributes.modified));
     attributes.xattrs.iter().for_each(|(name, value)| records.set_xattr(name, value));
     header.set_cksum();
-    Ok([extended_header(&records).as_slice(), header.as_bytes().as_slice(), map.as_slice()].concat())
+    Ok([extended_headers(&records).as_slice(), header.as_bytes().as_slice(), map.as_slice()].concat())
 }
 
 fn fill(field: &mut [u8], text: &[u8]) {
@@ -78,14 +80,26 @@ fn padded(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-fn extended_header(records: &Records) -> Vec<u8> {
-    let (mut header, encoded) = (Header::new_ustar(), records.encode());
+/// Repeats long names in GNU's format where BusyBox would otherwise truncate them.
+fn extended_headers(records: &Records) -> Vec<u8> {
+    let encoded = records.encode();
+    let mut blocks = extension(EntryType::XHeader, &encoded);
+    for (key, entry_type) in [("path", EntryType::GNULongName), ("linkpath", EntryType::GNULongLink)] {
+        if let Some(name) = records.get(key).filter(|_| encoded.len() > MAX_BUSYBOX_RECORD_BYTES) {
+            blocks.extend(extension(entry_type, &[name, b"\0"].concat()));
+        }
+    }
+    blocks
+}
+
+fn extension(entry_type: EntryType, data: &[u8]) -> Vec<u8> {
+    let mut header = Header::new_ustar();
     fill(&mut header.as_old_mut().name, b"./PaxHeader");
-    header.set_entry_type(EntryType::XHeader);
+    header.set_entry_type(entry_type);
     header.set_mode(0o600);
-    header.set_size(encoded.len() as u64);
+    header.set_size(data.len() as u64);
     header.set_cksum();
-    padded([header.as_bytes().as_slice(), encoded.as_slice()].concat())
+    padded([header.as_bytes().as_slice(), data].concat())
 }
 
 /// GNU tar takes the file's size from the last extent, so an empty one marks the end.

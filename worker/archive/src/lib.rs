@@ -5,21 +5,27 @@
 //! no symbolic link is followed.
 
 mod checksum;
+mod contents;
 mod decode;
 mod encode;
 mod entry;
+mod foreign;
 mod owners;
 mod pack;
 mod pax;
 #[cfg(test)]
 mod tests;
 mod unpack;
+mod version;
 mod walk;
 mod xattrs;
 
 pub use checksum::Checksum;
+pub use contents::Contents;
 pub use decode::check_format;
+pub use foreign::ForeignMetadata;
 pub use owners::{IdKind, MapId};
-pub use pack::{Changes, checksum, pack};
+pub use pack::{Changes, Holes, pack, verify};
 pub use unpack::unpack;
+pub use version::TreeVersion;
 pub use walk::{DiskUsage, disk_usage};

@@ -1,9 +1,11 @@
 //! Reads a directory tree into an archive and a checksum.
 
 use crate::checksum::Checksum;
+use crate::contents::Contents;
 use crate::encode::headers;
 use crate::entry::{Attributes, BLOCK, Entry, Extents, Kind, MAX_EXTENTS, padding, stored_bytes};
 use crate::owners::{MapId, translate};
+use crate::version::TreeVersion;
 use crate::walk::{FileId, Found, walk};
 use crate::xattrs;
 use rustix::fs::{FileType, Mode, OFlags, SeekFrom, Timespec, openat, readlinkat, seek};
@@ -11,7 +13,6 @@ use rustix::io::Errno;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
@@ -30,6 +31,14 @@ pub enum Changes {
     Tolerate,
 }
 
+/// Selects how `pack` stores the holes of sparse files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Holes {
+    /// BusyBox tar unpacks such files under a wrong name, and reports no error.
+    Keep,
+    FillWithZeros,
+}
+
 /// Takes a chunk of the archive. It may leave the buffer for reuse.
 type Emit<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> io::Result<()>;
 
@@ -38,23 +47,14 @@ pub fn pack(
     root: &File,
     map: MapId<'_>,
     changes: Changes,
+    holes: Holes,
     mut emit: impl FnMut(Vec<u8>) -> io::Result<()>,
 ) -> io::Result<Checksum> {
     let mut take = |chunk: &mut Vec<u8>| emit(std::mem::replace(chunk, vec![0; CHUNK_BYTES]));
-    let mut packer = Packer::new(map, &mut take);
-    let (mut before, mut after) = (DefaultHasher::new(), DefaultHasher::new());
-    walk(root, |found| {
-        add_version(&mut before, found);
-        packer.add(found)
-    })?;
+    let mut packer = Packer::new(map, holes, &mut take);
+    walk(root, |found| packer.add(found))?;
     if changes == Changes::Fail {
-        walk(root, |found| {
-            add_version(&mut after, found);
-            Ok(())
-        })?;
-        if before.finish() != after.finish() {
-            return Err(io::Error::other("its files changed while they were read"));
-        }
+        packer.version.check_unchanged(root)?;
     }
     packer.write(&[0; 2 * BLOCK])?;
     packer.chunk.truncate(packer.filled);
@@ -62,42 +62,55 @@ pub fn pack(
     Ok(packer.checksum)
 }
 
-/// The checksum that [`pack`] would return.
-pub fn checksum(root: &File, map: MapId<'_>, is_canceled: impl Fn() -> bool) -> io::Result<Checksum> {
+/// Reads a tree back, and fails unless it has the `expected` contents. Returns the checksum that [`pack`] would, and the version it read.
+pub fn verify(
+    root: &File,
+    map: MapId<'_>,
+    expected: &Contents,
+    is_canceled: impl Fn() -> bool,
+) -> io::Result<(Checksum, TreeVersion)> {
     let mut discard =
         |_: &mut Vec<u8>| if is_canceled() { Err(io::Error::other("canceled")) } else { Ok(()) };
-    let mut packer = Packer::new(map, &mut discard);
+    let mut packer = Packer::new(map, Holes::Keep, &mut discard);
+    packer.contents = Some(Contents::default());
     walk(root, |found| packer.add(found))?;
-    Ok(packer.checksum)
-}
-
-fn add_version(hasher: &mut DefaultHasher, Found { path, stat, .. }: &Found<'_>) {
-    (path, stat.stx_ino, stat.stx_size, stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec).hash(hasher);
+    if packer.contents.as_ref() != Some(expected) {
+        return Err(io::Error::other("the unpacked files differ from those in the archive"));
+    }
+    Ok((packer.checksum, packer.version))
 }
 
 struct Packer<'a> {
     map: MapId<'a>,
+    holes: Holes,
     emit: Emit<'a>,
     chunk: Vec<u8>,
     filled: usize,
     /// The first path of each file that has several.
     linked: HashMap<FileId, PathBuf>,
     checksum: Checksum,
+    version: TreeVersion,
+    /// Collected only for `verify`.
+    contents: Option<Contents>,
 }
 
 impl<'a> Packer<'a> {
-    fn new(map: MapId<'a>, emit: Emit<'a>) -> Self {
+    fn new(map: MapId<'a>, holes: Holes, emit: Emit<'a>) -> Self {
         Self {
             map,
+            holes,
             emit,
             chunk: vec![0; CHUNK_BYTES],
             filled: 0,
             linked: HashMap::new(),
             checksum: Checksum::default(),
+            version: TreeVersion::default(),
+            contents: None,
         }
     }
 
     fn add(&mut self, found: &Found<'_>) -> io::Result<()> {
+        self.version.add(found);
         let Some(kind) = self.kind_of(found)? else { return Ok(()) };
         let stat = &found.stat;
         let file = matches!(kind, Kind::File { .. }).then(|| open_file(found)).transpose()?;
@@ -109,15 +122,22 @@ impl<'a> Packer<'a> {
             xattrs: xattrs::read(found.parent, found.name, file.as_ref())?,
         };
         translate(&mut attributes, self.map)?;
-        let extents =
-            file.as_ref().map(|file| find_extents(file, stat.stx_size)).transpose()?.unwrap_or_default();
+        let extents = match (&file, self.holes) {
+            (None, _) => Extents::new(),
+            (Some(file), Holes::Keep) => find_extents(file, stat.stx_size)?,
+            (Some(_), Holes::FillWithZeros) => std::iter::once(0..stat.stx_size).collect(),
+        };
         let entry = Entry { path: found.path.to_owned(), kind, attributes };
         self.checksum.add_entry(&entry);
         self.write(&headers(&entry, &extents)?)?;
+        let data = file.map(|file| self.copy(&file, &extents, stat.stx_size)).transpose()?;
+        if let Some(contents) = &mut self.contents {
+            contents.add(&entry.path, &entry.kind, data.unwrap_or_default());
+        }
         if let Some(id) = found.link_id() {
             self.linked.entry(id).or_insert(entry.path);
         }
-        file.map_or(Ok(()), |file| self.copy(&file, &extents, stat.stx_size))
+        Ok(())
     }
 
     fn kind_of(&self, found: &Found<'_>) -> io::Result<Option<Kind>> {
@@ -140,10 +160,11 @@ impl<'a> Packer<'a> {
         }))
     }
 
-    fn copy(&mut self, file: &File, extents: &[Range<u64>], size: u64) -> io::Result<()> {
-        let mut offset = 0;
+    /// Returns the checksum of this file's data.
+    fn copy(&mut self, file: &File, extents: &[Range<u64>], size: u64) -> io::Result<Checksum> {
+        let (mut offset, mut data) = (0, Checksum::default());
         for extent in extents {
-            self.checksum.add_hole(extent.start - offset);
+            data.add_hole(extent.start - offset);
             offset = extent.start;
             while offset < extent.end {
                 let length = self.make_room(extent.end - offset)?;
@@ -155,13 +176,15 @@ impl<'a> Packer<'a> {
                     }
                     read => read,
                 };
-                self.checksum.add_data(piece.split_at(length).0);
+                data.add_data(piece.split_at(length).0);
                 self.filled += length;
                 offset += length as u64;
             }
         }
-        self.checksum.add_hole(size - offset);
-        self.write([0; BLOCK].split_at(padding(stored_bytes(extents))).0)
+        data.add_hole(size - offset);
+        self.checksum.append(data, size);
+        self.write([0; BLOCK].split_at(padding(stored_bytes(extents))).0)?;
+        Ok(data)
     }
 
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {

@@ -9,6 +9,8 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::str::FromStr;
 
 const XATTR_PREFIX: &[u8] = b"SCHILY.xattr.";
+/// bsdtar normally writes each attribute in this form too.
+const LIBARCHIVE_XATTR_PREFIX: &[u8] = b"LIBARCHIVE.xattr.";
 const NANOS: i128 = 1_000_000_000;
 
 #[derive(Clone, Default)]
@@ -40,6 +42,17 @@ impl Records {
         self.0
             .iter()
             .filter_map(|(key, value)| Some((unescape(key.strip_prefix(XATTR_PREFIX)?), value.clone())))
+    }
+
+    /// The keys of the records with file attributes that are not unpacked: BSD file flags, NFSv4 ACLs, and attributes that only bsdtar reads.
+    pub fn unsupported(&self) -> impl Iterator<Item = &[u8]> {
+        let keys = || self.0.keys().map(Vec::as_slice);
+        let count = |prefix: &[u8]| keys().filter(|key| key.starts_with(prefix)).count();
+        let lacks_xattrs = count(LIBARCHIVE_XATTR_PREFIX) > count(XATTR_PREFIX);
+        keys().filter(move |key| {
+            matches!(*key, b"SCHILY.fflags" | b"SCHILY.acl.ace")
+                || (lacks_xattrs && key.starts_with(LIBARCHIVE_XATTR_PREFIX))
+        })
     }
 
     pub fn encode(&self) -> Vec<u8> {

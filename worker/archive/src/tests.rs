@@ -1,4 +1,4 @@
-//! Compares with GNU tar and `find`. Needs root.
+//! Compares with GNU tar, BusyBox tar and `find`. Needs root.
 
 use super::*;
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
@@ -58,19 +58,29 @@ fn listing(tree: &TempDir, time: &str) -> String {
 }
 
 fn sum(tree: &TempDir) -> Checksum {
-    checksum(&File::open(tree).unwrap(), &same, || false).unwrap()
+    mapped_sum(tree, &same)
+}
+
+fn mapped_sum(tree: &TempDir, map: MapId<'_>) -> Checksum {
+    pack(&File::open(tree).unwrap(), map, Changes::Fail, Holes::Keep, |_| Ok(())).unwrap()
 }
 
 fn packed(tree: &TempDir) -> Vec<u8> {
+    packed_with(tree, Holes::Keep)
+}
+
+fn packed_with(tree: &TempDir, holes: Holes) -> Vec<u8> {
     let mut archive = Vec::<u8>::new();
     let collect = |chunk: Vec<u8>| io::Write::write_all(&mut archive, &chunk);
-    assert_eq!(pack(&File::open(tree).unwrap(), &same, Changes::Fail, collect).unwrap(), sum(tree));
+    assert_eq!(pack(&File::open(tree).unwrap(), &same, Changes::Fail, holes, collect).unwrap(), sum(tree));
     archive
 }
 
 fn unpacked(archive: &[u8], map: MapId<'_>) -> io::Result<TempDir> {
     let tree = tempdir()?;
-    unpack(io::BufReader::with_capacity(1000, archive), &File::open(&tree)?, map)?;
+    let root = File::open(&tree)?;
+    let (contents, _) = unpack(io::BufReader::with_capacity(1000, archive), &root, map)?;
+    assert_eq!(verify(&root, &same, &contents, || false).unwrap().0, sum(&tree));
     Ok(tree)
 }
 
@@ -113,8 +123,8 @@ fn owners_are_translated_in_acls_too() {
     let mut found = acl(0);
     getxattr(remapped.path().join("empty"), "system.posix_acl_default", found.as_mut_slice()).unwrap();
     assert_eq!(found, acl(100_070));
-    let back = checksum(&File::open(&remapped).unwrap(), &|_, id| id.checked_sub(100_000), || false);
-    assert_eq!(back.unwrap(), sum(&tree));
+    let back = mapped_sum(&remapped, &|_, id| id.checked_sub(100_000));
+    assert_eq!(back, sum(&tree));
     let error = unpacked(&packed(&tree), &|_, id| (id < 65_536).then_some(id)).unwrap_err();
     assert!(error.to_string().contains("owner 3000000 is outside"), "{error}");
 }
@@ -137,7 +147,7 @@ fn archive_that_is_cut_off_or_continues_is_rejected() {
 fn change_during_packing_is_an_error() {
     let tree = sample();
     let append = |_| fs::write(tree.path().join("d/new"), "1");
-    let error = pack(&File::open(&tree).unwrap(), &same, Changes::Fail, append).unwrap_err();
+    let error = pack(&File::open(&tree).unwrap(), &same, Changes::Fail, Holes::Keep, append).unwrap_err();
     assert!(error.to_string().contains("changed"), "{error}");
 }
 
@@ -171,4 +181,88 @@ fn paths_and_links_cannot_leave_the_directory() {
     assert!(!is_accepted(&[(Directory, "link", ""), (Symlink, "link", directory)]));
     assert!(is_accepted(&[(Symlink, "link", &absolute), (Link, "hard", "link"), (Regular, "link", "")]));
     assert_eq!(listing(&outside, "%T@"), before);
+}
+
+#[test]
+fn archive_without_entries_is_rejected_but_an_empty_tree_is_not() {
+    for length in [1024, 10240] {
+        let error = unpacked(&vec![0; length], &same).unwrap_err();
+        assert!(error.to_string().contains("no entries"), "{error}");
+    }
+    unpacked(&packed(&tempdir().unwrap()), &same).unwrap();
+}
+
+#[test]
+fn unordered_repeated_and_implied_entries_pass_verification() {
+    let script =
+        "mkdir -p a/b; echo 1 >a/b/f; ln a/b/f z; tar -cf t z a/b/f z; rm z; echo 2 >z; tar -rf t z; cat t";
+    let copy = unpacked(&shell(&tempdir().unwrap(), script), &same).unwrap();
+    assert_eq!(shell(&copy, "cat a/b/f z"), b"1\n2\n");
+}
+
+#[test]
+fn damage_before_or_after_verification_is_noticed() {
+    let archive = packed(&sample());
+    for damage in ["rm zero", "rmdir empty", "rm d/*/big", "echo y 1<>hard", ": >new", "rm -r $PWD"] {
+        let tree = tempdir().unwrap();
+        let root = File::open(&tree).unwrap();
+        let (contents, _) = unpack(archive.as_slice(), &root, &same).unwrap();
+        let (_, version) = verify(&root, &same, &contents, || false).unwrap();
+        version.check_unchanged(&root).unwrap();
+        shell(&tree, damage);
+        assert!(verify(&root, &same, &contents, || false).is_err(), "{damage}");
+        // An overwrite within the same clock tick leaves the change time as it was.
+        assert!(damage.starts_with("echo") || version.check_unchanged(&root).is_err(), "{damage}");
+    }
+}
+
+#[test]
+fn macos_metadata_is_reported_and_the_files_are_unpacked() {
+    let (source, tree) = (tempdir().unwrap(), tempdir().unwrap());
+    let records = "SCHILY.xattr.com.apple.provenance:=x,LIBARCHIVE.xattr.com.apple.provenance:=eA,SCHILY.fflags:=hidden";
+    let script = format!("echo 1 >f; echo 2 >._f; ln -s f l; tar --format=pax --pax-option={records} -c .");
+    let (_, foreign) =
+        unpack(shell(&source, &script).as_slice(), &File::open(&tree).unwrap(), &same).unwrap();
+    assert_eq!(shell(&tree, "cat l ._f"), b"1\n2\n");
+    let warnings = foreign.warnings();
+    assert!(warnings[0].ends_with(r#": "SCHILY.fflags", "com.apple.provenance""#), "{warnings:?}");
+    assert!(warnings[1].contains("`._*` (1 in all)"), "{warnings:?}");
+}
+
+#[test]
+fn archive_with_filled_holes_survives_busybox_tar() {
+    let (tree, file) = (sample(), tempfile::NamedTempFile::new().unwrap());
+    // The attribute makes the extended header of the long name too large for BusyBox.
+    let long = format!("{0}/{0}/{0}", "n".repeat(250));
+    shell(
+        &tree,
+        &format!(
+            "mkdir -p {long}; : >$(printf %098d 1); : >$(printf %099d 1); echo 1 >{long}/f; ln {long}/f z"
+        ),
+    );
+    lsetxattr(tree.path().join(long).join("f"), "user.big", &[1; 3500], XattrFlags::empty()).unwrap();
+    let archive = packed_with(&tree, Holes::FillWithZeros);
+    fs::write(&file, &archive).unwrap();
+    let list = "(find . -printf '%p %y %m %n %l\\n' ! -type l -printf '%p %U %G\\n' -type f -exec cksum {} +) | LC_ALL=C sort";
+    for tar in ["busybox tar", "tar"] {
+        let copy = tempdir().unwrap();
+        shell(&copy, &format!("{tar} -xf {}", file.path().display()));
+        assert_eq!(
+            String::from_utf8_lossy(&shell(&copy, list)),
+            String::from_utf8_lossy(&shell(&tree, list)),
+            "{tar}"
+        );
+    }
+    assert_eq!(sum(&unpacked(&archive, &same).unwrap()), sum(&tree));
+}
+
+/// The two nodes of a move compare it, and may run different releases.
+#[test]
+fn checksum_of_a_known_tree_is_stable() {
+    let tree = tempdir().unwrap();
+    shell(
+        &tree,
+        "echo 1 >a; ln a b; : >c; truncate -s 1M d; echo 2 >>d; ln -s a e; chmod 700 . a c d; touch -hd @1 . *",
+    );
+    assert_eq!(sum(&tree), Checksum { entries: 6, bytes: 1_048_580, crc: 2243092304 });
 }

@@ -1,7 +1,10 @@
 //! Writes an archive into a directory that nothing else uses.
 
+use crate::checksum::Checksum;
+use crate::contents::Contents;
 use crate::decode::Decoder;
 use crate::entry::{Attributes, Entry, Kind, invalid, with_path};
+use crate::foreign::ForeignMetadata;
 use crate::owners::{MapId, translate};
 use crate::walk::open_directory;
 use crate::xattrs;
@@ -22,22 +25,31 @@ use std::path::{Path, PathBuf};
 /// The disk starts on each part of this size at once, so that little is left for the final sync.
 const WRITEBACK_BYTES: u64 = 4 << 20;
 
-/// Does not sync. After an error, the directory has a part of the archive.
-pub fn unpack(input: impl BufRead, root: &File, map: MapId<'_>) -> io::Result<()> {
+/// Returns what the archive contains, for [`verify`](crate::verify). Does not sync. After an error, the directory has a part of the archive.
+pub fn unpack(input: impl BufRead, root: &File, map: MapId<'_>) -> io::Result<(Contents, ForeignMetadata)> {
     // All new files would inherit them.
     xattrs::remove_acls(root)?;
-    let parent = (PathBuf::new(), root.try_clone()?);
+    let (parent, mut contents) = ((PathBuf::new(), root.try_clone()?), Contents::default());
     let mut unpacker = Unpacker { decoder: Decoder::new(input)?, root, parent, directories: BTreeMap::new() };
     while let Some((mut entry, extents)) = unpacker.decoder.next_entry()? {
-        let path = entry.path.clone();
-        let created = translate(&mut entry.attributes, map).and_then(|()| unpacker.create(entry, &extents));
-        created.map_err(|e| with_path(&path, e))?;
+        let created = translate(&mut entry.attributes, map).and_then(|()| unpacker.create(&entry, &extents));
+        contents.add(&entry.path, &entry.kind, created.map_err(|e| with_path(&entry.path, e))?);
+        if matches!(entry.kind, Kind::Directory) {
+            unpacker.directories.insert(entry.path, entry.attributes);
+        }
     }
+    // tar writes such an archive when it fails. That of an empty directory has an entry for the root.
+    if contents.is_empty() {
+        return Err(invalid("the archive has no entries; check the command that created it"));
+    }
+    let mut foreign = unpacker.decoder.foreign;
     for (path, attributes) in &unpacker.directories {
-        let set = |directory: File| set_attributes(&directory, OsStr::new("."), &Kind::Directory, attributes);
+        let set = |directory: File| {
+            set_attributes(&directory, OsStr::new("."), &Kind::Directory, attributes, &mut foreign)
+        };
         make_directories(root, path).and_then(set).map_err(|e| with_path(path, e))?;
     }
-    Ok(())
+    Ok((contents, foreign))
 }
 
 struct Unpacker<'a, R> {
@@ -50,31 +62,35 @@ struct Unpacker<'a, R> {
 }
 
 impl<R: BufRead> Unpacker<'_, R> {
-    fn create(&mut self, Entry { path, kind, attributes }: Entry, extents: &[Range<u64>]) -> io::Result<()> {
-        let (directory, name) = split(&path);
+    /// Returns the checksum of the entry's data.
+    fn create(
+        &mut self,
+        Entry { path, kind, attributes }: &Entry,
+        extents: &[Range<u64>],
+    ) -> io::Result<Checksum> {
+        let (directory, name) = split(path);
         if self.parent.0 != directory {
             self.parent = (directory.to_owned(), make_directories(self.root, directory)?);
         }
         let (parent, private) = (&self.parent.1, Mode::RUSR | Mode::WUSR);
-        match &kind {
+        let mut data = Checksum::default();
+        match kind {
             Kind::Directory => {
                 make_directories(parent, Path::new(name))?;
-                self.directories.insert(path, attributes);
-                return Ok(());
+                return Ok(data);
             }
             // GNU tar writes this for a file that was named twice.
-            Kind::HardLink(target) if *target == path => return Ok(()),
+            Kind::HardLink(target) if target == path => return Ok(data),
             Kind::HardLink(target) => {
                 let (directory, existing) = split(target);
                 let directory = make_directories(self.root, directory)?;
-                return replace(parent, name, || {
-                    linkat(&directory, existing, parent, name, AtFlags::empty())
-                });
+                replace(parent, name, || linkat(&directory, existing, parent, name, AtFlags::empty()))?;
+                return Ok(data);
             }
             Kind::File { size } => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
                 let file = File::from(replace(parent, name, || openat(parent, name, flags, private))?);
-                write_file(&mut self.decoder, &file, extents, *size)?;
+                data = write_file(&mut self.decoder, &file, extents, *size)?;
             }
             Kind::Symlink(target) => replace(parent, name, || symlinkat(target, parent, name))?,
             Kind::Fifo => replace(parent, name, || mknodat(parent, name, FileType::Fifo, private, 0))?,
@@ -91,7 +107,8 @@ impl<R: BufRead> Unpacker<'_, R> {
                 })?;
             }
         }
-        set_attributes(parent, name, &kind, &attributes)
+        set_attributes(parent, name, kind, attributes, &mut self.decoder.foreign)?;
+        Ok(data)
     }
 }
 
@@ -130,10 +147,12 @@ fn write_file(
     file: &File,
     extents: &[Range<u64>],
     size: u64,
-) -> io::Result<()> {
-    let (mut written_back, mut end) = (0, 0);
+) -> io::Result<Checksum> {
+    let (mut written_back, mut end, mut data) = (0, 0, Checksum::default());
     decoder.read_data(extents, |piece, offset| {
         file.write_all_at(piece, offset)?;
+        data.add_hole(offset - end);
+        data.add_data(piece);
         end = offset + piece.len() as u64;
         let complete = end - end % WRITEBACK_BYTES;
         if let Some(length) = NonZeroU64::new(complete - written_back) {
@@ -143,14 +162,24 @@ fn write_file(
         }
         Ok(())
     })?;
-    if end < size { file.set_len(size) } else { Ok(()) }
+    if end < size {
+        file.set_len(size)?;
+        data.add_hole(size - end);
+    }
+    Ok(data)
 }
 
 /// The owner comes first, because changing it clears setuid bits and capabilities.
-fn set_attributes(parent: &File, name: &OsStr, kind: &Kind, attributes: &Attributes) -> io::Result<()> {
+fn set_attributes(
+    parent: &File,
+    name: &OsStr,
+    kind: &Kind,
+    attributes: &Attributes,
+    foreign: &mut ForeignMetadata,
+) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
     chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
-    xattrs::write(parent, name, &attributes.xattrs)?;
+    xattrs::write(parent, name, &attributes.xattrs, foreign)?;
     if !matches!(kind, Kind::Symlink(_)) {
         set_mode(parent, name, Mode::from_raw_mode(attributes.mode))?;
     }

@@ -1,6 +1,7 @@
 //! Reads and writes extended attributes, which include ACLs and capabilities.
 
 use crate::entry::Xattrs;
+use crate::foreign::ForeignMetadata;
 use rustix::fs::{
     XattrFlags, flistxattr_query, fremovexattr, lgetxattr, lgetxattr_query, llistxattr, llistxattr_query,
     lsetxattr,
@@ -17,6 +18,8 @@ pub const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_defaul
 /// Each host's kernel or engine sets these by its own policy. XFS shows ACLs a second time under the last two names.
 const HOST_SPECIFIC: [&str; 5] =
     ["security.selinux", "security.ima", "security.evm", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"];
+
+const LINUX_NAMESPACES: [&str; 4] = ["user.", "trusted.", "security.", "system."];
 
 fn is_copied(name: &OsStr) -> bool {
     !name.is_empty() && !HOST_SPECIFIC.iter().any(|specific| name == *specific)
@@ -50,11 +53,21 @@ fn read_sized(size: usize, call: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> 
     Ok(buffer)
 }
 
-pub fn write(parent: &File, name: &OsStr, xattrs: &Xattrs) -> io::Result<()> {
+/// Skips the attributes of other operating systems. It tries them first, because a file system may have a namespace of its own.
+pub fn write(parent: &File, name: &OsStr, xattrs: &Xattrs, foreign: &mut ForeignMetadata) -> io::Result<()> {
     for (key, value) in xattrs.iter().filter(|(key, _)| is_copied(key)) {
-        lsetxattr(path_in(parent, name), key.as_os_str(), value, XattrFlags::empty()).map_err(|e| {
-            io::Error::new(e.kind(), format!("cannot set the extended attribute {key:?}: {e}"))
-        })?;
+        let is_native = LINUX_NAMESPACES.iter().any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()));
+        match lsetxattr(path_in(parent, name), key.as_os_str(), value, XattrFlags::empty()) {
+            Ok(()) => {}
+            // The kernel checks the size first, which a resource fork can exceed.
+            Err(Errno::NOTSUP | Errno::TOOBIG) if !is_native => foreign.note_skipped(key.as_bytes()),
+            Err(e) => {
+                return Err(io::Error::new(
+                    e.kind(),
+                    format!("cannot set the extended attribute {key:?}: {e}"),
+                ));
+            }
+        }
     }
     Ok(())
 }

@@ -23,7 +23,11 @@ pub async fn run(target: &Target, args: VolumeExportArgs) -> Result<(), CliError
 }
 
 async fn export(target: &Target, args: &VolumeExportArgs, mut output: Output) -> Result<(), CliError> {
-    let action = Action::Export(v1::ExportVolume { live: args.live, outdated: args.outdated });
+    let action = Action::Export(v1::ExportVolume {
+        live: args.live,
+        outdated: args.outdated,
+        fill_holes: !args.sparse,
+    });
     let mut stream = open(target, &args.name, args.node.as_deref(), action).await?;
     while let Some(chunk) = stream.rx.data().await.map_err(failure)? {
         // The connection must keep responding to pings while a pipe is full.

@@ -4,7 +4,7 @@ use super::{failure, open};
 use crate::args::volume::VolumeImportArgs;
 use crate::client::Target;
 use crate::error::{CliError, exit};
-use crate::stdio::print;
+use crate::stdio::{print, print_warnings};
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use swarm_proto::stream::{CHUNK_BYTES, StreamSender, broken};
@@ -34,6 +34,7 @@ pub async fn run(target: &Target, args: VolumeImportArgs) -> Result<(), CliError
         Err(e) = send(input, &stream.tx) => return Err(unreadable(e)),
     };
     stream.rx.data().await?;
+    print_warnings(&response.warnings);
     print(&format!("Imported volume {} on {}.\n", args.name, response.hostname))
 }
 

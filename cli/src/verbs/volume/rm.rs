@@ -18,7 +18,7 @@ pub async fn run(target: &Target, args: VolumeRmArgs) -> Result<(), CliError> {
 async fn remove(target: &Target, args: &VolumeRmArgs, name: &str) -> Result<(), CliError> {
     let action = Action::Remove(v1::RemoveVolume { outdated: args.outdated, force: args.force });
     let mut stream = open(target, name, args.node.as_deref(), action).await?;
-    while let Some(v1::ChangedVolume { hostname }) = stream.rx.message().await.map_err(failure)? {
+    while let Some(v1::ChangedVolume { hostname, .. }) = stream.rx.message().await.map_err(failure)? {
         print(&format!("Removed volume {name} from {hostname}.\n"))?;
     }
     Ok(())

@@ -86,6 +86,8 @@ pub fn start(
             caught_up: AtomicBool::new(false),
             suitable_timing,
             disk,
+            reserve_bytes: config.reserve_bytes,
+            snapshots_dir: config.snapshots_dir(),
             files,
             outdated_file: config.outdated_file(),
             reports,

@@ -20,8 +20,10 @@ pub(super) async fn sizes(
     for name in names {
         let Some(left) = end.checked_duration_since(Instant::now()) else { break };
         // A volume with many files leaves time for the others.
-        let size = size(LocalVolume { host, docker, name: &name }, left / 2).await;
-        measured.sizes.extend(size.ok().map(|size| (name, size)));
+        let result = measure(LocalVolume { host, docker, name: &name }, left / 2).await;
+        let Ok((size, is_empty)) = result else { continue };
+        measured.empty.extend(is_empty.then(|| name.clone()));
+        measured.sizes.insert(name, size);
     }
     measured
 }
@@ -34,12 +36,13 @@ pub(super) async fn check_source(volume: LocalVolume<'_>) -> Result<v1::VolumeSi
     {
         return Err(volume.in_use(user));
     }
-    size(volume, MOVE_DEADLINE).await
+    measure(volume, MOVE_DEADLINE).await.map(|(size, _)| size)
 }
 
-async fn size(volume: LocalVolume<'_>, within: Duration) -> Result<v1::VolumeSize, Status> {
+/// Also returns whether the volume has no files.
+async fn measure(volume: LocalVolume<'_>, within: Duration) -> Result<(v1::VolumeSize, bool), Status> {
     let directory = volume.open(&volume.existing().await?).await?;
-    let DiskUsage { bytes, is_partial } =
-        volume.blocking("measure", move || disk_usage(&directory.data, Instant::now() + within)).await?;
-    Ok(v1::VolumeSize { bytes, is_partial })
+    let inspect = move || Ok((disk_usage(&directory.data, Instant::now() + within)?, directory.is_empty()?));
+    let (DiskUsage { bytes, is_partial }, is_empty) = volume.blocking("measure", inspect).await?;
+    Ok((v1::VolumeSize { bytes, is_partial }, is_empty))
 }

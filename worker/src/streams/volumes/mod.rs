@@ -8,6 +8,7 @@ mod directory;
 mod local;
 mod measure;
 mod pack;
+mod space;
 mod staging;
 mod unpack;
 
@@ -41,14 +42,15 @@ pub(super) async fn serve(
     }
     let docker = engine(host)?;
     let volume = LocalVolume { host, docker: &docker, name: &request.name };
+    let reserve_bytes = request.reserve_bytes;
     match request.action {
         Some(Action::Measure(request)) => {
             stream.tx.message(&measure::sizes(host, &docker, request.names).await).await
         }
         Some(Action::CheckSource(_)) => stream.tx.message(&measure::check_source(volume).await?).await,
-        Some(Action::CheckTarget(request)) => unpack::check_target(volume, request).await,
+        Some(Action::CheckTarget(request)) => unpack::check_target(volume, request, reserve_bytes).await,
         Some(Action::Pack(request)) => pack::serve(volume, request, &stream.tx).await,
-        Some(Action::Unpack(request)) => unpack::serve(volume, request, stream).await,
+        Some(Action::Unpack(request)) => unpack::serve(volume, request, reserve_bytes, stream).await,
         Some(Action::Delete(_)) => delete::serve(volume, stream).await,
         None => Err(Status::unimplemented(format!("{hostname} does not support this request; upgrade it"))),
     }?;
@@ -62,5 +64,5 @@ async fn await_confirmation(stream: &mut Stream) -> Result<(), Status> {
 }
 
 fn checksum_message(Checksum { entries, bytes, crc }: Checksum) -> v1::VolumeChecksum {
-    v1::VolumeChecksum { entries, bytes, crc }
+    v1::VolumeChecksum { entries, bytes, crc, warnings: Vec::new() }
 }

@@ -3,7 +3,7 @@
 use super::local::LocalVolume;
 use super::{QUEUED_CHUNKS, checksum_message};
 use std::io;
-use swarm_archive::{Changes, pack};
+use swarm_archive::{Changes, Holes, pack};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1;
 use tokio::sync::mpsc;
@@ -25,10 +25,11 @@ pub(super) async fn serve(
         volume.check_unused().await?;
     }
     manager.message(&v1::VolumeLabels { labels: found.labels.into_iter().collect() }).await?;
+    let holes = if request.fill_holes { Holes::FillWithZeros } else { Holes::Keep };
     let (queue, mut chunks) = mpsc::channel::<Vec<u8>>(QUEUED_CHUNKS);
     let reading = volume.blocking("read", move || {
         let emit = |chunk| queue.blocking_send(chunk).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe));
-        pack(&directory.data, &|kind, id| owners.of(kind).in_container(id), changes, emit)
+        pack(&directory.data, &|kind, id| owners.of(kind).in_container(id), changes, holes, emit)
     });
     let sending = async {
         while let Some(chunk) = chunks.recv().await {

@@ -14,13 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::RequestId;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const RETRY: Duration = Duration::from_secs(2);
 
 /// The volume is removed once this is dropped.
 pub(super) struct Staging {
     pub(super) directory: VolumeDirectory,
+    name: String,
     _lock: Arc<VolumeLock>,
 }
 
@@ -38,7 +39,23 @@ impl Staging {
         };
         target.blocking("prepare", save).await?;
         let created = target.docker.create_volume(&name, &BTreeMap::new()).await.map_err(engine_status)?;
-        Ok(Arc::new(Self { directory: target.open(&created).await?, _lock: lock }))
+        Ok(Arc::new(Self { directory: target.open(&created).await?, name, _lock: lock }))
+    }
+
+    /// The engine responds only after a removal that is in progress.
+    pub(super) async fn check_exists(&self, target: LocalVolume<'_>) -> Result<(), Status> {
+        let found = LocalVolume { name: &self.name, ..target }.find().await?;
+        found.map(drop).ok_or_else(|| {
+            Status::aborted(format!(
+                "the incoming copy of {target} was deleted, probably by `docker volume prune`"
+            ))
+        })
+    }
+
+    /// Returns the cause of a failure to write or read the files.
+    pub(super) async fn explain(&self, target: LocalVolume<'_>, failure: Status) -> Status {
+        let removal = self.check_exists(target).await.err();
+        removal.filter(|status| status.code() == Code::Aborted).unwrap_or(failure)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Replaces a volume's contents with those of an archive, completely or not at all.
 
 use super::local::{LocalVolume, Owners};
+use super::space::Space;
 use super::staging::Staging;
 use super::{QUEUED_CHUNKS, await_confirmation, checksum_message};
 use crate::streams::engine::engine_status;
@@ -9,50 +10,79 @@ use std::fs::Metadata;
 use std::io::{self, BufRead, Read};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::sync::Arc;
-use swarm_archive::{Checksum, checksum, unpack};
+use swarm_archive::{Checksum, Contents, ForeignMetadata, TreeVersion, unpack, verify};
 use swarm_proto::stream::{Bytes, Stream};
 use swarm_proto::v1;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-const MIB: u64 = 1 << 20;
-
-pub(super) async fn check_target(volume: LocalVolume<'_>, request: v1::CheckTarget) -> Result<(), Status> {
-    let staging = prepare(volume, request.replace).await?;
-    match volume.blocking("prepare", move || staging.directory.available_bytes()).await? {
-        Some(available) if available < request.needed_bytes => Err(Status::failed_precondition(format!(
-            "{} has {} MiB of free disk space for volumes, but needs {} MiB",
-            volume.host.config.hostname,
-            available / MIB,
-            request.needed_bytes.div_ceil(MIB)
-        ))),
-        _ => Ok(()),
-    }
+pub(super) async fn check_target(
+    volume: LocalVolume<'_>,
+    request: v1::CheckTarget,
+    reserve_bytes: u64,
+) -> Result<(), Status> {
+    let space = Space::of(volume, prepare(volume, request.replace).await?, reserve_bytes).await?;
+    volume.blocking("store", move || space.check_fits(request.needed_bytes)).await
 }
 
 pub(super) async fn serve(
     volume: LocalVolume<'_>,
     request: v1::UnpackVolume,
+    reserve_bytes: u64,
     stream: &mut Stream,
 ) -> Result<(), Status> {
     let v1::UnpackVolume { replace, labels } = request;
     let lock = volume.lock().await?;
-    let (staging, owners) = (prepare(volume, replace).await?, Arc::new(volume.owners().await?));
-    receive(volume, staging.clone(), owners.clone(), stream).await?;
-    let checksum = sync_and_read_back(volume, staging.clone(), owners).await?;
+    let staging = prepare(volume, replace).await?;
+    let filled = fill(volume, staging.clone(), reserve_bytes, stream).await;
+    let (checksum, version) = match filled {
+        Ok(filled) => filled,
+        Err(failure) => return Err(staging.explain(volume, failure).await),
+    };
     // The manager's confirmation records the volume as ours, so one that has appeared in the meantime must be noticed first.
     check_replaceable(volume, staging.clone(), replace).await?;
-    stream.tx.message(&checksum_message(checksum)).await?;
+    staging.check_exists(volume).await?;
+    stream.tx.message(&checksum).await?;
     await_confirmation(stream).await?;
+    check_unchanged(volume, staging.clone(), version).await?;
     let target =
         volume.open(&volume.docker.create_volume(volume.name, &labels).await.map_err(engine_status)?).await?;
     volume.check_unused().await?;
+    // Last, because a prune can begin during any of the other checks.
+    staging.check_exists(volume).await?;
     let install = move || {
         let _lock = lock;
         staging.directory.install(&target, replace)
     };
     volume.blocking("replace", install).await
+}
+
+/// Unpacks the archive into the staging volume, and verifies the files.
+async fn fill(
+    volume: LocalVolume<'_>,
+    staging: Arc<Staging>,
+    reserve_bytes: u64,
+    stream: &mut Stream,
+) -> Result<(v1::VolumeChecksum, TreeVersion), Status> {
+    let owners = Arc::new(volume.owners().await?);
+    let space = Space::of(volume, staging.clone(), reserve_bytes).await?;
+    let (contents, foreign) = receive(volume, staging.clone(), owners.clone(), space, stream).await?;
+    let (checksum, version) = sync_and_verify(volume, staging, owners, contents).await?;
+    Ok((v1::VolumeChecksum { warnings: foreign.warnings(), ..checksum_message(checksum) }, version))
+}
+
+async fn check_unchanged(
+    volume: LocalVolume<'_>,
+    staging: Arc<Staging>,
+    version: TreeVersion,
+) -> Result<(), Status> {
+    let verified = staging.clone();
+    let checked = volume.blocking("verify", move || version.check_unchanged(&verified.directory.data)).await;
+    match checked {
+        Ok(()) => Ok(()),
+        Err(failure) => Err(staging.explain(volume, failure).await),
+    }
 }
 
 async fn prepare(volume: LocalVolume<'_>, replace: bool) -> Result<Arc<Staging>, Status> {
@@ -97,11 +127,12 @@ async fn receive(
     volume: LocalVolume<'_>,
     staging: Arc<Staging>,
     owners: Arc<Owners>,
+    space: Space,
     stream: &mut Stream,
-) -> Result<(), Status> {
+) -> Result<(Contents, ForeignMetadata), Status> {
     let (queue, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let writing = volume.blocking("write", move || {
-        let input = ChunkReader { chunks, current: Bytes::new() };
+        let input = ChunkReader { chunks, current: Bytes::new(), space };
         unpack(input, &staging.directory.data, &|kind, id| owners.of(kind).on_host(id))
     });
     let receiving = async move {
@@ -111,29 +142,32 @@ async fn receive(
         {}
         Ok::<(), Status>(())
     };
-    tokio::try_join!(writing, receiving).map(drop)
+    tokio::try_join!(writing, receiving).map(|(unpacked, ())| unpacked)
 }
 
-async fn sync_and_read_back(
+async fn sync_and_verify(
     volume: LocalVolume<'_>,
     staging: Arc<Staging>,
     owners: Arc<Owners>,
-) -> Result<Checksum, Status> {
+    expected: Contents,
+) -> Result<(Checksum, TreeVersion), Status> {
     let (written, canceled) = (staging.clone(), CancellationToken::new());
     let _cancel_on_drop = canceled.clone().drop_guard();
     // This reports each write error since the directory was opened.
     let syncing = volume.blocking("sync", move || Ok(rustix::fs::syncfs(&written.directory.data)?));
     let reading = volume.blocking("verify", move || {
-        checksum(&staging.directory.data, &|kind, id| owners.of(kind).in_container(id), || {
+        verify(&staging.directory.data, &|kind, id| owners.of(kind).in_container(id), &expected, || {
             canceled.is_cancelled()
         })
     });
-    tokio::try_join!(syncing, reading).map(|((), checksum)| checksum)
+    tokio::try_join!(syncing, reading).map(|((), verified)| verified)
 }
 
 struct ChunkReader {
     chunks: mpsc::Receiver<Bytes>,
     current: Bytes,
+    /// Checked before each chunk.
+    space: Space,
 }
 
 impl Read for ChunkReader {
@@ -149,6 +183,7 @@ impl BufRead for ChunkReader {
         while self.current.is_empty()
             && let Some(chunk) = self.chunks.blocking_recv()
         {
+            self.space.check_reserve()?;
             self.current = chunk;
         }
         Ok(&self.current)

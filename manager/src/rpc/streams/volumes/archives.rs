@@ -1,7 +1,7 @@
 //! Exports and imports a volume as a tar archive.
 
 use super::node::{receive, unless_idle};
-use super::{VolumeCall, with_help};
+use super::{VolumeCall, current_copies, is_member, with_help};
 use crate::rpc::failure::refusal;
 use std::sync::Arc;
 use swarm_model::{DnsName, Labels, STACK_LABEL};
@@ -57,14 +57,15 @@ pub(super) async fn import(
         }
     })?;
     call.write(Command::NoteImport(import)).await?;
+    let warnings = staged.warnings.clone();
     staged.install().await?;
-    client.tx.message(&v1::ChangedVolume { hostname }).await
+    client.tx.message(&v1::ChangedVolume { hostname, warnings }).await
 }
 
 fn plan_import(state: &State, call: VolumeCall<'_>, stack: &str) -> Result<NoteImport, Status> {
     let name = call.name;
     check_name(name)?;
-    if call.node.is_empty() && state.volumes_named(name).next().is_none() {
+    if call.node.is_empty() && current_copies(state, name).next().is_none() {
         return Err(Status::not_found(format!(
             "volume {name:?} not found; to create it, choose a node with `--node`"
         )));
@@ -78,7 +79,11 @@ fn plan_import(state: &State, call: VolumeCall<'_>, stack: &str) -> Result<NoteI
     if given.is_some() {
         stack.parse::<DnsName>().map_err(|e| Status::invalid_argument(e.to_string()))?;
     }
-    let stack = match state.volumes_named(name).find(|volume| volume.node == node) {
+    // An import takes over the records of a node that is no longer a member.
+    let record = current_copies(state, name)
+        .find(|volume| volume.node == node)
+        .or_else(|| state.volumes_named(name).find(|volume| !is_member(state, volume.node)));
+    let stack = match record {
         None => given,
         Some(volume) if given.is_none() || given == volume.stack => volume.stack.clone(),
         Some(_) => {

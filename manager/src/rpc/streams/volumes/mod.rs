@@ -14,7 +14,7 @@ use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeMap;
 use swarm_identity::random;
-use swarm_model::{NodeId, NodeState, Purpose, VOLUME_MOVES_LEVEL};
+use swarm_model::{NodeId, NodeState, Purpose, VOLUME_MOVES_LEVEL, Volume};
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::{self, volume_request::Action};
 use swarm_state::{Command, Refusal, State};
@@ -83,7 +83,7 @@ impl<'a> VolumeCall<'a> {
         }
         let name = self.name;
         let holders: BTreeMap<NodeId, &str> =
-            state.volumes_named(name).map(|volume| (volume.node, volume.hostname.as_str())).collect();
+            current_copies(state, name).map(|volume| (volume.node, volume.hostname.as_str())).collect();
         match holders.first_key_value() {
             None => Err(refusal(&Refusal::VolumeNotFound(name.into()))),
             Some(_) if holders.len() > 1 => {
@@ -94,7 +94,8 @@ impl<'a> VolumeCall<'a> {
             }
             Some((node, _)) if is_member(state, *node) => Ok(*node),
             Some((_, host)) => Err(Status::failed_precondition(format!(
-                "volume {name:?} is on {host}, which is no longer a member; use `swarmctl volume adopt` or `swarmctl volume forget`"
+                "volume {name:?} is on {host}, which is no longer a member; if the host has rejoined, run `swarmctl volume adopt NODE`; \
+                 to restore a backup, `swarmctl volume import --node NODE {name} FILE`; to give up the data, `swarmctl volume forget {name}`"
             ))),
         }
     }
@@ -110,6 +111,11 @@ impl<'a> VolumeCall<'a> {
         self.ctx.linearizer.applied_here(done.index).await.map_err(|e| Status::unavailable(e.to_string()))?;
         Ok(())
     }
+}
+
+/// The records of a volume, including those of global services.
+fn current_copies<'s>(state: &'s State, name: &'s str) -> impl Iterator<Item = &'s Volume> {
+    state.volumes_named(name).chain(state.global_volumes().filter(move |volume| volume.name == name))
 }
 
 fn is_member(state: &State, node: NodeId) -> bool {

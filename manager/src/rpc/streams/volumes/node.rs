@@ -3,7 +3,7 @@
 use crate::rpc::ManagerContext;
 use crate::rpc::streams::open_to_node;
 use std::time::Duration;
-use swarm_model::NodeId;
+use swarm_model::{NodeId, Role};
 use swarm_proto::stream::{Operation, Stream, StreamReceiver, broken, unexpected_frame};
 use swarm_proto::v1::{self, node_volume_request::Action};
 use tokio::time::{Instant, timeout};
@@ -23,20 +23,47 @@ pub struct NodeVolume<'a> {
 pub struct StagedVolume {
     stream: Stream,
     checksum: v1::VolumeChecksum,
+    pub(super) warnings: Vec<String>,
+}
+
+/// What a node has of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// Or the node cannot read it.
+    Missing,
+    Empty,
+    /// Before feature level 11, nodes report this for an empty volume too.
+    HasFiles,
 }
 
 impl NodeVolume<'_> {
     pub(super) async fn open(self, action: Action) -> Result<Stream, Status> {
-        let request = v1::NodeVolumeRequest { name: self.name.to_owned(), action: Some(action) };
+        let is_manager = self
+            .ctx
+            .replica
+            .read(|state| state.node(&self.node).is_some_and(|node| node.role == Role::Manager));
+        let writes = matches!(action, Action::CheckTarget(_) | Action::Unpack(_));
+        // All managers store the same state, so they need the same space.
+        let reserve_bytes = if is_manager && writes { self.ctx.raft.disk_reserve_bytes().await } else { 0 };
+        let request =
+            v1::NodeVolumeRequest { name: self.name.to_owned(), action: Some(action), reserve_bytes };
         let open =
             v1::StreamOpen { operation: Some(Operation::NodeVolume(request)), ..v1::StreamOpen::default() };
         open_to_node(self.ctx, self.node, open).await
     }
 
-    pub async fn check_exists(self) -> Result<(), Status> {
+    pub(super) async fn presence(self) -> Result<Presence, Status> {
         let request = v1::MeasureVolumes { names: vec![self.name.to_owned()] };
         let found: v1::VolumeSizes = receive(&mut self.open(Action::Measure(request)).await?).await?;
-        if found.sizes.is_empty() {
+        Ok(match (found.sizes.is_empty(), found.empty.is_empty()) {
+            (true, _) => Presence::Missing,
+            (false, false) => Presence::Empty,
+            (false, true) => Presence::HasFiles,
+        })
+    }
+
+    pub async fn check_exists(self) -> Result<(), Status> {
+        if self.presence().await? == Presence::Missing {
             Err(Status::aborted(format!("the copy of volume {:?} has disappeared", self.name)))
         } else {
             Ok(())
@@ -54,8 +81,8 @@ impl NodeVolume<'_> {
         let v1::VolumeLabels { labels } = receive(&mut source).await?;
         let staged =
             Self { node, ..self }.stage(v1::UnpackVolume { replace, labels }, &mut source.rx, count).await?;
-        let (sent, stored) = (receive::<v1::VolumeChecksum>(&mut source).await?, staged.checksum);
-        if sent != stored {
+        let sent: v1::VolumeChecksum = receive(&mut source).await?;
+        if sent != staged.checksum {
             return Err(Status::data_loss(format!(
                 "the copy of volume {:?} has another checksum than the original; check the target's disk, and that its file \
                  system can store the same times and attributes",
@@ -87,7 +114,9 @@ impl NodeVolume<'_> {
             response = rx.message() => response,
             failure = forward => failure,
         };
-        Ok(StagedVolume { checksum: checksum?.ok_or_else(broken)?, stream: Stream { tx, rx } })
+        let mut checksum: v1::VolumeChecksum = checksum?.ok_or_else(broken)?;
+        let warnings = std::mem::take(&mut checksum.warnings);
+        Ok(StagedVolume { checksum, warnings, stream: Stream { tx, rx } })
     }
 }
 

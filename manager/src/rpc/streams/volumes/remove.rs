@@ -1,9 +1,10 @@
 //! Deletes copies of a volume, and then their records.
 
-use super::node::{proceed, receive};
-use super::{VolumeCall, is_member, with_help};
+use super::node::{Presence, proceed, receive};
+use super::{VolumeCall, current_copies, is_member, with_help};
 use crate::rpc::failure::refusal;
-use swarm_model::{NodeId, NodeState, Volume};
+use std::collections::BTreeSet;
+use swarm_model::{NodeId, NodeState};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, node_volume_request::Action};
 use swarm_state::{Command, State};
@@ -23,6 +24,9 @@ pub(super) async fn remove(
         // A move may have made this copy the current one before the node locked it.
         ctx.linearizer.barrier().await?;
         check()?;
+        if !request.force {
+            check_not_last_copy(call, node).await?;
+        }
         proceed(stream).await?;
         let hostname = ctx.replica.read(|state| state.hostname(node));
         let forgotten = call.write(Command::ForgetVolume { name: name.to_owned(), node: Some(node) }).await;
@@ -30,7 +34,7 @@ pub(super) async fn remove(
             let (code, why) = (status.code(), status.message());
             Status::new(code, format!("deleted volume {name:?} on {hostname}, but not its record: {why}"))
         })?;
-        client.message(&v1::ChangedVolume { hostname }).await?;
+        client.message(&v1::ChangedVolume { hostname, warnings: Vec::new() }).await?;
     }
     Ok(())
 }
@@ -59,31 +63,71 @@ fn select_copies(
 fn check_removable(state: &State, node: NodeId, name: &str, request: v1::RemoveVolume) -> Result<(), Status> {
     let host = state.hostname(node);
     let rejected = |why: String| Err(Status::failed_precondition(format!("volume {name:?} on {host} {why}")));
-    let is_current = state.volumes_named(name).any(|volume| volume.node == node);
+    let is_current = current_copies(state, name).any(|volume| volume.node == node);
     if !is_current && !state.is_outdated_copy(node, name) {
         return Err(Status::not_found(format!("the cluster has no record of volume {name:?} on {host}")));
     }
     if !is_member(state, node) {
         return rejected(format!(
-            "is out of reach, because the node has left; run `swarmctl volume forget --node {host} {name}`"
+            "is out of reach, because the node has left; if the host has rejoined, run `swarmctl volume adopt NODE`; \
+             to drop only the record, `swarmctl volume forget --node {host} {name}`"
         ));
     }
     if is_current && request.outdated {
         return rejected("is not outdated".into());
     }
-    let is_available = |volume: &Volume| {
-        volume.has_data && state.node(&volume.node).is_some_and(|node| node.status.state == NodeState::Ready)
-    };
-    if !is_current && !request.force && !state.volumes_named(name).any(is_available) {
-        return rejected("may be the last copy, because no ready node has a current one; pass `--force` to delete it anyway".into());
-    }
     state.check_not_moving(node, name).map_err(|e| refusal(&e))?;
     state.check_volume_unused(node, name).map_err(|e| with_help(&refusal(&e), "remove the service first"))?;
-    match state.mounts_on(node).iter().find(|(_, names)| names.iter().any(|mounted| mounted == name)) {
-        Some((service, _)) if !request.force => rejected(format!(
+    let mounts = state.mounts_on(node);
+    let user = mounts.iter().find(|(_, names)| names.iter().any(|mounted| mounted == name));
+    match user.map(|(service, _)| *service).or_else(|| state.global_user(name)) {
+        Some(service) if !request.force => rejected(format!(
             "has the data of service \"{}\"; remove the service first, or pass `--force`",
             service.spec.name
         )),
         _ => Ok(()),
     }
+}
+
+/// If the copy on `node` is outdated, asks the nodes that its data went to. The records do not show a `docker volume prune`.
+async fn check_not_last_copy(call: VolumeCall<'_>, node: NodeId) -> Result<(), Status> {
+    let VolumeCall { ctx, name, .. } = call;
+    let host = ctx.replica.read(|state| state.hostname(node));
+    let rejected = |why: String| last_copy(name, &host, &why);
+    let holders = ctx.replica.read(|state| successors(state, node, name)).map_err(rejected)?;
+    for holder in holders {
+        let other = ctx.replica.read(|state| state.hostname(holder));
+        let why = match call.on(holder).presence().await {
+            Ok(Presence::HasFiles) => continue,
+            Ok(Presence::Empty) if call.on(node).presence().await? == Presence::Empty => continue,
+            Ok(Presence::Empty) => format!("the current one on {other} is empty"),
+            Ok(Presence::Missing) => format!("{other} no longer has the current one"),
+            Err(status) => format!("{other} cannot confirm the current one: {}", status.message()),
+        };
+        return Err(rejected(why));
+    }
+    Ok(())
+}
+
+/// The nodes that must have the data of an outdated copy; none if it is not outdated. The error says why they cannot be asked.
+fn successors(state: &State, node: NodeId, name: &str) -> Result<BTreeSet<NodeId>, String> {
+    let Some(copy) = state.outdated_copies().find(|copy| copy.node == node && copy.name == name) else {
+        return Ok(BTreeSet::new());
+    };
+    let holders: BTreeSet<NodeId> = current_copies(state, name)
+        .filter(|volume| volume.has_data && copy.current_on.is_none_or(|current| current == volume.node))
+        .map(|volume| volume.node)
+        .collect();
+    let is_ready = |id: &NodeId| state.node(id).is_some_and(|holder| holder.status.state == NodeState::Ready);
+    if holders.is_empty() || !holders.iter().all(is_ready) {
+        return Err("no ready node has a current one".into());
+    }
+    Ok(holders)
+}
+
+fn last_copy(name: &str, host: &str, why: &str) -> Status {
+    Status::failed_precondition(format!(
+        "volume {name:?} on {host} may be the last copy, because {why}; save it with \
+         `swarmctl volume export --outdated --node {host} {name} FILE`, or pass `--force` to delete it anyway"
+    ))
 }
