@@ -169,6 +169,12 @@ pub struct MoveProgress {
     /// only for the request that begins the move
     #[prost(message, optional, tag = "9")]
     pub size: ::core::option::Option<VolumeSize>,
+    /// data of the tasks that does not move, as in "the bind mount /srv of db"; only as `size`
+    #[prost(string, repeated, tag = "10")]
+    pub left_behind: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// set if the tasks have failed on the target; `from` and `to` are then swapped
+    #[prost(string, tag = "11")]
+    pub return_reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelMove {}
@@ -181,6 +187,9 @@ pub struct ExportVolume {
     /// also if it is an outdated copy
     #[prost(bool, tag = "2")]
     pub outdated: bool,
+    /// store the holes of sparse files as zeros
+    #[prost(bool, tag = "3")]
+    pub fill_holes: bool,
 }
 /// The client sends a tar archive and `eof`. The manager sends ChangedVolume.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -206,6 +215,8 @@ pub struct RemoveVolume {
 pub struct ChangedVolume {
     #[prost(string, tag = "1")]
     pub hostname: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeSize {
@@ -221,6 +232,9 @@ pub struct VolumeSize {
 pub struct NodeVolumeRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// check_target and unpack keep this much free on the file system of the state directory
+    #[prost(uint64, tag = "8")]
+    pub reserve_bytes: u64,
     #[prost(oneof = "node_volume_request::Action", tags = "2, 3, 4, 5, 6, 7")]
     pub action: ::core::option::Option<node_volume_request::Action>,
 }
@@ -250,11 +264,15 @@ pub struct MeasureVolumes {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VolumeSizes {
+    /// without those that cannot be measured
     #[prost(btree_map = "string, message", tag = "1")]
     pub sizes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         VolumeSize,
     >,
+    /// those without files; since feature level 11
+    #[prost(string, repeated, tag = "2")]
+    pub empty: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckSource {}
@@ -290,7 +308,7 @@ pub struct VolumeLabels {
         ::prost::alloc::string::String,
     >,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeChecksum {
     #[prost(uint64, tag = "1")]
     pub entries: u64,
@@ -298,6 +316,9 @@ pub struct VolumeChecksum {
     pub bytes: u64,
     #[prost(uint32, tag = "3")]
     pub crc: u32,
+    /// about the unpacked archive; not part of the checksum
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2255,6 +2276,31 @@ pub struct TaskStatus {
     /// absent: no attempt has ended
     #[prost(message, optional, tag = "11")]
     pub last_attempt: ::core::option::Option<AttemptEnd>,
+    /// those of the last container that have files; since feature level 11
+    #[prost(message, repeated, tag = "12")]
+    pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
+    /// the task waits for it; since feature level 11
+    #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
+    pub missing_data: ::core::option::Option<task_status::MissingData>,
+}
+/// Nested message and enum types in `TaskStatus`.
+pub mod task_status {
+    /// the task waits for it; since feature level 11
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum MissingData {
+        #[prost(string, tag = "13")]
+        MissingVolume(::prost::alloc::string::String),
+        /// the source of a bind mount
+        #[prost(string, tag = "14")]
+        MissingPath(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnonymousVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
 }
 /// How an attempt to run a task's container ended.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3650,6 +3696,9 @@ pub struct DrainSlot {
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "8")]
     pub leaves_volumes: bool,
+    /// data that a replacement may not find, as in "the bind mount /srv"
+    #[prost(string, repeated, tag = "9")]
+    pub left_behind: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -9291,6 +9340,9 @@ pub struct AssignedTask {
     /// since feature level 11
     #[prost(message, repeated, tag = "21")]
     pub macvlans: ::prost::alloc::vec::Vec<MacvlanNetwork>,
+    /// local volumes that have had data on this node; the task waits while one is missing
+    #[prost(string, repeated, tag = "22")]
+    pub expected_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MacvlanNetwork {
