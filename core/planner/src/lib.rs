@@ -52,7 +52,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use lost::is_task_lost;
 pub use move_result::{MoveResult, move_result};
-pub use obstacle::{Prospect, WaitCause, Waiting};
+pub use obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 use replace::Pass;
 pub use runs::{job_result, next_run_ms};

@@ -4,6 +4,7 @@
 //! what the real request would reject, unless the cluster changes in between.
 
 use super::service_warnings::cluster_warnings;
+use super::volume::VolumeSearch;
 use super::{network, secrets_and_configs, service};
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
@@ -34,13 +35,8 @@ pub async fn check_changes(
     mut changes: Streaming<v1::PlannedChange>,
 ) -> Result<v1::CheckChangesResponse, Status> {
     let check = async {
-        let limit = if scope.grants().is_some() { &RUNNING_DEPLOYER_CHECKS } else { &RUNNING_CHECKS };
-        let _running = limit.acquire().await;
-        let snapshot = ctx.replica.read(State::snapshot);
-        let copied = spawn_blocking(|| State::from_snapshot(snapshot)).await;
-        let state =
-            copied.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot copy the state"))?;
-        let mut copy = StateCopy { state, scope: scope.clone(), routes: (ctx.host_routes)() };
+        let _running = limit_for(scope).acquire().await;
+        let mut copy = StateCopy::new(ctx, scope).await?;
         let mut results = Vec::new();
         while let Some(change) = changes.message().await? {
             if results.len() == MAX_CHANGES {
@@ -48,7 +44,7 @@ pub async fn check_changes(
                     "at most {MAX_CHANGES} changes can be checked"
                 )));
             }
-            results.push(copy.check(change));
+            results.push(copy.check(ctx, change).await);
             tokio::task::yield_now().await;
         }
         Ok(v1::CheckChangesResponse { results, warnings: cluster_warnings(&copy.state) })
@@ -58,6 +54,16 @@ pub async fn check_changes(
     timeout(DEADLINE, check).await.map_err(too_slow)?
 }
 
+/// Fails if the command would be rejected now.
+pub async fn check_command(ctx: &ManagerContext, scope: &StackScope, command: Command) -> Result<(), Status> {
+    let _running = limit_for(scope).acquire().await;
+    StateCopy::new(ctx, scope).await?.apply(command)
+}
+
+fn limit_for(scope: &StackScope) -> &'static Semaphore {
+    if scope.grants().is_some() { &RUNNING_DEPLOYER_CHECKS } else { &RUNNING_CHECKS }
+}
+
 struct StateCopy {
     state: State,
     scope: StackScope,
@@ -65,15 +71,37 @@ struct StateCopy {
 }
 
 impl StateCopy {
-    fn check(&mut self, change: v1::PlannedChange) -> v1::ChangeResult {
-        self.try_change(change).unwrap_or_else(|status| v1::ChangeResult {
+    async fn new(ctx: &ManagerContext, scope: &StackScope) -> Result<Self, Status> {
+        let snapshot = ctx.replica.read(State::snapshot);
+        let copied = spawn_blocking(|| State::from_snapshot(snapshot)).await;
+        let state =
+            copied.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot copy the state"))?;
+        Ok(Self { state, scope: scope.clone(), routes: (ctx.host_routes)() })
+    }
+
+    async fn check(&mut self, ctx: &ManagerContext, change: v1::PlannedChange) -> v1::ChangeResult {
+        self.try_change(ctx, change).await.unwrap_or_else(|status| v1::ChangeResult {
             code: status.code().into(),
             error: status.message().to_owned(),
             ..Default::default()
         })
     }
 
-    fn try_change(&mut self, change: v1::PlannedChange) -> Result<v1::ChangeResult, Status> {
+    async fn try_change(
+        &mut self,
+        ctx: &ManagerContext,
+        change: v1::PlannedChange,
+    ) -> Result<v1::ChangeResult, Status> {
+        let (command, mut result) = self.to_command(change)?;
+        let search = VolumeSearch::for_command(&self.state, &self.scope, &command);
+        self.apply(command)?;
+        if let Some(search) = search {
+            result.warnings.extend(search.run(ctx).await.warnings);
+        }
+        Ok(result)
+    }
+
+    fn to_command(&self, change: v1::PlannedChange) -> Result<(Command, v1::ChangeResult), Status> {
         let (state, scope) = (&self.state, &self.scope);
         let mut result = v1::ChangeResult::default();
         let command = match required("request", change.request)? {
@@ -114,8 +142,7 @@ impl StateCopy {
                 Command::RemoveService { service }
             }
         };
-        self.apply(command)?;
-        Ok(result)
+        Ok((command, result))
     }
 
     fn apply(&mut self, command: Command) -> Result<(), Status> {

@@ -3,6 +3,7 @@
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::service_warnings::{cluster_warnings, older_nodes_warning, spec_warnings};
+use super::volume::record_existing;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
@@ -26,9 +27,10 @@ pub async fn create(
     permit: Authorized<v1::CreateServiceRequest>,
 ) -> Result<v1::CreateServiceResponse, Status> {
     let request = request_id(&permit.request().request_id)?;
-    let (create, warnings) = create_command(&*ctx.replica, permit.scope(), permit.request())?;
+    let (create, mut warnings) = create_command(&*ctx.replica, permit.scope(), permit.request())?;
     let name_object = naming(format!("service \"{}\"", create.spec.name));
     let command = permit.map(|_| Command::CreateService(Box::new(create)));
+    warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { service, .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
@@ -112,9 +114,10 @@ pub async fn update(
     let request = request_id(&params.request_id)?;
     let before = find(&*ctx.replica, permit.scope(), &params.reference)?;
     object.set(before.spec.name.as_str(), before.id.as_str());
-    let (update, warnings) = update_command(&*ctx.replica, permit.scope(), &before, params)?;
+    let (update, mut warnings) = update_command(&*ctx.replica, permit.scope(), &before, params)?;
     let name_object = naming(format!("service \"{}\"", before.spec.name));
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
+    warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { .. } => {
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
