@@ -11,6 +11,7 @@ pub mod ps;
 mod rebalance;
 mod restart;
 mod rm;
+mod rollback;
 pub mod scale;
 pub mod secrets_and_configs;
 mod stats;
@@ -37,7 +38,7 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::PortForward(args) => port_forward::run(target, args).await,
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
         ServiceCommand::Update(args) => update::run(target, args).await,
-        ServiceCommand::Rollback(args) => scale::rollback(target, args).await,
+        ServiceCommand::Rollback(args) => rollback::run(target, args).await,
         ServiceCommand::Restart(args) => restart::run(target, args).await,
         ServiceCommand::Rebalance(args) => rebalance::run(target, args).await,
         ServiceCommand::Rm(args) => rm::run(target, args).await,

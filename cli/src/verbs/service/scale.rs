@@ -1,8 +1,8 @@
-//! `service scale` and `service rollback`.
+//! `service scale`, and what it shares with other commands that change services.
 
 use super::spec_of;
 use super::wait::{Goal, Watch};
-use crate::args::service::{ScaleArgs, ServiceArgs};
+use crate::args::service::ScaleArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit, list_help};
 use crate::stdio::print_warnings;
@@ -56,15 +56,6 @@ pub fn set_replicas(mode: &mut Mode, number: u32) -> Result<(), &'static str> {
         (None, None) => return Err("cannot be scaled: it runs in global mode"),
     }
     Ok(())
-}
-
-pub async fn rollback(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
-    let client = Client::connect(target).await?;
-    let service = find(&client, &args.service).await?;
-    let update = v1::UpdateServiceRequest { rollback: true, ..request(&service)? };
-    let watch = Watch::new(&client, [&service]).await?.for_rollback();
-    call(client.control().update_service(update)).await?;
-    wait(watch, &[service], args.detach).await
 }
 
 pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliError> {

@@ -25,9 +25,10 @@ pub fn list(
         ctx.replica.read(|state| select(state, permit.scope(), permit.request(), has_details))?;
     // Documents are parsed after the lock on the state is released, so that parsing does not delay writes.
     let document = |spec: &ServiceSpec| view.document(spec);
-    let with_documents = |Listed { message, spec, previous }| v1::Service {
+    let with_documents = |Listed { message, spec, previous, rollback }| v1::Service {
         document: document(&spec),
         previous: previous.as_deref().map(document).unwrap_or_default(),
+        rollback: rollback.map(|spec| v1::RollbackTarget { document: document(&spec) }),
         ..message
     };
     Ok(v1::ListServicesResponse {
@@ -41,12 +42,19 @@ struct Listed {
     message: v1::Service,
     spec: Arc<ServiceSpec>,
     previous: Option<Arc<ServiceSpec>>,
+    /// Only for a single service, so that lists stay small.
+    rollback: Option<Arc<ServiceSpec>>,
 }
 
 impl Listed {
     fn new(state: &State, service: &Service, has_details: bool) -> Self {
         let previous = if has_details { spec_before_last_change(state, service) } else { None };
-        Self { message: to_message(state, service, has_details), spec: Arc::clone(&service.spec), previous }
+        Self {
+            message: to_message(state, service, has_details),
+            spec: Arc::clone(&service.spec),
+            previous,
+            rollback: None,
+        }
     }
 
     fn document_bytes(&self) -> usize {
@@ -73,7 +81,8 @@ fn select(
 ) -> Result<(Vec<Listed>, Option<ServiceId>), Status> {
     if !request.reference.is_empty() {
         let found = scope.service(state, &request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
-        return Ok((vec![Listed::new(state, found, has_details)], None));
+        let rollback = found.rollback_target().filter(|_| has_details).map(|target| Arc::clone(&target.spec));
+        return Ok((vec![Listed { rollback, ..Listed::new(state, found, has_details) }], None));
     }
     let first: Option<ServiceId> = match request.page() {
         "" => None,

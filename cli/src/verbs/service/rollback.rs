@@ -1,0 +1,84 @@
+//! `service rollback`: prints what the rollback changes, and starts it.
+
+use super::scale::{find, request, wait};
+use super::spec_of;
+use super::wait::Watch;
+use crate::args::service::ServiceArgs;
+use crate::client::{Client, Target, call};
+use crate::error::CliError;
+use crate::stdio::{print, say};
+use swarm_proto::v1;
+use swarm_spec::ServiceSpec;
+use swarm_stack::plan::{Change, spec_changes};
+
+pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
+    let client = Client::connect(target).await?;
+    let service = find(&client, &args.service).await?;
+    // Without an earlier version, the manager rejects the request.
+    if let Some(changes) = changes(&service)? {
+        check_keeps_running(&service.name, &changes)?;
+        if service.rollback.is_none() {
+            say(
+                "warning: the manager runs an older release; after several failed updates, the rollback may change more than this",
+            );
+        }
+        let list = if changes.is_empty() {
+            "earlier version with the same settings".to_owned()
+        } else {
+            Change::list(&changes)
+        };
+        print(&format!("~ service {}: {list}\n", service.name))?;
+    }
+    let if_revision = Some(service.revision);
+    let update = v1::UpdateServiceRequest { rollback: true, if_revision, ..request(&service)? };
+    let watch = Watch::new(&client, [&service]).await?.for_rollback();
+    call(client.control().update_service(update)).await?;
+    wait(watch, &[service], args.detach).await
+}
+
+/// `None` if the service has no earlier version. An older manager sends only the spec before the last change.
+fn changes(service: &v1::Service) -> Result<Option<Vec<Change>>, CliError> {
+    let document = service.rollback.as_ref().map_or(&service.previous, |target| &target.document);
+    if document.is_empty() {
+        return Ok(None);
+    }
+    let earlier = ServiceSpec::parse(document).map_err(|e| {
+        CliError::Failed(format!("cannot read the earlier spec of service \"{}\": {e}", service.name))
+    })?;
+    Ok(Some(spec_changes(&spec_of(service)?, &earlier)))
+}
+
+fn check_keeps_running(name: &str, changes: &[Change]) -> Result<(), CliError> {
+    if !changes.iter().any(|change| matches!(change, Change::Replicas { to: 0, .. })) {
+        return Ok(());
+    }
+    let message = format!("a rollback would stop service \"{name}\": its earlier version has 0 replicas");
+    Err(CliError::Failed(message).with_help(format!(
+        "to undo a release, deploy the earlier stack file or image; to stop the service, run `swarmctl service scale {name}=0`"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn document(replicas: u32) -> String {
+        serde_json::json!({ "Mode": { "Replicated": { "Replicas": replicas } } }).to_string()
+    }
+
+    #[test]
+    fn rollback_is_rejected_only_if_its_target_has_no_replicas() {
+        for (target, previous, is_accepted) in [(0, 1, false), (1, 0, true)] {
+            let rollback = Some(v1::RollbackTarget { document: document(target), ..Default::default() });
+            let service = v1::Service {
+                document: document(2),
+                previous: document(previous),
+                rollback,
+                ..Default::default()
+            };
+            let changes = changes(&service).unwrap().unwrap();
+            assert_eq!(changes, [Change::Replicas { from: 2, to: target }]);
+            assert_eq!(check_keeps_running("web", &changes).is_ok(), is_accepted);
+        }
+    }
+}
