@@ -37,6 +37,13 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     facts
 }
 
+/// True if a rollback would give the service another container. Undoing a `scale` does not fix a task that fails.
+pub fn has_earlier_container(service: &Service) -> bool {
+    service
+        .rollback_target()
+        .is_some_and(|target| service.container_of(target.version) != service.container())
+}
+
 /// The service's rollout, if it is paused. A version that has since become stable needs no attention.
 fn paused_rollout(service: &Service) -> Option<&ServiceUpdate> {
     service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)
@@ -46,7 +53,7 @@ fn paused(service: &Service) -> Option<ServiceTrouble> {
     let (summary, _details) = paused_rollout(service)?.split_details();
     Some(ServiceTrouble::RolloutPaused {
         message: summary.to_owned(),
-        has_earlier_version: service.previous.is_some(),
+        has_earlier_version: has_earlier_container(service),
     })
 }
 
@@ -90,14 +97,14 @@ fn failing(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTroub
     Some(match status.failure() {
         Some(FailureReason::RegistryLogin) => ServiceTrouble::NoLogin { host, why },
         Some(FailureReason::ImagePull) => {
-            ServiceTrouble::NoImage { host, why, has_earlier_version: service.previous.is_some() }
+            ServiceTrouble::NoImage { host, why, has_earlier_version: has_earlier_container(service) }
         }
         failure => ServiceTrouble::Fails {
             host,
             failure,
             failures: failures(status, task.earlier_failures).max(1),
             why,
-            has_earlier_version: service.previous.is_some(),
+            has_earlier_version: has_earlier_container(service),
         },
     })
 }

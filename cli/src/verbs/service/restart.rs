@@ -2,7 +2,7 @@
 
 use super::scale::{find_each, request, wait};
 use super::spec_of;
-use super::wait::Watch;
+use super::wait::{Watch, undo_or_retry};
 use crate::args::service::RestartArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
@@ -32,9 +32,8 @@ fn forced_update(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliE
     if !service.is_good
         && service.update.as_ref().is_some_and(|update| update.rollout_phase() == RolloutPhase::Paused)
     {
-        return Err(CliError::Failed(format!("the last update of service \"{name}\" failed and is paused")).with_help(format!(
-            "undo it with `swarmctl service rollback {name}`, or retry it with `swarmctl service update --force {name}`"
-        )));
+        return Err(CliError::Failed(format!("the last update of service \"{name}\" failed and is paused"))
+            .with_help(undo_or_retry(service)));
     }
     if image::digest(&spec.task.container.image).is_none() {
         print_warnings(&[format!(

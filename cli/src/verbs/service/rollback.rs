@@ -36,6 +36,11 @@ pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
     wait(watch, &[service], args.detach).await
 }
 
+/// True if a rollback would give the service another container, so that it is worth suggesting. An older manager does not say.
+pub fn has_earlier_container(service: &v1::Service) -> bool {
+    service.rollback.as_ref().map_or(!service.previous.is_empty(), |target| target.has_other_container)
+}
+
 /// `None` if the service has no earlier version. An older manager sends only the spec before the last change.
 fn changes(service: &v1::Service) -> Result<Option<Vec<Change>>, CliError> {
     let document = service.rollback.as_ref().map_or(&service.previous, |target| &target.document);

@@ -6,6 +6,7 @@ use crate::access::Authorized;
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
+use crate::rpc::unhealthy_services::has_earlier_container;
 use std::sync::Arc;
 use swarm_deployer::StackScope;
 use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
@@ -28,7 +29,10 @@ pub fn list(
     let with_documents = |Listed { message, spec, previous, rollback }| v1::Service {
         document: document(&spec),
         previous: previous.as_deref().map(document).unwrap_or_default(),
-        rollback: rollback.map(|spec| v1::RollbackTarget { document: document(&spec) }),
+        rollback: rollback.map(|(spec, has_other_container)| v1::RollbackTarget {
+            document: document(&spec),
+            has_other_container,
+        }),
         ..message
     };
     Ok(v1::ListServicesResponse {
@@ -42,8 +46,8 @@ struct Listed {
     message: v1::Service,
     spec: Arc<ServiceSpec>,
     previous: Option<Arc<ServiceSpec>>,
-    /// Only for a single service, so that lists stay small.
-    rollback: Option<Arc<ServiceSpec>>,
+    /// Only for a single service, so that lists stay small. With the spec, whether it has another container.
+    rollback: Option<(Arc<ServiceSpec>, bool)>,
 }
 
 impl Listed {
@@ -81,7 +85,10 @@ fn select(
 ) -> Result<(Vec<Listed>, Option<ServiceId>), Status> {
     if !request.reference.is_empty() {
         let found = scope.service(state, &request.reference, Purpose::Show).map_err(|e| refusal(&e))?;
-        let rollback = found.rollback_target().filter(|_| has_details).map(|target| Arc::clone(&target.spec));
+        let rollback = found
+            .rollback_target()
+            .filter(|_| has_details)
+            .map(|target| (Arc::clone(&target.spec), has_earlier_container(found)));
         return Ok((vec![Listed { rollback, ..Listed::new(state, found, has_details) }], None));
     }
     let first: Option<ServiceId> = match request.page() {

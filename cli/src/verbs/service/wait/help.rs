@@ -1,5 +1,6 @@
 //! Chooses the next step for a service that has failed to converge.
 
+use crate::verbs::service::rollback::has_earlier_container;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
 
 /// The text of the `help:` line.
@@ -27,10 +28,20 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         _ => format!("{ps} shows the state and error of each task"),
     };
     match service.update.as_ref().map(v1::ServiceUpdate::rollout_phase) {
-        Some(RolloutPhase::Paused) if !service.previous.is_empty() => {
+        Some(RolloutPhase::Paused) if has_earlier_container(service) => {
             format!("{step}; to undo the update, run `swarmctl service rollback {name}`")
         }
         _ => step,
+    }
+}
+
+/// The text of the `help:` line for a service whose update is paused.
+pub fn undo_or_retry(service: &v1::Service) -> String {
+    let name = &service.name;
+    let retry = format!("retry it with `swarmctl service update --force {name}`");
+    match has_earlier_container(service) {
+        true => format!("undo it with `swarmctl service rollback {name}`, or {retry}"),
+        false => retry,
     }
 }
 

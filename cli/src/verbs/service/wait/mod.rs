@@ -10,6 +10,7 @@ use crate::error::CliError;
 use crate::stdio::{print, print_error, print_warnings};
 use baseline::Baseline;
 use help::next_step;
+pub use help::undo_or_retry;
 pub use status::MAX_FAILURES;
 use status::{Status, has_started, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};

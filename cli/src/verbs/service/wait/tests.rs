@@ -143,3 +143,14 @@ fn next_step_depends_on_the_failure_and_the_rollout() {
     assert!(not_started.contains("service rollback") && !not_started.contains("logs"), "{not_started}");
     assert!(help(v1::FailureReason::ExitCode, RolloutPhase::Paused).contains("service logs"));
 }
+
+#[test]
+fn rollback_is_suggested_only_if_it_changes_the_container() {
+    for has_other_container in [false, true] {
+        let update = Some(v1::ServiceUpdate { state: RolloutPhase::Paused.into(), ..Default::default() });
+        let rollback = Some(v1::RollbackTarget { document: "{}".into(), has_other_container });
+        let service = v1::Service { update, rollback, previous: "{}".into(), ..service() };
+        assert_eq!(next_step(&service, &[]).contains("rollback"), has_other_container);
+        assert_eq!(undo_or_retry(&service).contains("rollback"), has_other_container);
+    }
+}
