@@ -1,7 +1,7 @@
 //! `service scale`, and what it shares with other commands that change services.
 
 use super::spec_of;
-use super::wait::{Goal, Watch};
+use super::wait::{Goal, Watch, has_paused_update};
 use crate::args::service::ScaleArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit, list_help};
@@ -27,7 +27,10 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
             .map_err(|reason| CliError::Failed(format!("service \"{}\" {reason}", service.name)))?;
         let (document, if_revision) = (spec.to_json().to_string(), Some(service.revision));
         let update = v1::UpdateServiceRequest { document, if_revision, ..request(&service)? };
-        updates.push(update);
+        // An unchanged spec would retry a paused update.
+        if number != service.wanted || !has_paused_update(&service) {
+            updates.push(update);
+        }
         services.push(service);
     }
     let watch = Watch::new(&client, &services).await?.for_scaling();

@@ -1,5 +1,6 @@
 //! Remembers a service as it was before a command, so that an earlier failure is not reported as a new one.
 
+use super::paused::PausedSlots;
 use crate::verbs::service::stopping::is_active;
 use std::collections::BTreeMap;
 use swarm_proto::v1::{self, TaskState};
@@ -12,17 +13,35 @@ pub struct Baseline {
     pub must_confirm_stop: bool,
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,
+    paused: Option<PausedSlots>,
+    /// Whether the command sets the number of replicas, even to what it was.
+    pub is_scaling: bool,
 }
 
 impl Baseline {
     pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
+        let paused = PausedSlots::new(service, &tasks);
         let mut states = BTreeMap::new();
         for task in tasks {
             if let Some(status) = task.status {
                 states.insert(task.id, (status.state(), status.failures));
             }
         }
-        Self { update: service.update.clone(), must_confirm_stop: service.wanted > 0, tasks: states }
+        Self {
+            update: service.update.clone(),
+            must_confirm_stop: service.wanted > 0,
+            tasks: states,
+            paused,
+            is_scaling: false,
+        }
+    }
+
+    /// The earlier slots, if the command has scaled the service and left its update paused. Call [`Self::hide_earlier_results`] first.
+    pub fn scaled_while_paused(&self, service: &v1::Service) -> Option<&PausedSlots> {
+        let is_still_paused = service.update.is_none() && !service.is_good;
+        self.paused
+            .as_ref()
+            .filter(|slots| is_still_paused && (self.is_scaling || slots.replicas != service.wanted))
     }
 
     /// True if the task has the same state and number of failures as before the command.

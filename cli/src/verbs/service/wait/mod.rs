@@ -2,15 +2,17 @@
 
 mod baseline;
 mod help;
+mod paused;
 mod status;
 
 use super::stopping::{Nodes, grace_period, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::stdio::{print, print_error, print_warnings};
+use crate::stdio::{print, print_error, print_warnings, say};
 use baseline::Baseline;
 use help::next_step;
 pub use help::undo_or_retry;
+pub use paused::has_paused_update;
 pub use status::MAX_FAILURES;
 use status::{Status, has_started, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +84,10 @@ impl<'c> Watch<'c> {
 
     /// For a command that sets the number of replicas, even to what it was. A script may repeat it until it succeeds.
     pub fn for_scaling(mut self) -> Self {
-        self.before.values_mut().for_each(|before| before.must_confirm_stop = true);
+        for before in self.before.values_mut() {
+            before.must_confirm_stop = true;
+            before.is_scaling = true;
+        }
         self
     }
 
@@ -109,14 +114,11 @@ impl<'c> Watch<'c> {
             let before = self.before.entry(service.name.clone()).or_default();
             before.hide_earlier_results(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
+            let is_still_paused = before.scaled_while_paused(&service).is_some();
             match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
                     self.print_if_changed(name, text)?;
-                    // A deploy may wait for a service several times, but the warnings are printed once.
-                    if self.converged.insert(name.to_owned()) {
-                        print_warnings(&task_warnings(&service, &tasks));
-                        warn_unconfirmed(&self.nodes, &on_down_nodes(&tasks, &self.nodes));
-                    }
+                    self.warn_once(&service, &tasks, is_still_paused);
                     return Ok(Outcome::Converged);
                 }
                 Status::Deferred => {
@@ -141,6 +143,22 @@ impl<'c> Watch<'c> {
                 }
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A deploy may wait for a service several times, but the warnings are printed once.
+    fn warn_once(&mut self, service: &v1::Service, tasks: &[v1::Task], is_still_paused: bool) {
+        if !self.converged.insert(service.name.clone()) {
+            return;
+        }
+        print_warnings(&task_warnings(service, tasks));
+        warn_unconfirmed(&self.nodes, &on_down_nodes(tasks, &self.nodes));
+        if is_still_paused {
+            say(&format!(
+                "warning: the last update of service \"{}\" failed and is still paused",
+                service.name
+            ));
+            say(&format!("help: {}", undo_or_retry(service)));
         }
     }
 

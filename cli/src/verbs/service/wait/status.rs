@@ -27,9 +27,15 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
             next_ms => format!("scheduled, next run at {}", rfc3339(next_ms)),
         });
     }
-    let status = match current_status(service, tasks, nodes) {
+    let progress = match before.scaled_while_paused(service) {
+        Some(slots) => slots.status(service, tasks, nodes),
+        None => current_status(service, tasks, nodes),
+    };
+    let status = match progress {
         Status::Converged(text) => after_stopping(text, service, tasks, before, nodes),
-        Status::Failed(reason) if before.had_failed(service, tasks) => {
+        Status::Failed(reason)
+            if before.had_failed(service, tasks) && before.scaled_while_paused(service).is_none() =>
+        {
             Status::Failed(format!("failed before this command, and was not retried: {reason}"))
         }
         status => status,
@@ -165,7 +171,7 @@ fn rollout_status(update: &v1::ServiceUpdate, progress: String) -> Status {
     }
 }
 
-fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
+pub fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
     match status.state() {
         TaskState::Failed => true,
         TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
@@ -174,12 +180,12 @@ fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
 }
 
 /// True if a periodic program has exited with 0 and waits for its next run.
-fn is_between_runs(status: &v1::TaskStatus) -> bool {
+pub fn is_between_runs(status: &v1::TaskStatus) -> bool {
     status.state() == TaskState::Starting && status.last_attempt.as_ref().is_some_and(|end| end.is_periodic)
 }
 
 /// The task's error and its last log lines.
-fn failure_reason(status: &v1::TaskStatus) -> String {
+pub fn failure_reason(status: &v1::TaskStatus) -> String {
     let message = if status.message.is_empty() { "no reason was reported" } else { status.message.as_str() };
     match status.output.as_str() {
         "" => message.to_owned(),

@@ -154,3 +154,28 @@ fn rollback_is_suggested_only_if_it_changes_the_container() {
         assert_eq!(undo_or_retry(&service).contains("rollback"), has_other_container);
     }
 }
+
+#[test]
+fn scaling_during_a_paused_update_waits_only_for_its_own_slots() {
+    let update = Some(v1::ServiceUpdate { state: RolloutPhase::Paused.into(), ..Default::default() });
+    let paused = v1::Service { update, ..service() };
+    let stable = |slot, state, failures| v1::Task {
+        id: format!("t{slot}"),
+        slot,
+        version: 4,
+        ..task(state, failures)
+    };
+    let old = vec![stable(1, TaskState::Running, 0), v1::Task { slot: 2, ..task(TaskState::Starting, 9) }];
+    let before = Baseline::new(&paused, old.clone());
+    let scaled = |wanted, added: &[v1::Task]| {
+        let (mut service, mut tasks) =
+            (v1::Service { wanted, ..paused.clone() }, [old.as_slice(), added].concat());
+        before.hide_earlier_results(&mut service, &mut tasks);
+        status(&service, &tasks, &nodes(v1::NodeState::Ready), &before)
+    };
+    assert_eq!(scaled(3, &[]), Status::Waiting("1 of 3 running".into()));
+    assert_eq!(scaled(3, &[stable(3, TaskState::Running, 0)]), Status::Converged("2 of 3 running".into()));
+    let failed = scaled(3, &[stable(3, TaskState::Starting, MAX_FAILURES)]);
+    assert!(matches!(&failed, Status::Failed(text) if text.starts_with("task failed")), "{failed:?}");
+    assert_eq!(scaled(1, &[]), Status::Waiting("1 of 1 running, 1 stopping".into()));
+}
