@@ -1,4 +1,4 @@
-//! Tests connections that are redirected or masqueraded: those that begin while a host fails, and those that are idle for long.
+//! Tests connections that are redirected or masqueraded: those to a host that fails, and those that are idle for long.
 
 use anyhow::{Result, ensure};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use swarm_tests::poll::DEFAULT_LIMIT;
 use swarm_tests::service::{Call, Service, tally};
 use swarm_tests::space::Space;
 use swarm_tests::world::OUTSIDE;
-use swarm_tests::{Host, Setup, eventually, scenario};
+use swarm_tests::{Host, Sandbox, Setup, World, eventually, scenario};
 
 const PORT: u16 = 80;
 /// How many connections begin when the host fails. Each chooses the failed endpoint with a probability of one half.
@@ -62,6 +62,41 @@ fn connections_begun_while_a_host_fails_reach_another() {
         // Connections that were open before continue when the host is back.
         w.host(2).sh("ip link set eth0 up && ip route add default via 10.88.0.253")?.ok()?;
         open.iter_mut().try_for_each(|call| call.echoes("the host is back"))
+    });
+}
+
+/// Opens one connection through the alias's virtual IP, and one through the port that h1 publishes.
+fn call_both_ways(w: &World, client: &Sandbox<'_>, alias: &str, published: u16) -> Result<[Call; 2]> {
+    let known = client.resolve(alias)?;
+    let [address] = known.as_slice() else { anyhow::bail!("{alias} is {known:?}") };
+    Ok([
+        Call::begin(&client.net(), SocketAddr::new(address.parse()?, PORT))?,
+        Call::begin(&w.wire.net(), SocketAddr::new(w.host(1).ip.parse()?, published))?,
+    ])
+}
+
+/// Each service has one endpoint. h2 loses only its daemon, and does so first: wrong resets would come no later than the right ones.
+#[test]
+fn connections_are_reset_if_the_host_is_lost_but_not_its_daemon() {
+    scenario(Setup::hosts(3), |w| {
+        w.form(&["worker", "worker"])?;
+        w.host(1).ctl("network create --attachable --vip my_net")?.ok()?;
+        let lives = w.host(2).run("web2", "--network my_net --alias lives -p 8082:80")?;
+        let fails = w.host(3).run("web3", "--network my_net --alias fails -p 8083:80")?;
+        let client = w.host(1).run("client", "--network my_net")?;
+        let _services =
+            [Service::begin(&lives.net(), PORT, "web2")?, Service::begin(&fails.net(), PORT, "web3")?];
+        let open = |alias, port| eventually("both ways answer", || call_both_ways(w, &client, alias, port));
+        let (mut kept, mut lost) = (open("lives", 8082)?, open("fails", 8083)?);
+
+        w.host(2).kill()?;
+        eventually("h2 is down", || {
+            ensure!(w.host(1).nodes()?.iter().any(|node| node.hostname == "h2" && node.status == "Down"));
+            Ok(())
+        })?;
+        w.host(3).sh("ip link set eth0 down")?.ok()?;
+        lost.iter_mut().try_for_each(Call::wait_for_reset)?;
+        kept.iter_mut().try_for_each(|call| call.echoes("only the daemon is down"))
     });
 }
 

@@ -8,7 +8,7 @@ use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::ReceiveTimeout;
 use nix::sys::time::{TimeVal, TimeValLike};
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::sync::Arc;
@@ -111,6 +111,13 @@ impl Call {
         let mut text = String::new();
         stream.read_line(&mut text)?;
         Ok(Self { reply: parse_reply(&text)?, stream })
+    }
+
+    /// Sends nothing, and waits until the connection is reset.
+    pub fn wait_for_reset(&mut self) -> Result<()> {
+        let read = self.stream.read_line(&mut String::new()).map_err(|error| error.kind());
+        anyhow::ensure!(read == Err(ErrorKind::ConnectionReset), "not reset: {read:?}");
+        Ok(())
     }
 
     /// Sends a line and waits until it comes back.

@@ -256,7 +256,7 @@ fn virtual_address_is_spread_over_its_live_endpoints() {
     assert_eq!(
         rules(&text, "to"),
         [
-            "ip daddr vmap { 10.0.1.200 : goto to10.0.1.200 }",
+            "meta mark != 0x73777072 ip daddr vmap { 10.0.1.200 : goto to10.0.1.200 }",
             "dnat to numgen random mod 2 map { 0 : 10.0.1.6, 1 : 10.0.1.7 }"
         ]
     );
@@ -366,6 +366,28 @@ fn retired_address_is_another_address_of_its_service() {
     world.assigned.retired.clear();
     assert!(!table(&world).only_adds_targets_to(&before), "another endpoint may have the address now");
     assert!(!moved[1].is_outdated(Some(&table(&world)), Some(&before), &|_| false));
+}
+
+#[test]
+fn only_open_connections_to_doubted_nodes_are_probed() {
+    let mut world = world();
+    let alias = VirtualAddress { alias: "db".parse().unwrap(), ip: Ipv4Addr::new(10, 0, 1, 200) };
+    world.endpoint(1, 1, 5);
+    world.endpoint(2, 1, 6).virtuals.push(alias);
+    world.endpoint(2, 1, 6).readiness = Readiness::Stopping;
+    world.publish(2, 6, 8080);
+    world.publish(3, 7, 8080);
+    world.router();
+    assert!(world.mesh().doubted_targets(&|_| false).is_empty(), "a stopping task keeps its connections");
+
+    let targets = world.mesh().doubted_targets(&|node| *node == id(1, 2));
+    let is_probed = |sandbox, flow: Flow| flow.is_connection_to(&targets[&id(3, sandbox)]);
+    let probed = |sandbox, to, target| connection(to, target).map(|flow| is_probed(sandbox, flow));
+    assert_eq!(probed(5, "10.0.1.200:80", "10.0.1.6:80"), [false, true], "the service's only endpoint");
+    assert_eq!(probed(99, "172.18.0.99:8080", "10.0.0.6:80"), [false, true]);
+    assert_eq!(probed(99, "172.18.0.99:8080", "10.0.0.7:80"), [false, false], "its node is alive");
+    assert_eq!(probed(5, "10.0.1.6:80", "10.0.1.6:80"), [false, false], "not redirected, like a probe");
+    assert!(!is_probed(5, flow("10.0.1.200:80", "10.0.1.6:80")));
 }
 
 /// A UDP flow that has been answered.

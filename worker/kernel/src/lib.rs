@@ -34,7 +34,8 @@ pub use inspect::lookup::{
 pub use inspect::open_sockets::{OpenSocket, open_sockets};
 pub use inspect::wrong_neighbor::{WrongNeighbour, wrong_neighbour};
 pub use netfilter::conntrack::{
-    conntrack_setting, delete_bypassing_queries, delete_flows_from, delete_outdated_flows, delete_unanswered,
+    connections_to, conntrack_setting, delete_bypassing_queries, delete_flows_from, delete_outdated_flows,
+    delete_unanswered,
 };
 pub use netfilter::guard_loader::GuardLoader;
 pub use netfilter::nft::{list as list_rules, load as load_rules};
@@ -50,6 +51,7 @@ pub use notifications::cached::CachedReading;
 pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
 pub use packets::echo::answers_ping;
 pub use packets::path_socket::{PathSocket, is_dropped_here};
+pub use packets::tcp::{TargetProbe, reset_connections};
 pub use return_path::ensure_return_path;
 pub use scope::execute::FailedOp;
 pub use scope::open::NetlinkScope;

@@ -147,6 +147,8 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
         host.sandboxes.live.clone(),
         stop.clone(),
     ));
+    let live = host.sandboxes.live.clone();
+    tasks.spawn(mesh::reset_lost_connections(balancer.clone(), liveness.clone(), live, stop.clone()));
     tasks.spawn(sandbox::keep_router(host.clone()));
     tasks.spawn(mesh::watch_shadowed(balancer.clone(), host.sandboxes.store.clone(), stop.clone()));
     tasks.spawn(mesh::keep_source_ports_apart(balancer.clone(), stop.clone()));

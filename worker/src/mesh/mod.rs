@@ -4,6 +4,7 @@
 
 mod apply;
 mod ipv6;
+mod lost_targets;
 mod relay;
 mod return_paths;
 mod shadowed;
@@ -12,6 +13,7 @@ mod tables;
 
 pub(crate) use apply::remove_from_kernel;
 pub(crate) use ipv6::Ipv6Relay;
+pub(crate) use lost_targets::reset_lost_connections;
 pub(crate) use shadowed::watch_shadowed;
 pub(crate) use source_ports::keep_source_ports_apart;
 pub(crate) use tables::keep_tables;

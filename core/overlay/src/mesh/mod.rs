@@ -15,6 +15,7 @@ mod balancing;
 mod client_addresses;
 mod eligible;
 mod host;
+mod lost_targets;
 mod return_path;
 mod router;
 mod service;
@@ -27,6 +28,7 @@ pub use crate::table::flow::{Destination, Flow, Redirect};
 pub use client_addresses::ClientAddresses;
 pub use eligible::{Eligible, Standing};
 pub use host::shadows;
+pub use lost_targets::{TARGET_PROBE_MARK, reset_rules};
 pub use return_path::{
     EndpointPath, RETURN_TABLE, ReturnPath, Routing, RoutingRule, Selector, SourceRoute, TableRoute,
 };

@@ -7,7 +7,7 @@
 //! these rules, so connections that a stopping task already has stay with it.
 
 use super::eligible::{Standing, choose};
-use super::{Destination, INSIDE_TABLE, Table};
+use super::{Destination, INSIDE_TABLE, TARGET_PROBE_MARK, Table};
 use crate::rules::false_resets;
 use crate::table::{Action, Condition, Hook, Retired, Rule, Stage};
 use crate::{IndexedAssignment, LocalSandbox, SandboxKind};
@@ -125,10 +125,11 @@ fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Tabl
         balanced.iter().map(|virtual_service| (virtual_service.ip, chain_name(virtual_service.ip)));
     let retired_ips = retired.iter().map(|(ip, retired)| (*ip, chain_name(retired.service)));
     let dispatch = Action::GotoByDestination(virtuals.chain(retired_ips).collect());
+    let dispatch = Rule::Typed(Vec::from([Condition::MarkIsNot(TARGET_PROBE_MARK)]), dispatch);
     // A stopping task must still reach itself at its own address, for example from a shutdown script.
     let to_itself = Rule::Typed(Vec::from([Condition::OutputInterface("lo")]), Action::Accept);
     let mut table = Table::new(INSIDE_TABLE)
-        .hooked("own", OWN, [to_itself, dispatch.into()])
+        .hooked("own", OWN, [to_itself, dispatch])
         .hooked("answers", ANSWERS, [false_resets()])
         .with_retired(retired);
     for (virtual_service, eligible) in chosen {

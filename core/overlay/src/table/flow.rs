@@ -6,7 +6,8 @@
 //! even if that endpoint's host has failed in the meantime. So such flows are deleted from connection tracking.
 //!
 //! Deleting an established TCP connection would end it, so that is done only after its task has exited. Its next segment then
-//! goes to another task, which resets it. Otherwise the caller would retransmit for a quarter of an hour.
+//! goes to another task, which resets it. Otherwise the caller would retransmit for a quarter of an hour. A lost host reports no
+//! exit: see `mesh/lost_targets.rs`.
 
 use super::Table;
 use alloc::collections::BTreeSet;

@@ -1,9 +1,9 @@
-//! Deletes outdated conntrack entries, in the calling thread's namespace. `core/overlay/src/table/flow.rs`
+//! Reads conntrack entries and deletes outdated ones, in the calling thread's namespace. `core/overlay/src/table/flow.rs`
 //! says why.
 
 use crate::KernelError;
 use crate::netlink::routes;
-use crate::netlink::socket::NetlinkSocket;
+use crate::netlink::socket::{Answer, NetlinkSocket};
 use crate::netlink::uapi::NESTED;
 use crate::netlink::wire::{self, Messages};
 use ipnet::{IpNet, Ipv4Net};
@@ -110,22 +110,32 @@ pub fn delete_bypassing_queries(target: SocketAddrV4) -> Result<(), KernelError>
     delete_flows(Selection::All, |flow| bypasses_server(flow, target))
 }
 
-fn delete_flows(
-    selection: Selection,
-    mut should_delete: impl FnMut(&Flow) -> bool,
-) -> Result<(), KernelError> {
+/// The open TCP connections that were redirected to one of these targets.
+pub fn connections_to(targets: &BTreeSet<Ipv4Addr>) -> Result<Vec<Flow>, KernelError> {
+    let entries = read_entries(Selection::All)?;
+    let flows = entries.iter().filter_map(|entry| parse_flow(&entry.body));
+    Ok(flows.filter(|flow| flow.is_connection_to(targets)).collect())
+}
+
+fn read_entries(selection: Selection) -> Result<Vec<Answer>, KernelError> {
     // The kernel walks through the entries of all namespaces, which takes 20 ms and more, even if this one has none.
     if conntrack_setting("count") == Some(0) {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let mut socket = NetlinkSocket::filter()?;
     let request = |messages: &mut Messages| {
         messages.begin(GET, 0, &IPV4);
         if selection == Selection::Unanswered {
             messages.attr(STATUS, &[0; 4]).attr(STATUS_MASK, &SEEN_REPLY.to_be_bytes());
         }
     };
-    let entries = socket.dump(request, "read the connection tracking table")?;
+    NetlinkSocket::filter()?.dump(request, "read the connection tracking table")
+}
+
+fn delete_flows(
+    selection: Selection,
+    mut should_delete: impl FnMut(&Flow) -> bool,
+) -> Result<(), KernelError> {
+    let entries = read_entries(selection)?;
     let mut batch = Messages::default();
     for entry in &entries {
         let Some(flow) = parse_flow(&entry.body) else { continue };
@@ -136,7 +146,7 @@ fn delete_flows(
         }
     }
     // The kernel reports an error for an entry that has expired in the meantime. That error is ignored.
-    if batch.is_empty() { Ok(()) } else { socket.run(batch).map(drop) }
+    if batch.is_empty() { Ok(()) } else { NetlinkSocket::filter()?.run(batch).map(drop) }
 }
 
 /// The addresses and subnets that this namespace delivers locally.
