@@ -1,6 +1,7 @@
 //! Commands about nodes.
 
 mod drain;
+mod held_data;
 mod inspect;
 mod ls;
 mod ps;

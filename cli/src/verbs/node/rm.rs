@@ -23,6 +23,7 @@ pub async fn run(target: &Target, args: NodeRmArgs) -> Result<(), CliError> {
 
 async fn remove(client: &Client, reference: &str, force: bool) -> Result<v1::RemoveNodeResponse, CliError> {
     let reference = super::resolve(client, reference).await?;
+    super::held_data::warn(client, &reference).await;
     let request = v1::RemoveNodeRequest { reference, force, request_id: request_id()? };
     call(client.control().remove_node(request)).await
 }
