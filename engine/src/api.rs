@@ -39,6 +39,13 @@ pub struct EngineVolume {
     pub mountpoint: PathBuf,
 }
 
+impl EngineVolume {
+    /// False if its files are elsewhere, or are mounted only for containers.
+    pub fn is_plain_directory(&self) -> bool {
+        self.driver == "local" && self.options.is_empty() && self.mountpoint.is_absolute()
+    }
+}
+
 /// A container in a list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -65,13 +72,20 @@ pub struct ContainerSummary {
 pub struct ListedMount {
     /// Empty for a bind mount or a tmpfs.
     pub name: String,
+    /// The path in the container.
+    pub destination: String,
+}
+
+impl ListedMount {
+    /// Only its random name shows that a volume is anonymous.
+    fn is_anonymous_volume(&self) -> bool {
+        self.name.len() == 64 && self.name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
 }
 
 impl ContainerSummary {
-    /// Only its random name shows that a volume is anonymous.
-    pub fn has_anonymous_volume(&self) -> bool {
-        let is_random = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        self.mounts.iter().any(|mount| is_random(&mount.name))
+    pub fn anonymous_volumes(&self) -> impl Iterator<Item = &ListedMount> {
+        self.mounts.iter().filter(|mount| mount.is_anonymous_volume())
     }
 
     /// Its own name, without the slash. The other names are those of links, such as `/web/db`.
@@ -96,9 +110,15 @@ pub struct ContainerDetails {
     pub host_config: HostConfig,
     #[serde(deserialize_with = "null_as_default")]
     pub network_settings: NetworkSettings,
+    #[serde(deserialize_with = "null_as_default")]
+    pub mounts: Vec<ListedMount>,
 }
 
 impl ContainerDetails {
+    pub fn anonymous_volumes(&self) -> impl Iterator<Item = &ListedMount> {
+        self.mounts.iter().filter(|mount| mount.is_anonymous_volume())
+    }
+
     /// True if the container should run whenever its host does.
     pub fn restarts(&self) -> bool {
         matches!(self.host_config.restart_policy.name.as_str(), "always" | "unless-stopped")

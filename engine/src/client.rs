@@ -177,6 +177,12 @@ impl DockerClient {
         self.request_locked(Method::DELETE, &path, String::new()).await.map(drop)
     }
 
+    /// Like `remove_container`, but its anonymous volumes stay.
+    pub async fn remove_container_only(&self, id: &str) -> Result<(), DockerError> {
+        let path = format!("/containers/{}?force=true", checked_id(id)?);
+        self.request_locked(Method::DELETE, &path, String::new()).await.map(drop)
+    }
+
     /// `None` if there is no such volume.
     pub async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, DockerError> {
         self.find(&format!("/volumes/{}", checked_id(name)?)).await

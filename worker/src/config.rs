@@ -150,6 +150,11 @@ impl WorkerConfig {
         self.state_dir.join("worker/task-containers")
     }
 
+    /// The volumes and bind paths that tasks have had on this node.
+    pub(crate) fn seen_data_file(&self) -> PathBuf {
+        self.state_dir.join("worker/task-data")
+    }
+
     /// The directory with the secrets and configs of tasks.
     pub(crate) fn task_files_dir(&self) -> PathBuf {
         self.run_dir.join("task-files")

@@ -32,6 +32,7 @@ impl VolumeRow {
             VolumeStatus::NodeGone => "node gone",
             VolumeStatus::Moving => "moving",
             VolumeStatus::Outdated => "outdated",
+            VolumeStatus::Missing => "missing",
             VolumeStatus::Unspecified => "unknown",
         };
         let v1::Volume { name, service, slot, node, hostname, size, moving_to, .. } = volume;
@@ -53,6 +54,7 @@ impl Row for VolumeRow {
     fn cells(&self, _: bool) -> Vec<String> {
         let (service, slot) = match self.service.as_str() {
             "" => ("-".to_owned(), "-".to_owned()),
+            service if self.slot == 0 => (service.to_owned(), "-".to_owned()),
             service => (service.to_owned(), self.slot.to_string()),
         };
         let status = match self.moving_to.as_str() {
@@ -88,7 +90,7 @@ pub fn move_stage(progress: &v1::MoveProgress) -> String {
         MoveStage::Preparing => format!("preparing {to}"),
         MoveStage::Stopping => format!("stopping tasks on {from}"),
         MoveStage::Copying if *copied_bytes > 0 => format!("copied {}", binary_size(*copied_bytes)),
-        MoveStage::Copying if *attempt > 1 => {
+        MoveStage::Copying if *attempt > 1 && progress.return_reason.is_empty() => {
             format!("copying again after an interruption (attempt {attempt})")
         }
         MoveStage::Copying => "copying".into(),

@@ -307,6 +307,14 @@ pub fn list_volumes() -> String {
     "swarmctl volume ls".to_string()
 }
 
+pub fn import_volume(host: &str, volume: &str) -> String {
+    format!("swarmctl volume import --node {} {} FILE", quote(host), quote(volume))
+}
+
+pub fn forget_volume(host: &str, volume: &str) -> String {
+    format!("swarmctl volume forget --node {} {}", quote(host), quote(volume))
+}
+
 pub fn show_service_logs(service: &str) -> String {
     format!("swarmctl service logs --tail 20 {service}")
 }

@@ -36,7 +36,7 @@ pub async fn run_volume_moves(ctx: Arc<ManagerContext>, stop: CancellationToken)
         let (mut drivers, mut driven) = (FuturesUnordered::new(), BTreeSet::<RequestId>::new());
         loop {
             let active: Vec<RequestId> =
-                ctx.replica.read(|state| state.active_moves().map(|record| record.id).collect());
+                ctx.replica.read(|state| state.unfinished_moves().map(|record| record.id).collect());
             for id in &active {
                 if leader_now(&ctx.raft) == Leader::Here && driven.insert(*id) {
                     drivers.push(drive(&ctx, *id));
@@ -96,6 +96,13 @@ async fn advance_until_end(ctx: &ManagerContext, id: RequestId) -> Option<String
             }
             // If this fails, the next round repeats it.
             MoveAction::StopTasks => drop(write(ctx, &record, MoveStep::StopTasks).await),
+            MoveAction::Watch { limit_ms } if since.elapsed() <= Duration::from_millis(limit_ms) => {}
+            MoveAction::Watch { .. } | MoveAction::Keep => drop(write(ctx, &record, MoveStep::Keep).await),
+            MoveAction::Return(reason) => {
+                tracing::warn!(%id, reason, "moving volumes back");
+                own_attempt = record.attempt;
+                drop(write(ctx, &record, MoveStep::Return { reason }).await);
+            }
             MoveAction::Copy if is_idle => {
                 own_attempt = record.attempt + 1;
                 copying = attempt(ctx, record).boxed().fuse();

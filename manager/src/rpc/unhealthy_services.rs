@@ -20,8 +20,11 @@ const MANY_FAILURES: u32 = 3;
 pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     let mut facts = Vec::new();
     for service in state.services() {
-        let mut problems: Vec<ServiceTrouble> =
-            failing(state, service, now_ms).into_iter().chain(unplaced(state, service, now_ms)).collect();
+        let mut problems: Vec<ServiceTrouble> = missing_data(state, service)
+            .or_else(|| failing(state, service, now_ms))
+            .into_iter()
+            .chain(unplaced(state, service, now_ms))
+            .collect();
         // A paused rollout is reported only if the service has no other problem.
         if problems.is_empty() {
             problems.extend(paused(service));
@@ -42,6 +45,12 @@ pub fn has_earlier_container(service: &Service) -> bool {
     service
         .rollback_target()
         .is_some_and(|target| service.container_of(target.version) != service.container())
+}
+
+fn missing_data(state: &State, service: &Service) -> Option<ServiceTrouble> {
+    let mut live = state.tasks_of(&service.id).filter(|task| task.is_live());
+    let (task, missing) = live.find_map(|task| Some((task, task.status.data.missing.clone()?)))?;
+    Some(ServiceTrouble::DataMissing { host: state.hostname(task.node), missing })
 }
 
 /// The service's rollout, if it is paused. A version that has since become stable needs no attention.

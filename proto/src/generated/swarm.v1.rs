@@ -4391,6 +4391,18 @@ pub struct Service {
     /// absent: it is not a job, or the manager has an older release
     #[prost(message, optional, tag = "25")]
     pub job: ::core::option::Option<Job>,
+    /// only if the request names the service; absent: none, a viewer asks, or an older release
+    #[prost(message, optional, tag = "30")]
+    pub rollback: ::core::option::Option<RollbackTarget>,
+}
+/// The version that a requested rollback restores. After several failed updates, that is not `Service.previous`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackTarget {
+    #[prost(string, tag = "1")]
+    pub document: ::prost::alloc::string::String,
+    /// false: it differs only in settings such as the replicas or the placement
+    #[prost(bool, tag = "2")]
+    pub has_other_container: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Job {
@@ -4962,6 +4974,8 @@ pub enum VolumeStatus {
     Moving = 6,
     /// left behind by a move
     Outdated = 7,
+    /// its node has lost the data, and a task waits for it
+    Missing = 8,
 }
 impl VolumeStatus {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4978,6 +4992,7 @@ impl VolumeStatus {
             Self::NodeGone => "VOLUME_STATUS_NODE_GONE",
             Self::Moving => "VOLUME_STATUS_MOVING",
             Self::Outdated => "VOLUME_STATUS_OUTDATED",
+            Self::Missing => "VOLUME_STATUS_MISSING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4991,6 +5006,7 @@ impl VolumeStatus {
             "VOLUME_STATUS_NODE_GONE" => Some(Self::NodeGone),
             "VOLUME_STATUS_MOVING" => Some(Self::Moving),
             "VOLUME_STATUS_OUTDATED" => Some(Self::Outdated),
+            "VOLUME_STATUS_MISSING" => Some(Self::Missing),
             _ => None,
         }
     }

@@ -1,5 +1,6 @@
 //! Creates and finds the containers of tasks. Labels only narrow a search: `swarm_services::TaskContainers` decides what is ours.
 
+use super::data::Removal;
 use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
 use serde_json::Value;
@@ -34,24 +35,36 @@ fn labeled_container(container: &ContainerSummary) -> Option<LabeledContainer<'_
     })
 }
 
-/// Completes the record, and returns the IDs of all containers of tasks. Call this while no runner exists. `reported` has the container IDs
+/// Completes the record, and returns all containers of tasks. Call this while no runner exists. `reported` has the container IDs
 /// in the statuses of the tasks.
 pub(super) async fn recover(
     docker: &DockerClient,
     record: &ContainerRecord,
     reported: &BTreeSet<String>,
-) -> Result<Vec<String>, DockerError> {
+) -> Result<Vec<Removal>, DockerError> {
     let listed = list(docker, record).await?;
     record.change(|containers| containers.recover(&labeled(&listed), reported));
-    Ok(listed.into_iter().map(|container| container.id).filter(|id| record.task_of(id).is_some()).collect())
+    Ok(removals(record, &listed, |_| true))
 }
 
-/// The IDs of the containers whose tasks are no longer assigned.
+/// How the containers of the selected tasks are to be removed.
+fn removals(
+    record: &ContainerRecord,
+    listed: &[ContainerSummary],
+    selects: impl Fn(TaskId) -> bool,
+) -> Vec<Removal> {
+    let own: Vec<&ContainerSummary> =
+        listed.iter().filter(|container| record.task_of(&container.id).is_some()).collect();
+    let selected = own.iter().filter(|container| record.task_of(&container.id).is_some_and(&selects));
+    selected.map(|container| Removal::of(container, &own)).collect()
+}
+
+/// The containers whose tasks are no longer assigned.
 pub(super) async fn find_surplus(
     docker: &DockerClient,
     record: &ContainerRecord,
     assigned: &BTreeSet<TaskId>,
-) -> Result<Vec<String>, DockerError> {
+) -> Result<Vec<Removal>, DockerError> {
     let listed = list(docker, record).await?;
     let is_gone = |task: TaskId| !assigned.contains(&task);
     // The list may be outdated for assigned tasks, whose runners keep working.
@@ -61,8 +74,7 @@ pub(super) async fn find_surplus(
         containers.claim_created(&of_gone_tasks);
         containers.forget_missing(&of_gone_tasks, is_gone);
     });
-    let surplus = of_gone_tasks.iter().filter(|container| record.task_of(container.id).is_some());
-    Ok(surplus.map(|container| container.id.to_owned()).collect())
+    Ok(removals(record, &listed, is_gone))
 }
 
 /// Creates and records the task's next container, and returns its ID. The last container is kept for its output, and older ones are removed.

@@ -6,6 +6,8 @@
 
 mod consent;
 mod containers;
+mod data;
+mod host_ports;
 mod inspection;
 mod log;
 mod networks;

@@ -1,6 +1,7 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
 use super::containers::inspect_current;
+use super::data::DataWatch;
 use super::inspection::{ports, state};
 use super::networks;
 use super::start::{StartError, prepare, start};
@@ -36,6 +37,7 @@ pub(super) struct Runner {
     pub(super) task: watch::Receiver<AssignedTask>,
     pub(super) container_changed: Arc<Notify>,
     pub(super) engine_errors: EngineErrors,
+    pub(super) data: DataWatch,
 }
 
 /// What a successful step has achieved.
@@ -53,7 +55,7 @@ impl Runner {
                 Ok(pause) => {
                     // The next step reports the status without the error.
                     let errors = std::mem::take(&mut self.engine_errors);
-                    if errors.are_shown() { Duration::ZERO } else { pause }
+                    if errors.are_shown() { Duration::ZERO } else { pause.min(self.data.pause()) }
                 }
                 Err(e) => {
                     self.note_engine_error(&task, &e);
@@ -152,6 +154,12 @@ impl Runner {
                 tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
                 board.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
             }
+            Err(StartError::MissingData(missing)) => {
+                if board.status(task.id).is_none_or(|status| status.data.missing.is_none()) {
+                    tracing::warn!("a task of service \"{}\" is waiting: {missing}", task.service_name);
+                }
+                board.with(task.id, |known| known.history.note_missing_data(missing, now + RETRY));
+            }
             Err(StartError::Refused(failure, message)) => {
                 // The engine's error may quote the command or a password, and the log goes into bug reports.
                 let reason =
@@ -165,7 +173,7 @@ impl Runner {
     }
 
     /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
-    async fn current_container(&self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
+    async fn current_container(&mut self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
         let board = &self.host.task_board;
         let last = inspect_current(&self.docker, &board.containers, task.id).await?;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
@@ -174,7 +182,12 @@ impl Runner {
             container: details.name.trim_start_matches('/').to_owned(),
         });
         board.with(task.id, |known| (known.inspected, known.paused) = (outline, paused));
-        let Some(details) = last else { return Ok(None) };
+        let Some(details) = last else {
+            self.data = DataWatch::default();
+            return Ok(None);
+        };
+        let anonymous_volumes = self.data.observe(&self.host, &self.docker, task, &details).await;
+        board.with(task.id, |known| known.history.note_anonymous_volumes(anonymous_volumes));
         let last_check = details.state.health.log.last();
         // The output of a health check is plain text without stream headers, like that of a terminal.
         let is_plain_text = true;

@@ -2,7 +2,7 @@
 
 use super::containers::create;
 use super::networks::Connections;
-use super::{networks, secrets_and_configs};
+use super::{data, host_ports, networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::cluster::task_board::{AttachedContainer, EngineOffer, ImageRequest, NeededImages, WaitingClient};
@@ -16,8 +16,8 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
 use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, MacvlanNetwork, NO_IMAGE, Platform, STACK_LABEL, is_one_off,
-    volume_name,
+    AssignedTask, EndpointId, FailureReason, MacvlanNetwork, MissingData, NO_IMAGE, Platform, STACK_LABEL,
+    is_one_off, volume_name,
 };
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
@@ -35,12 +35,13 @@ pub(super) enum StartError {
     Engine(DockerError),
     /// Something that the task needs is not there yet.
     NotYet(String),
+    MissingData(MissingData),
     /// The start was refused. The text is shown to operators.
     Refused(FailureReason, String),
 }
 
 impl StartError {
-    fn refused(message: impl ToString) -> Self {
+    pub(super) fn refused(message: impl ToString) -> Self {
         Self::Refused(FailureReason::StartError, message.to_string())
     }
 }
@@ -119,6 +120,10 @@ pub(super) async fn prepare(
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
     template.check_engine(docker.version()).map_err(StartError::refused)?;
     check_volumes(host, docker, task).await?;
+    // An import holds the lock from before its volume is recorded until the volume is there.
+    check_volumes_unlocked(host, task)?;
+    data::check(host, docker, task).await?;
+    host_ports::check(host, task, &template)?;
     check_macvlans(host, task).await?;
     fetch_images(host, docker, task).await
 }
@@ -229,6 +234,8 @@ async fn start_container(
 ) -> Result<String, StartError> {
     // Creating a container already copies files from the image into an empty volume.
     check_volumes(host, docker, task).await?;
+    // The pull may have taken long.
+    data::check(host, docker, task).await?;
     check_volumes_unlocked(host, task)?;
     let container = create(host, docker, task.id, request).await?;
     let starting = async {
@@ -265,7 +272,7 @@ fn check_volumes_unlocked(host: &WorkerContext, task: &AssignedTask) -> Result<(
         .map_or(Ok(()), |name| Err(StartError::NotYet(format!("volume {name} is being imported or removed"))))
 }
 
-fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
+pub(super) fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
     let platform = match &*host.task_board.engine.borrow() {
         EngineOffer::Offered(engine) => engine.platform.clone(),
         EngineOffer::Unknown | EngineOffer::NoEngine => {

@@ -1,6 +1,7 @@
 //! Keeps a runner for each task of this node, and removes the containers of tasks that are gone.
 
 use super::containers::{find_surplus, recover};
+use super::data::{DataWatch, Removal};
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,6 +117,7 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         task: task.subscribe(),
         container_changed,
         engine_errors: EngineErrors::default(),
+        data: DataWatch::default(),
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
 }
@@ -126,17 +128,17 @@ async fn remove_surplus(
     docker: &DockerClient,
     assigned: &BTreeSet<TaskId>,
 ) -> Result<(), DockerError> {
-    for container in find_surplus(docker, &host.task_board.containers, assigned).await? {
-        let docker = docker.clone();
-        host.tasks.spawn(async move { remove(&docker, &container).await });
+    for removal in find_surplus(docker, &host.task_board.containers, assigned).await? {
+        host.tasks.spawn(remove(docker.clone(), removal));
     }
     Ok(())
 }
 
-async fn remove(docker: &DockerClient, container: &str) {
+async fn remove(docker: DockerClient, removal: Removal) {
+    let container = removal.container.clone();
     let removed = async {
-        docker.stop_container(container).await?;
-        docker.remove_container(container).await
+        docker.stop_container(&container).await?;
+        removal.carry_out(&docker).await
     };
     if let Err(e) = removed.await {
         tracing::debug!("could not remove container {container} of a previous task: {e}");

@@ -1,6 +1,7 @@
 //! Stops and removes the containers of all tasks when the node leaves the cluster or was removed from it.
 
 use super::containers::recover;
+use super::data::Removal;
 use super::supervisor::{self, RETRY};
 use crate::cluster::departure::Departure;
 use crate::cluster::task_board::ContainerRecord;
@@ -55,25 +56,25 @@ async fn remove_after_removal(host: &WorkerContext, docker: &DockerClient) {
 pub(crate) async fn remove_all(docker: &DockerClient, record: &ContainerRecord) -> Result<(), DockerError> {
     let mut result = Ok(());
     for _ in 0..MAX_PASSES {
-        let ids = recover(docker, record, &BTreeSet::new()).await?;
-        if ids.is_empty() {
+        let removals = recover(docker, record, &BTreeSet::new()).await?;
+        if removals.is_empty() {
             return Ok(());
         }
-        let stopping = |id: String| async move {
-            // Removing the container kills it.
-            if let Err(e) = stop(docker, &id).await {
-                tracing::debug!("container {id} did not stop: {e}");
-            }
-            id
-        };
-        let stopped: Vec<String> =
-            stream::iter(ids).map(stopping).buffer_unordered(MAX_STOPPING).collect().await;
-        let removing = |id: String| async move { docker.remove_container(&id).await };
-        let removed: Vec<_> =
-            stream::iter(stopped).map(removing).buffer_unordered(MAX_REMOVING).collect().await;
+        let stopping = stream::iter(removals).map(|removal| try_to_stop(docker, removal));
+        let stopped: Vec<Removal> = stopping.buffer_unordered(MAX_STOPPING).collect().await;
+        let removing = stream::iter(stopped).map(|removal| removal.carry_out(docker));
+        let removed: Vec<_> = removing.buffer_unordered(MAX_REMOVING).collect().await;
         result = removed.into_iter().collect();
     }
     result
+}
+
+/// Removing the container kills it if this fails.
+async fn try_to_stop(docker: &DockerClient, removal: Removal) -> Removal {
+    if let Err(e) = stop(docker, &removal.container).await {
+        tracing::debug!("container {} did not stop: {e}", removal.container);
+    }
+    removal
 }
 
 async fn stop(docker: &DockerClient, container: &str) -> Result<(), DockerError> {

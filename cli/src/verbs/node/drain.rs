@@ -31,6 +31,12 @@ impl Drain {
 
     pub fn warn_about_volumes(&self) {
         let host = &self.0.hostname;
+        for slot in self.0.slots.iter().filter(|slot| !slot.left_behind.is_empty()) {
+            let (name, data) = (self.name(slot), slot.left_behind.join(", "));
+            if slot.volumes.is_empty() || slot.leaves_volumes {
+                say(&format!("warning: {name} has data that does not move with it: {data}"));
+            }
+        }
         for slot in self.0.slots.iter().filter(|slot| !slot.volumes.is_empty()) {
             let (name, volumes) = (self.name(slot), slot.volumes.join(", "));
             say(&match slot.leaves_volumes {

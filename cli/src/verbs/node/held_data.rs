@@ -6,7 +6,7 @@ use crate::stdio::say;
 use std::collections::BTreeSet;
 use swarm_proto::all_pages;
 use swarm_proto::v1::{self, VolumeStatus};
-use swarm_spec::{Mount, MountType, TaskTemplate};
+use swarm_spec::{DataKind, TaskTemplate};
 
 /// Never fails: the data must not keep a node in the cluster.
 pub async fn warn(client: &Client, reference: &str) {
@@ -50,14 +50,11 @@ fn volume_lines(node: &v1::Node, volumes: &[v1::Volume]) -> Vec<String> {
 }
 
 fn bind_lines(node: &v1::Node, templates: &[v1::TaskTemplate]) -> Vec<String> {
-    let is_written = |mount: &Mount| {
-        mount.kind == Some(MountType::Bind) && !mount.read_only && !mount.source.ends_with(".sock")
-    };
     let parsed = templates.iter().filter_map(|template| TaskTemplate::parse(&template.document).ok());
     let paths: BTreeSet<String> = parsed
-        .flat_map(|template| template.container.mounts)
-        .filter(is_written)
-        .map(|mount| mount.source)
+        .flat_map(|template| template.data(&[]))
+        .filter(|data| data.kind == DataKind::BindMount)
+        .map(|data| data.source)
         .collect();
     if paths.is_empty() {
         return Vec::new();

@@ -1,5 +1,6 @@
 //! Commands about services, secrets and configs.
 
+pub mod data;
 pub mod images;
 pub mod logins;
 pub mod logs;

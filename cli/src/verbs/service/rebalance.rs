@@ -1,5 +1,6 @@
 //! `service rebalance`: evens out replicas. Services take turns, so that each sees where the previous ones have moved.
 
+use super::data::anonymous_volumes;
 use super::poll::{Progress, poll};
 use super::scale::find_each;
 use super::spec_of;
@@ -10,9 +11,10 @@ use crate::error::{CliError, exit};
 use crate::render::sort::natural;
 use crate::render::words::some_of;
 use crate::stdio::{print, print_error, print_warnings};
-use swarm_model::ServiceMode;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+use swarm_model::{ServiceMode, UpdateRules};
 use swarm_proto::v1::{self, RebalanceObstacle, TaskState};
-use swarm_spec::{Mount, MountType};
 
 pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -40,8 +42,9 @@ pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
 
 async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs) -> Result<(), CliError> {
     let name = &service.name;
-    if let Some(mount) = spec_of(service)?.task.container.mounts.iter().find(|mount| may_hold_data(mount)) {
-        let risk = format!("data in {} does not move with a task", mount.target);
+    let (spec, reported) = (spec_of(service)?, anonymous_volumes(&client.tasks(&service.id).await?));
+    if let Some(data) = spec.task.data_left_behind(&reported).first() {
+        let risk = format!("data in {} does not move with a task", data.target);
         if args.services.is_empty() {
             return print(&format!("{name}   skipped unless you name it: {risk}\n"));
         }
@@ -74,17 +77,28 @@ async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs)
     if args.dry_run || args.detach {
         return Ok(());
     }
-    poll(client, service, |_, tasks| progress(name, &response.moves, tasks)).await
+    // With start-first, an old task stops only once its replacement is stable.
+    let monitor = match (spec.moves_stop_first(), spec.update.monitor) {
+        (false, _) => Duration::ZERO,
+        (true, 0) => Duration::from_millis(UpdateRules::default().monitor_ms),
+        (true, nanos) => Duration::from_nanos(nanos),
+    };
+    let arrived = Cell::new(None);
+    poll(client, service, |_, tasks| {
+        Ok(after_monitor(progress(name, &response.moves, tasks)?, monitor, &arrived))
+    })
+    .await
 }
 
-/// True for writable bind mounts and anonymous volumes, which the scheduler does not track.
-fn may_hold_data(mount: &Mount) -> bool {
-    !mount.read_only
-        && match mount.kind {
-            None | Some(MountType::Bind) => true,
-            Some(MountType::Volume) => mount.source.is_empty(),
-            Some(_) => false,
-        }
+/// Holds back success until the last task has run for `monitor`. `arrived`: since when all tasks have been running.
+fn after_monitor(progress: Progress, monitor: Duration, arrived: &Cell<Option<Instant>>) -> Progress {
+    let Progress::Done(text) = progress else {
+        arrived.set(None);
+        return progress;
+    };
+    let since = arrived.get().unwrap_or_else(Instant::now);
+    arrived.set(Some(since));
+    if since.elapsed() >= monitor { Progress::Done(text) } else { Progress::Working(text) }
 }
 
 fn progress(name: &str, moves: &[v1::TaskMove], tasks: &[v1::Task]) -> Result<Progress, CliError> {

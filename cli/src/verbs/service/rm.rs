@@ -14,6 +14,7 @@ pub async fn run(target: &Target, args: ServicesArgs) -> Result<(), CliError> {
         if errors.should_stop() {
             break;
         }
+        super::data::warn_of_anonymous_volumes(&client, reference).await;
         let request = v1::RemoveServiceRequest { reference: reference.clone(), request_id: request_id()? };
         if let Some(removed) = errors.ok(call(client.control().remove_service(request)).await) {
             print(&format!("{}\n", changed(&removed.name, &removed.id, reference)))?;

@@ -5,6 +5,7 @@ use crate::args::stack::StackRmArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{ErrorReport, print};
+use crate::verbs::service::data::warn_of_anonymous_volumes;
 use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
 use swarm_model::STACK_LABEL;
 use swarm_proto::v1;
@@ -32,6 +33,7 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
     let files = cluster.files.iter().filter(|(_, file)| stack_of(&file.document).as_deref() == Some(stack));
     let files: Vec<_> = files.map(|((kind, _), file)| (*kind, file)).collect();
     for service in &services {
+        warn_of_anonymous_volumes(client, &service.id).await;
         let request = v1::RemoveServiceRequest { reference: service.id.clone(), request_id: request_id()? };
         call(client.control().remove_service(request)).await?;
         print(&format!("- service {}\n", service.name))?;

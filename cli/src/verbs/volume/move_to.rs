@@ -87,9 +87,19 @@ impl Follower<'_> {
                     if args.dry_run { "Would move" } else { "Moving" },
                     move_plan(&progress)
                 ))?;
+                let from = &progress.from;
+                progress
+                    .left_behind
+                    .iter()
+                    .for_each(|data| say(&format!("warning: the data in {data} stays on {from}")));
             }
             if args.detach {
                 break;
+            }
+            if !progress.return_reason.is_empty()
+                && self.last.as_ref().is_none_or(|last| last.return_reason.is_empty())
+            {
+                say(&format!("warning: {}; moving back to {}", progress.return_reason, progress.to));
             }
             let stage = move_stage(&progress);
             if !args.dry_run && self.last.as_ref().is_none_or(|last| move_stage(last) != stage) {

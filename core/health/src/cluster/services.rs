@@ -2,12 +2,13 @@
 
 use super::jobs::{JobProblem, unhealthy_job};
 use crate::commands::{
-    activate_node, add_subnet, list_volumes, resume_scheduling, roll_service_back, show_service_logs,
+    activate_node, add_subnet, forget_volume, import_volume, list_volumes, resume_scheduling,
+    roll_service_back, show_service_logs,
 };
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
-use swarm_model::FailureReason;
+use swarm_model::{FailureReason, MissingData};
 
 /// The codes of the findings that the log of a container may explain.
 pub const SERVICE_FAILS: &str = "service-fails";
@@ -38,6 +39,8 @@ pub enum ServiceTrouble {
     GaveUp(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
+    /// A task waits, because its node has lost its data.
+    DataMissing { host: String, missing: MissingData },
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
     /// The service's rollout is paused.
@@ -86,8 +89,13 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         ServiceTrouble::VolumeAway(reason) => (
             "service-unplaced",
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
-            format!("Make the node with the volume available again, or fix the placement constraints that exclude it. `{}` shows where each \
+            format!("Make the node with the volume available again, move the volume, or fix the placement constraints that exclude it. `{}` shows where each \
                 volume is.", list_volumes()),
+        ),
+        ServiceTrouble::DataMissing { host, missing } => (
+            "service-data-missing",
+            format!("A task of service \"{name}\" is waiting on {host}: {missing}."),
+            fix_for_missing_data(host, missing),
         ),
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
@@ -140,6 +148,22 @@ pub(super) fn scheduling_paused() -> Finding {
         breaks: "No tasks are started or replaced, even if a node fails.".to_string(),
         fix: format!("If no other cluster runs these services, resume scheduling: `{}`", resume_scheduling()),
         ..Finding::new("scheduling-paused", Severity::Risk)
+    }
+}
+
+fn fix_for_missing_data(host: &str, missing: &MissingData) -> String {
+    match missing {
+        MissingData::Volume(volume) => format!(
+            "Check that the disk with the Docker engine's data is mounted on {host}, or restore an export with `{}`. To accept the \
+             loss and start with an empty volume, run `{}`",
+            import_volume(host, volume),
+            forget_volume(host, volume)
+        ),
+        MissingData::Path(_) => {
+            format!(
+                "Mount the disk or the share with that path on {host}. To start without the data, create the directory."
+            )
+        }
     }
 }
 

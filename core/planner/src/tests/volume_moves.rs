@@ -17,14 +17,20 @@ impl Cluster {
 
     /// One step of the move, of the planner and of the nodes. False if no move is active.
     fn step_move(&mut self) -> bool {
-        let Some(record) = self.state.active_moves().next().cloned() else { return false };
+        let Some(record) = self.state.unfinished_moves().next().cloned() else { return false };
         let advance =
             |step| Command::AdvanceMove(AdvanceMove { id: record.id, attempt: record.attempt, step });
         let command = match next_move_action(&self.state, &record, self.now_ms).unwrap() {
             MoveAction::Wait { .. } => Command::NoOp,
+            MoveAction::Watch { .. } => {
+                self.now_ms += 1_000;
+                Command::NoOp
+            }
+            MoveAction::Keep => advance(MoveStep::Keep),
+            MoveAction::Return(reason) => advance(MoveStep::Return { reason }),
             MoveAction::Abort(reason) => Command::AbortMove { id: record.id, reason },
             MoveAction::StopTasks => advance(MoveStep::StopTasks),
-            MoveAction::Copy if record.attempt == 0 => advance(MoveStep::BeginCopy),
+            MoveAction::Copy if record.phase == MovePhase::Stopping => advance(MoveStep::BeginCopy),
             MoveAction::Copy => {
                 assert_eq!(self.started(), 0, "a task runs during the copy");
                 let next = record.volumes.difference(&record.verified).next().cloned();
@@ -38,7 +44,7 @@ impl Cluster {
     }
 
     fn finish_move(&mut self) {
-        assert!((0..20).any(|_| !self.step_move()), "the move does not end");
+        assert!((0..40).any(|_| !self.step_move()), "the move does not end");
         self.settle();
     }
 

@@ -5,7 +5,7 @@ use super::{Comparison, Deployed};
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
 use std::collections::BTreeMap;
 use swarm_model::{ALLOW_FROM_LABEL, STACK_LABEL};
-use swarm_spec::{Driver, Mount, MountType};
+use swarm_spec::{DataKind, Driver, Mount, MountType};
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
     let networks =
@@ -103,7 +103,8 @@ fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
     let merged =
         deployed.services.get(&service.name).map(|known| with_existing_values(spec.clone(), &known.spec));
     let spec = merged.as_ref().unwrap_or(spec);
-    let is_at_risk = |mount: &&Mount| mount.bind.create_mountpoint && !mount.read_only;
+    let is_at_risk =
+        |mount: &&Mount| mount.bind.create_mountpoint && mount.data_kind() == Some(DataKind::BindMount);
     let target = &spec.task.container.mounts.iter().find(is_at_risk)?.target;
     Some(format!(
         "service \"{}\" starts with an empty {target} if it moves to another node; use a volume, a placement constraint, or \

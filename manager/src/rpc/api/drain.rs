@@ -40,5 +40,6 @@ fn to_message(slot: DrainSlot) -> v1::DrainSlot {
         is_on_node: slot.is_on_node,
         volumes: slot.volumes,
         leaves_volumes: slot.leaves_volumes,
+        left_behind: slot.left_behind.iter().map(ToString::to_string).collect(),
     }
 }

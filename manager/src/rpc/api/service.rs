@@ -2,7 +2,9 @@
 
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
-use super::service_warnings::{cluster_warnings, older_nodes_warning, spec_warnings};
+use super::service_warnings::{
+    anonymous_volume_warning, cluster_warnings, older_nodes_warning, spec_warnings,
+};
 use super::volume::record_existing;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
@@ -146,6 +148,7 @@ pub fn update_command(
         warnings.push("kept HostIP, which this client does not know".to_owned());
     }
     warnings.extend(inherit_login(&mut spec, before));
+    warnings.extend(records.read(|state| anonymous_volume_warning(state, before, &spec)));
     warnings.extend(records.read(|state| unenforced_in_service(state, &before.id, &spec)));
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     let same_container = before

@@ -2,9 +2,9 @@
 
 use swarm_model::{
     ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
-    PREFER_LOCAL_LABEL, PublishMode, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
+    PREFER_LOCAL_LABEL, PublishMode, Service, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
 };
-use swarm_services::TaskTemplate;
+use swarm_services::{TaskTemplate, is_same_container};
 use swarm_state::State;
 
 /// Reasons why the cluster starts no tasks.
@@ -33,6 +33,25 @@ pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> 
         format!(
             "the older swarmd on {nodes} does not support {settings}; upgrade it, then run `swarmctl service update --force {}`",
             spec.name
+        )
+    })
+}
+
+/// A warning if a change stops or replaces tasks whose data no later task will find.
+pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &ServiceSpec) -> Option<String> {
+    let mut live = state.tasks_of(&before.id).filter(|task| task.is_live());
+    let (task, volume) = live.find_map(|task| Some((task, task.status.data.anonymous_volumes.first()?)))?;
+    let is_scaled_down = matches!(
+        (before.spec.mode, spec.mode),
+        (ServiceMode::Replicated { replicas: old }, ServiceMode::Replicated { replicas: new }) if new < old
+    );
+    (is_scaled_down || !is_same_container(&before.spec, spec)).then(|| {
+        format!(
+            "{} has files in an anonymous volume ({} on {}), and later tasks start without them; to keep such data, mount a named \
+             volume there",
+            volume.target,
+            volume.name,
+            state.hostname(task.node)
         )
     })
 }

@@ -5,6 +5,7 @@ mod clients;
 mod containers;
 mod images;
 mod report;
+mod seen_data;
 pub(crate) mod stand_ins;
 mod volume_locks;
 
@@ -18,6 +19,7 @@ use crate::{ServicesMode, WorkerConfig};
 use clients::OneOffClients;
 use images::Images;
 use parking_lot::Mutex;
+use seen_data::SeenDataRecord;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ pub(crate) struct TaskBoard {
     /// Limits how many containers start at a time. If all started at once, none would run soon, and together they would take longer.
     pub(crate) turns: Semaphore,
     pub(crate) containers: Arc<ContainerRecord>,
+    pub(crate) seen_data: Arc<SeenDataRecord>,
     pub(crate) images: Images,
     pub(crate) volume_locks: VolumeLocks,
     pub(crate) stand_ins: stand_ins::StandIns,
@@ -111,6 +114,7 @@ impl TaskBoard {
             volume_locks: VolumeLocks::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),
+            seen_data: SeenDataRecord::load(config.seen_data_file()),
             clients: OneOffClients::default(),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),

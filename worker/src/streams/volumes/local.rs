@@ -51,7 +51,7 @@ impl LocalVolume<'_> {
 
     /// Fails for a volume whose files are elsewhere, or are mounted only for containers.
     pub(super) async fn open(self, found: &EngineVolume) -> Result<VolumeDirectory, Status> {
-        if found.driver != "local" || !found.options.is_empty() || !found.mountpoint.is_absolute() {
+        if !found.is_plain_directory() {
             return Err(Status::failed_precondition(format!(
                 "{self} has a volume plugin or driver options; use the tools of the storage behind it"
             )));

@@ -51,6 +51,7 @@ pub(super) async fn serve(
     volume.check_unused().await?;
     // Last, because a prune can begin during any of the other checks.
     staging.check_exists(volume).await?;
+    volume.host.task_board.seen_data.change(|seen| seen.forget_volume(volume.name));
     let install = move || {
         let _lock = lock;
         staging.directory.install(&target, replace)

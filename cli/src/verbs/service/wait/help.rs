@@ -1,6 +1,8 @@
 //! Chooses the next step for a service that has failed to converge.
 
 use crate::verbs::service::rollback::has_earlier_container;
+use crate::verbs::service::stopping::Nodes;
+use swarm_proto::v1::task_status::MissingData;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
 
 /// The text of the `help:` line.
@@ -42,6 +44,23 @@ pub fn undo_or_retry(service: &v1::Service) -> String {
     match has_earlier_container(service) {
         true => format!("undo it with `swarmctl service rollback {name}`, or {retry}"),
         false => retry,
+    }
+}
+
+/// `None` unless a task waits for a volume that its node has lost.
+pub fn for_missing_volume(tasks: &[v1::Task], nodes: &Nodes) -> Option<String> {
+    let (host, volume) =
+        tasks.iter().filter(|task| task.wanted).find_map(|task| missing_volume(task, nodes))?;
+    Some(format!(
+        "restore it with `swarmctl volume import --node {host} {volume} FILE`, or start with an empty volume: `swarmctl volume forget \
+         --node {host} {volume}`"
+    ))
+}
+
+fn missing_volume<'t>(task: &'t v1::Task, nodes: &Nodes) -> Option<(String, &'t str)> {
+    match task.status.as_ref()?.missing_data.as_ref()? {
+        MissingData::MissingVolume(volume) => Some((nodes.hostname(&task.node), volume)),
+        MissingData::MissingPath(_) => None,
     }
 }
 

@@ -10,8 +10,8 @@ use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::{print, print_error, print_warnings, say};
 use baseline::Baseline;
-use help::next_step;
 pub use help::undo_or_retry;
+use help::{for_missing_volume, next_step};
 pub use paused::has_paused_update;
 pub use status::MAX_FAILURES;
 use status::{Status, has_started, on_down_nodes, status, task_warnings};
@@ -23,6 +23,8 @@ use tokio::time::{Instant, sleep};
 pub const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// A missing volume does not return by itself, but a node needs a moment to notice an import.
+const MISSING_VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state that a wait requires of a service.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,6 +136,11 @@ impl<'c> Watch<'c> {
                     let has_progressed = self.print_if_changed(name, text.clone())?;
                     if has_progressed {
                         last_progress = Instant::now();
+                    }
+                    if last_progress.elapsed() > MISSING_VOLUME_TIMEOUT
+                        && let Some(help) = for_missing_volume(&tasks, &self.nodes)
+                    {
+                        return Ok(self.fail(name, &text, help));
                     }
                     let timeout = STALL_TIMEOUT + grace_period(&service);
                     if last_progress.elapsed() > timeout {

@@ -22,10 +22,10 @@ impl Holder {
     }
 }
 
-/// Sorted by ID.
+/// Sorted by ID. The volumes of global services are on members only.
 pub fn holders(state: &State) -> Vec<Holder> {
     let volumes: Vec<Volume> = if state.has_slots() {
-        state.volumes().cloned().collect()
+        state.volumes().chain(state.global_volumes()).cloned().collect()
     } else {
         state.services().flat_map(|service| state.volumes_of(service)).map(Cow::into_owned).collect()
     };

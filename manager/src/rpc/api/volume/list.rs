@@ -3,7 +3,7 @@
 use super::holders::{Holder, holders};
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
-use swarm_model::{NodeId, NodeState, Task};
+use swarm_model::{MissingData, NodeId, NodeState, Task};
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_state::State;
 
@@ -26,7 +26,7 @@ pub fn list(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
 }
 
 fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume> {
-    let used = used_volumes(state, holder.id);
+    let (used, missing) = (used_volumes(state, holder.id), missing_volumes(state, holder.id));
     holder.volumes.into_iter().map(move |volume| {
         let target = state.move_target(holder.id, &volume.name);
         let service = if volume.is_unclaimed() { String::new() } else { volume.service.to_string() };
@@ -35,6 +35,7 @@ fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume
             Some(NodeState::Down) => VolumeStatus::NodeDown,
             Some(_) if target.is_some() => VolumeStatus::Moving,
             Some(_) if !volume.has_data => VolumeStatus::Reserved,
+            Some(_) if missing.contains(&volume.name) => VolumeStatus::Missing,
             Some(_) if used.contains(&volume.name) => VolumeStatus::InUse,
             Some(_) => VolumeStatus::Unused,
         };
@@ -49,6 +50,15 @@ fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume
             moving_to: target.map(|node| state.hostname(node)).unwrap_or_default(),
         }
     })
+}
+
+/// The volumes for which the node's tasks wait.
+fn missing_volumes(state: &State, node: NodeId) -> BTreeSet<String> {
+    let missing = |task: &Task| match &task.status.data.missing {
+        Some(MissingData::Volume(name)) => Some(name.clone()),
+        Some(MissingData::Path(_)) | None => None,
+    };
+    state.tasks_on(&node).filter_map(missing).collect()
 }
 
 /// The volumes of the node's tasks that have not exited.

@@ -2,15 +2,17 @@
 
 use super::node::{NodeVolume, await_end, receive};
 use super::{VolumeCall, find_node, with_help};
+use crate::clock::now_ms;
 use crate::rpc::failure::refusal;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{MovePhase, RequestId, Task, TaskState, VolumeMove};
-use swarm_planner::{MoveHindrance, move_hindrance};
+use swarm_model::{MovePhase, RequestId, VolumeMove};
+use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, MoveStage, node_volume_request::Action};
-use swarm_state::{BeginMove, Command, State};
+use swarm_services::data_left_behind;
+use swarm_state::{BeginMove, Command, State, VolumeConflict};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
@@ -31,7 +33,8 @@ pub(super) async fn begin_and_follow(
     }
     let begin = ctx.replica.read(|state| plan(state, call, id, &request.target))?;
     let size = Some(check_nodes(ctx, &begin).await?);
-    let first = v1::MoveProgress { size, ..ctx.replica.read(|state| describe(state, &begin)) };
+    let left_behind = ctx.replica.read(|state| left_behind(state, &begin));
+    let first = v1::MoveProgress { size, left_behind, ..ctx.replica.read(|state| describe(state, &begin)) };
     if request.dry_run {
         return client.message(&first).await;
     }
@@ -74,6 +77,10 @@ fn find_begun(
 }
 
 fn plan(state: &State, call: VolumeCall<'_>, id: RequestId, target: &str) -> Result<BeginMove, Status> {
+    if let Some(service) = state.global_user(call.name) {
+        let (name, service) = (call.name.into(), service.spec.name.to_string());
+        return Err(refusal(&VolumeConflict::Global { name, service }.into()));
+    }
     let (name, from, to) = (call.name, call.holder(state, "--from")?, find_node(state, target)?);
     if !state.volumes_named(name).any(|volume| volume.node == from) {
         return Err(Status::not_found(format!(
@@ -120,6 +127,21 @@ async fn check_nodes(ctx: &ManagerContext, begin: &BeginMove) -> Result<v1::Volu
     Ok(total)
 }
 
+/// The history counts too, because a drain may have stopped the tasks already.
+fn left_behind(state: &State, begin: &BeginMove) -> Vec<String> {
+    let mut found = BTreeSet::new();
+    for task in state
+        .tasks_on(&begin.from)
+        .filter(|task| task.volumes.iter().any(|name| begin.volumes.contains(name)))
+    {
+        let service =
+            state.service(&task.service).filter(|service| task.is_live() || task.version == service.version);
+        let data = service.map(|service| data_left_behind(service, task)).unwrap_or_default();
+        found.extend(data.iter().map(|data| format!("{data} of {}", task.service_name)));
+    }
+    found.into_iter().collect()
+}
+
 fn describe(state: &State, BeginMove { id, volumes, from, to }: &BeginMove) -> v1::MoveProgress {
     let users = volumes.iter().flat_map(|name| state.volume_users(*from, name));
     let services: BTreeSet<String> = users.map(|task| task.service_name.to_string()).collect();
@@ -133,7 +155,7 @@ fn describe(state: &State, BeginMove { id, volumes, from, to }: &BeginMove) -> v
     }
 }
 
-/// Returns once the volumes have moved and their tasks run.
+/// Returns once the volumes have moved and their tasks are stable.
 async fn follow(ctx: &ManagerContext, id: RequestId, client: &StreamSender) -> Result<(), Status> {
     let mut changes = ctx.replica.service_changes().watch();
     let mut completed: Option<Instant> = None;
@@ -142,19 +164,13 @@ async fn follow(ctx: &ManagerContext, id: RequestId, client: &StreamSender) -> R
         let record = record
             .ok_or_else(|| Status::not_found("the move has ended, and its result is no longer recorded"))?;
         client.message(&ctx.replica.read(|state| progress(state, &record))?).await?;
-        if record.phase == MovePhase::Complete {
-            let Some(task) = ctx.replica.read(|state| task_not_running(state, &record).cloned()) else {
-                return Ok(());
-            };
-            if completed.get_or_insert_with(Instant::now).elapsed() > START_DEADLINE
-                || task.status.failures > 1
-                || !task.is_live()
-            {
-                let service = task.service_name;
-                return Err(Status::failed_precondition(format!(
-                    "the data has moved, but service \"{service}\" is not running yet; see `swarmctl service ps {service}`"
-                )));
+        if record.phase == MovePhase::Complete && !record.is_watching() {
+            let is_overdue = completed.get_or_insert_with(Instant::now).elapsed() > START_DEADLINE;
+            if let Some(result) = ctx.replica.read(|state| final_result(state, &record, is_overdue)) {
+                return result;
             }
+        } else {
+            completed = None;
         }
         if timeout(REPORT_EVERY, changes.changed()).await.is_err() {
             // A manager that is cut off would report the same forever.
@@ -171,21 +187,43 @@ fn progress(state: &State, record: &VolumeMove) -> Result<v1::MoveProgress, Stat
         MovePhase::Copying => MoveStage::Copying,
         MovePhase::Complete => MoveStage::Starting,
         MovePhase::Aborted(reason) => {
+            let what = match &record.return_reason {
+                Some(cause) => format!("{cause}; the move back"),
+                None => "the move".to_owned(),
+            };
+            let host = state.hostname(from);
             return Err(Status::aborted(format!(
-                "the move was aborted, and the data stays on {}: {reason}",
-                state.hostname(from)
+                "{what} was aborted, and the data stays on {host}: {reason}"
             )));
         }
     };
     let begin = BeginMove { id, volumes: record.volumes.clone(), from, to };
-    Ok(v1::MoveProgress { stage: stage.into(), attempt, copied_bytes, ..describe(state, &begin) })
+    let return_reason = record.return_reason.clone().unwrap_or_default();
+    Ok(v1::MoveProgress {
+        stage: stage.into(),
+        attempt,
+        copied_bytes,
+        return_reason,
+        ..describe(state, &begin)
+    })
 }
 
-fn task_not_running<'s>(state: &'s State, record: &VolumeMove) -> Option<&'s Task> {
-    let has_failed = |task: &Task| task.status.state == TaskState::Failed && task.revision > record.revision;
-    let is_starting = |task: &Task| task.is_live() && !task.is_running() && !task.status.is_periodic();
-    state
-        .tasks_on(&record.to)
-        .filter(|task| is_starting(task) || has_failed(task))
-        .find(|task| task.volumes.iter().any(|name| record.volumes.contains(name)))
+/// `None` while the tasks are starting.
+fn final_result(state: &State, record: &VolumeMove, is_overdue: bool) -> Option<Result<(), Status>> {
+    let host = state.hostname(record.to);
+    let problem = match move_result(state, record, now_ms(), |_| true) {
+        MoveResult::Stable => None,
+        MoveResult::Pending if !is_overdue => return None,
+        MoveResult::Pending => Some("its tasks are not stable there yet".to_owned()),
+        MoveResult::Failed(reason) => Some(reason),
+    };
+    let message = match (&record.return_reason, problem) {
+        (None, None) => return Some(Ok(())),
+        (None, Some(problem)) => format!("the data has moved to {host}, but {problem}"),
+        (Some(reason), None) => format!("the data and its tasks have returned to {host}, because {reason}"),
+        (Some(reason), Some(problem)) => {
+            format!("the data has returned to {host}, because {reason}; but {problem}")
+        }
+    };
+    Some(Err(Status::failed_precondition(format!("{message}; see `swarmctl service ps --all SERVICE`"))))
 }

@@ -188,7 +188,10 @@ async fn remove_history(
     tasks: &impl NeededImages,
 ) -> Result<(), DockerError> {
     let users = docker.all_containers("ancestor", &[image]).await?;
-    if users.iter().all(|container| tasks.is_history(&container.id) && !container.has_anonymous_volume()) {
+    if users
+        .iter()
+        .all(|container| tasks.is_history(&container.id) && container.anonymous_volumes().next().is_none())
+    {
         for container in users {
             docker.remove_container(&container.id).await?;
         }

@@ -1,0 +1,41 @@
+//! Protects the data of tasks on this node: no container starts without the data that it had, and none takes its anonymous volumes with
+//! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
+
+mod probe;
+mod removal;
+mod watch;
+
+pub(super) use removal::Removal;
+pub(super) use watch::DataWatch;
+
+use super::start::{StartError, this_host};
+use crate::context::WorkerContext;
+use swarm_engine::client::DockerClient;
+use swarm_model::{AssignedTask, MissingData};
+use swarm_services::GuardedMounts;
+
+/// Call this before a container is created, which would also create whatever is missing.
+pub(super) async fn check(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<(), StartError> {
+    let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).map_err(StartError::refused)?;
+    let seen = &host.task_board.seen_data;
+    for volume in mounts.volumes.iter().filter(|volume| volume.expected_as.is_some()) {
+        let found = probe::volume(docker, &volume.name).await?;
+        seen.read(|seen| seen.check_volume(volume, found)).map_err(StartError::MissingData)?;
+    }
+    for bind in mounts.binds {
+        let is_awaited = seen.read(|seen| seen.awaits(task, &bind));
+        // Otherwise the engine would reject a held task only after its predecessor has stopped.
+        let is_required = task.is_held && !bind.is_created;
+        if (is_awaited || is_required) && probe::path_exists(docker, &bind.path).await == Some(false) {
+            return Err(match is_awaited {
+                true => StartError::MissingData(MissingData::Path(bind.path)),
+                false => StartError::refused(format!("bind source path does not exist: {}", bind.path)),
+            });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! Looks at volumes and host paths as the engine sees them.
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+use swarm_engine::client::DockerClient;
+use swarm_engine::transport::DockerError;
+use swarm_services::{DirectoryId, FoundVolume};
+use tokio::task::spawn_blocking;
+
+pub(super) async fn volume(docker: &DockerClient, name: &str) -> Result<FoundVolume, DockerError> {
+    let Some(found) = docker.inspect_volume(name).await? else { return Ok(FoundVolume::Missing) };
+    if !found.is_plain_directory() {
+        return Ok(FoundVolume::Opaque);
+    }
+    let path = docker.engine_path(&found.mountpoint)?;
+    Ok(match spawn_blocking(move || look_into(&path)).await {
+        Ok(Ok(found)) => found,
+        Ok(Err(_)) | Err(_) => FoundVolume::Opaque,
+    })
+}
+
+fn look_into(directory: &Path) -> io::Result<FoundVolume> {
+    let metadata = fs::metadata(directory)?;
+    let born = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let id = DirectoryId {
+        inode: metadata.ino(),
+        born_ms: born.and_then(|born| born.as_millis().try_into().ok()),
+    };
+    let has_files = fs::read_dir(directory)?.next().transpose()?.is_some();
+    Ok(if has_files { FoundVolume::WithFiles(id) } else { FoundVolume::Empty(id) })
+}
+
+/// `None` if this daemon cannot tell. Like the engine, it waits for a network file system that hangs.
+pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<bool> {
+    let (root, path) = (docker.engine_path(Path::new("/")).ok()?, path.to_owned());
+    spawn_blocking(move || exists_in(&root, &path)).await.ok()?
+}
+
+fn exists_in(root: &Path, path: &str) -> Option<bool> {
+    // An absolute link must not lead into this daemon's mount namespace, which hides some directories.
+    match openat2(
+        File::open(root).ok()?,
+        path,
+        OFlags::PATH | OFlags::CLOEXEC,
+        Mode::empty(),
+        ResolveFlags::IN_ROOT,
+    ) {
+        Ok(_) => Some(true),
+        Err(Errno::NOENT) => Some(false),
+        // Kernels before 5.6, and sandboxes that filter the call.
+        Err(Errno::NOSYS | Errno::PERM) => root.join(path.trim_start_matches('/')).try_exists().ok(),
+        Err(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absolute_link_is_followed_inside_the_root() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("only-here")).unwrap();
+        std::os::unix::fs::symlink("/only-here", root.path().join("link")).unwrap();
+        assert_eq!(["/link", "/etc"].map(|path| exists_in(root.path(), path)), [Some(true), Some(false)]);
+    }
+}
