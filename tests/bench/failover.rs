@@ -1,6 +1,6 @@
-//! Measures how long the cluster needs after a leader is killed or stopped, for a promotion, and after a worker is
-//! lost. There are three managers. After each kill the daemon is restarted, and the next round waits until all three
-//! are ready.
+//! Measures how long the cluster needs after a leader is killed, stopped, stalled or disconnected, for a promotion, and
+//! after a worker is lost. There are three managers. After each kill the daemon is restarted, and the next round waits until
+//! all three are ready.
 
 use crate::client::Client;
 use crate::peers::docker::Engine;
@@ -15,7 +15,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use swarm_proto::v1;
 use swarm_tests::poll::pause;
-use swarm_tests::{Host, eventually};
+use swarm_tests::wire::{self, TcpFilter};
+use swarm_tests::{Host, eventually, view};
 
 const ROUNDS: usize = 5;
 /// Kills in one round.
@@ -24,6 +25,9 @@ const ETCD_KILLS: usize = 2;
 /// Docker's leader is killed in fewer rounds, because Docker needs about 15 s to recover.
 const DOCKER_ROUNDS: usize = 2;
 const STOPS: usize = 10;
+const STALLS: usize = 10;
+const STALL: Duration = Duration::from_secs(1);
+const DISCONNECTS: usize = 10;
 const PROMOTIONS: usize = 10;
 const WORKER_KILLS: usize = 5;
 /// Docker may need up to 24 s.
@@ -49,6 +53,11 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         crate::interrupt::check()?;
         stopped.push_time(stop_leader(hosts)?);
     }
+    let elections = elections_during_stalls(hosts)?;
+    let (filter, mut disconnected) = (TcpFilter::new(rig.world.wire.net()), Sample::default());
+    for _ in 0..DISCONNECTS {
+        disconnected.push_time(disconnect_leader(hosts, &filter)?);
+    }
     let (promoted, lost) = (promotions(hosts)?, worker_kills(hosts)?);
     take_apart(hosts, engines)?;
     let peers = format!("{}; {}: {}", docker.range("ms"), etcd_name(), theirs.range("ms"));
@@ -58,6 +67,9 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
             .beside(docker_name(), peers, killed.median() / docker.median())
             .goal("p50 ≤ 800 ms, p99 ≤ 1500 ms", failover),
         Row::time("Leader stopped gracefully: longest gap between writes", &stopped, 50.0),
+        Row::new("Leader stalled for 1 s: elections", format!("{elections} in {STALLS} stalls"))
+            .goal("none", elections == 0),
+        Row::time("Leader disconnected, until a write succeeds", &disconnected, 3_000.0),
         Row::time("Worker promoted, until it votes", &promoted, 300.0),
         Row::time("Worker killed, until shown as Down", &lost, 5_000.0),
     ])
@@ -102,6 +114,38 @@ fn kill_leader(hosts: &[Host]) -> Result<Duration> {
     lost.start()?;
     leader(hosts)?;
     Ok(took)
+}
+
+/// Stalls the leader with SIGSTOP several times, and returns by how much the Raft term has grown.
+fn elections_during_stalls(hosts: &[Host]) -> Result<i64> {
+    let before = term(hosts)?;
+    for _ in 0..STALLS {
+        crate::interrupt::check()?;
+        let stalled = &hosts[leader(hosts)?];
+        stalled.freeze()?;
+        pause(STALL);
+        stalled.thaw()?;
+        let client = Client::of(stalled)?;
+        retry_until_written(Instant::now(), || client.create_network(&new_name()))?;
+    }
+    Ok(term(hosts)? - before)
+}
+
+fn term(hosts: &[Host]) -> Result<i64> {
+    view::number(&hosts[leader(hosts)?].info()?, "raft_term").context("the leader shows no Raft term")
+}
+
+/// Measures from the cut until another manager acknowledges a write. Then reconnects the old leader.
+fn disconnect_leader(hosts: &[Host], filter: &TcpFilter) -> Result<Duration> {
+    crate::interrupt::check()?;
+    let at = leader(hosts)?;
+    let client = Client::of(&hosts[(at + 1) % HOSTS])?;
+    let cut = filter.block(&[wire::to(&hosts[at].ip), wire::from(&hosts[at].ip)])?;
+    let begun = Instant::now();
+    let written = retry_until_written(begun, || client.create_network(&new_name()));
+    let took = begun.elapsed();
+    filter.unblock(cut)?;
+    written.map(|()| took)
 }
 
 /// Measures from the beginning of `kill` until `write` succeeds.

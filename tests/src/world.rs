@@ -63,7 +63,7 @@ impl Setup {
         Self { system: Some(System::Packages), ..self }
     }
 
-    /// Keeps the daemon's default election timeout, for tests of failover. A busy machine can then cause an election at any time.
+    /// Keeps the daemon's default election timeout, for tests of failover. A stall of two seconds can then cause an election.
     pub fn quick_elections(self) -> Self {
         Self { has_quick_elections: true, ..self }
     }

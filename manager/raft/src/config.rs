@@ -60,7 +60,8 @@ impl std::fmt::Debug for StoreKey {
 /// Raft's timeouts, in milliseconds.
 ///
 /// For `election_max_ms` after the leader's last message, its followers vote for nobody else (the leader's lease). Then
-/// a follower waits for a random time between `election_min_ms` and `election_max_ms` and starts an election.
+/// a follower waits for a random time between `election_min_ms` and `election_max_ms` and starts an election. Unless the
+/// leader refuses connections, the follower also waits until [`Timing::LEADER_SILENCE`] has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Interval of heartbeats, and how long each may go unanswered.
@@ -77,6 +78,9 @@ impl Timing {
     /// clients.
     pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
         Duration::from_millis(250)..=Duration::from_secs(5);
+
+    /// How long followers wait at least for a leader that is silent but does not refuse connections. It may only be stalled.
+    pub const LEADER_SILENCE: Duration = Duration::from_secs(2);
 
     /// Lengthens the election timeouts so that the shortest is `timeout`, within [`Self::ELECTION_TIMEOUTS`].
     ///
@@ -97,10 +101,10 @@ impl Timing {
         Duration::from_millis(self.election_max_ms.saturating_sub(Self::default().election_max_ms)) * 2
     }
 
-    /// The longest time that an election takes. It covers the lost leader's lease, the pause before a manager becomes a
-    /// candidate, and the voting.
+    /// The longest time that an election takes. It covers the wait for the lost leader and the voting.
     pub fn longest_election(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms) * 4
+        let election_max = Duration::from_millis(self.election_max_ms);
+        Self::LEADER_SILENCE.max(election_max * 2) + election_max * 2
     }
 }
 

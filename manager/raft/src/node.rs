@@ -1,6 +1,7 @@
 //! [`RaftNode`], the handle to start, use and stop Raft.
 
 mod disk_watch;
+mod duty;
 mod files;
 mod members;
 mod openraft_errors;

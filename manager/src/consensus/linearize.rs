@@ -9,7 +9,7 @@ use swarm_raft::{Member, RaftNode, ReadError, WaitError};
 use tokio::time::{Instant, timeout_at};
 
 /// How long a read waits for a leader, and for the entries that must be applied here first. With the default timeout,
-/// an election takes about a second.
+/// a killed leader is replaced within a second, and a silent one within three.
 const READ_DEADLINE: Duration = Duration::from_millis(3_500);
 
 /// How long a caller waits, after a restart of this manager, until the manager has applied again what it had applied

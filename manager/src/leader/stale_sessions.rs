@@ -16,7 +16,7 @@ use swarm_raft::DiskState;
 use tokio_util::sync::CancellationToken;
 
 /// Heartbeats for which a problem may last before sessions end, so that workers look for a manager without the problem.
-/// This is far longer than an election with the default timeout.
+/// This is longer than an election with the default timeout.
 const STALE_AFTER: u32 = 4;
 
 /// Runs until stopped. It asks the leader itself, because Raft's status is not enough: on a follower that is cut off,

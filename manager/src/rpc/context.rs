@@ -41,7 +41,7 @@ pub struct ManagerContext {
     /// Handles requests to this manager's own host.
     pub own_host: OwnHost,
     pub streams: NodeStreams,
-    /// After this time without a heartbeat from the leader, followers want a new leader.
+    /// After this time without a heartbeat from the leader, another manager may have been elected.
     pub leader_silence: Duration,
     pub address_hold: AddressHold,
     /// Held while a backup is taken: one at a time.

@@ -190,7 +190,8 @@ fn manager_facts(
 ) -> ManagerFacts {
     let status = ctx.raft.status();
     let in_contact_with_leader = ctx.peers.last_answers.heard();
-    let before_election = std::time::Instant::now().checked_sub(ctx.raft.timing().election_delay());
+    let election = swarm_raft::Timing::LEADER_SILENCE + ctx.raft.timing().election_delay();
+    let before_election = std::time::Instant::now().checked_sub(election);
     let is_leaderless = before_election.is_some_and(|time| ctx.peers.other_epochs.lacked_quorum_at(time));
     let surveys = ctx.peers.last_answers.recent().unwrap_or_default();
     let mut reached_from_here: BTreeSet<NodeId> = surveys.iter().map(|(peer, _)| peer.node).collect();

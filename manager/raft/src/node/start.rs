@@ -17,7 +17,8 @@ use tokio::sync::{Mutex, watch};
 use super::read_batcher::ReadBatcher;
 use super::report::Reporter;
 use super::round_trips::TimingSource;
-use super::{Inner, RaftNode, disk_watch, round_trips, snapshot_schedule, ticks};
+use super::ticks::Ticker;
+use super::{Inner, RaftNode, disk_watch, round_trips, snapshot_schedule};
 use crate::api::{Dial, DiskState, ReplicatedStateMachine};
 use crate::apply::{Applier, Raft};
 use crate::config::{RaftConfig, Timing};
@@ -27,7 +28,7 @@ use crate::log::{DiskEngine, LogStore, RunEvidence, run_blocking};
 use crate::member_reports::MemberReports;
 use crate::snapshots::Snapshots;
 use crate::types::Types;
-use crate::wire::{LeaderContact, Network, PeerConnections};
+use crate::wire::{HeartbeatPause, LeaderContact, Network, PeerConnections};
 
 /// Maximum number of entries in one message to another manager. The log also limits their bytes.
 const ENTRIES_PER_MESSAGE: u64 = 512;
@@ -54,11 +55,13 @@ pub fn start(
         let answer_timeout = MIN_ANSWER_TIMEOUT.max(Duration::from_millis(config.timing.election_max_ms * 5));
         let connections = PeerConnections::new(dial);
         let reports = MemberReports::default();
+        let heartbeat_pause = HeartbeatPause::default();
         let network = Network {
             own_id: config.id,
             answer_timeout,
             connections: connections.clone(),
             reports: reports.clone(),
+            heartbeat_pause: heartbeat_pause.clone(),
         };
         let raft = Raft::new(config.id, Arc::new(raft_config), network, log, applier)
             .await
@@ -68,7 +71,16 @@ pub fn start(
         let needs_check = config.awaits_file_check && has_entries;
         let files = FileCheck::new(initial_file_status(&run_evidence, voter_count, needs_check));
         let contact = LeaderContact::default();
-        ticks::run(&raft, config.timing, contact.clone(), files.clone(), log_handle.clone());
+        let ticker = Ticker {
+            raft: raft.clone(),
+            timing: config.timing,
+            contact: contact.clone(),
+            files: files.clone(),
+            log: log_handle.clone(),
+            connections: connections.clone(),
+            heartbeat_pause,
+        };
+        tokio::spawn(ticker.run());
         snapshot_schedule::run(&raft, config.snapshot_settings.clone());
         let suitable_timing = round_trips::measure(&raft, connections.clone(), timing_source);
         let reporter = Reporter { timing: config.timing, log: log_handle.clone(), connections };
@@ -132,9 +144,8 @@ fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
         api_channel_size: Some(4096),
         notification_channel_size: Some(4096),
         enable_pre_vote: Some(true),
-        // A leader that has lost its majority stops sending, so that managers that hear only this leader can elect
-        // another.
-        quorum_loss_probe_interval: Some(election_max_ms * 2),
+        // `ticks` pauses the heartbeats of a leader without a majority. openraft would also pause them after a short stall.
+        quorum_loss_probe_interval: None,
         // A restarted leader must confirm its leadership: it may have applied more than its snapshot and its stored
         // commit index say.
         enable_leader_restore: Some(false),

@@ -1,128 +1,97 @@
-//! Lets openraft tick only while an election may be due, and sends the leader's heartbeats itself.
+//! Lets openraft tick only while an election may be due, and sends the leader's heartbeats itself. `duty` decides when.
 //!
-//! With each tick, openraft checks its timers and publishes its metrics. That is five times in a heartbeat interval,
-//! and almost always there is nothing to do.
+//! Without ticks, openraft starts no election, so a follower can wait longer than its election timeout. It still grants votes
+//! once the leader's lease has expired. Ticks also cost CPU time: with each one, openraft publishes its metrics.
 
 use std::time::Duration;
 
-use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::duty::{Duty, Signs, next_duty};
 use crate::apply::Raft;
 use crate::config::Timing;
 use crate::file_check::FileCheck;
 use crate::log::LogHandle;
 use crate::types::Types;
-use crate::wire::LeaderContact;
+use crate::wire::{ConnectionPurpose, HeartbeatPause, LeaderContact, PeerConnections, refuses_calls};
 
-/// The next action of this task.
-#[derive(Debug, PartialEq, Eq)]
-enum Duty {
-    /// This manager is the leader and has followers or learners.
-    SendHeartbeat,
-    /// This manager leads, and there are no others.
-    Nothing,
-    /// The leader was heard recently, so no election can be due before this time.
-    WaitUntil(Instant),
-    /// An election may be due.
-    Tick,
+pub struct Ticker {
+    pub raft: Raft,
+    pub timing: Timing,
+    pub contact: LeaderContact,
+    pub files: FileCheck,
+    pub log: LogHandle,
+    pub connections: PeerConnections,
+    pub heartbeat_pause: HeartbeatPause,
 }
 
-/// Runs until Raft stops.
-pub fn run(raft: &Raft, timing: Timing, contact: LeaderContact, files: FileCheck, log: LogHandle) {
-    let (raft, mut server, mut file_status) = (raft.clone(), raft.server_metrics(), files.watch());
-    let heartbeat = Duration::from_millis(timing.heartbeat_ms);
-    tokio::spawn(async move {
+impl Ticker {
+    /// Runs until Raft stops.
+    pub async fn run(self) {
+        let (mut server_metrics, mut file_status) = (self.raft.server_metrics(), self.files.watch());
+        let mut vote = server_metrics.borrow_watched().vote;
+        let mut voted_at = Instant::now();
+        // The last heartbeat of a leader that has refused calls since.
+        let mut gone_after = None;
         loop {
-            let duty = next_duty(&server.borrow_watched(), contact.last(), &timing, Instant::now());
+            let server = server_metrics.borrow_watched().clone();
+            if server.vote != vote {
+                (vote, voted_at) = (server.vote, Instant::now());
+            }
+            let heard_at = self.contact.last();
+            let signs = Signs {
+                majority_silence: self.majority_silence().unwrap_or_else(|| voted_at.elapsed()),
+                leader_silence: heard_at.map(|at| at.elapsed()),
+                is_leader_gone: heard_at.is_some() && gone_after == heard_at,
+            };
+            let duty = next_duty(&server, signs, &self.timing);
             // A manager whose files may be outdated must not start an election, so it gets no ticks.
-            let may_start_election = duty == Duty::Tick && files.may_lead(log.last());
-            raft.runtime_config().tick(may_start_election);
+            self.raft.runtime_config().tick(duty == Duty::Tick && self.files.may_lead(self.log.last()));
+            self.heartbeat_pause.set(duty == Duty::PauseHeartbeats);
             if duty == Duty::SendHeartbeat {
                 // An error means that Raft has stopped.
-                let Ok(()) = raft.trigger().heartbeat().await else { return };
+                let Ok(()) = self.raft.trigger().heartbeat().await else { return };
             }
-            let wake_at = match duty {
-                Duty::SendHeartbeat | Duty::Tick => Some(Instant::now() + heartbeat),
-                Duty::WaitUntil(time) => Some(time),
-                Duty::Nothing => None,
-            };
             tokio::select! {
-                changed = server.changed() => if changed.is_err() { return },
+                changed = server_metrics.changed() => if changed.is_err() { return },
                 Ok(()) = file_status.changed() => {}
-                () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
+                is_leader_gone = self.wait(duty, &server) => if is_leader_gone { gone_after = heard_at },
             }
         }
-    });
-}
-
-fn next_duty(
-    server: &RaftServerMetrics<Types>,
-    last_contact: Option<Instant>,
-    timing: &Timing,
-    now: Instant,
-) -> Duty {
-    if server.state == ServerState::Leader {
-        let is_alone = server.membership_config.nodes().all(|(id, _)| *id == server.id);
-        return if is_alone { Duty::Nothing } else { Duty::SendHeartbeat };
     }
-    // No election begins before `election_min_ms` have passed without a heartbeat. Ticks resume after three quarters of that
-    // time, because openraft's first tick comes up to a fifth of a heartbeat interval late.
-    let pause = Duration::from_millis(timing.election_min_ms * 3 / 4);
-    match last_contact.map(|at| at + pause) {
-        Some(resume_at) if resume_at > now => Duty::WaitUntil(resume_at),
-        _ => Duty::Tick,
+
+    /// `None` unless this manager leads and a majority has responded to it.
+    fn majority_silence(&self) -> Option<Duration> {
+        let acknowledged_at = self.raft.metrics().borrow_watched().last_quorum_acked?;
+        Some(openraft::Instant::elapsed(&acknowledged_at.into_inner()))
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-    use std::sync::Arc;
-
-    use openraft::Membership;
-
-    use super::*;
-    use crate::api::Member;
-    use crate::types::{StoredMembership, Vote};
-
-    const TIMING: Timing =
-        Timing { heartbeat_ms: 100, election_min_ms: 200, election_max_ms: 400, request_ms: 4_000 };
-
-    /// Manager 1 in a group of `size` managers.
-    fn server(state: ServerState, size: u64) -> RaftServerMetrics<Types> {
-        let member = |id: u64| Member { node: id.to_string(), addr: ([192, 0, 2, 1], 2377).into() };
-        let members: BTreeMap<u64, Member> = (1..=size).map(|id| (id, member(id))).collect();
-        let voters: BTreeSet<u64> = members.keys().copied().collect();
-        let membership =
-            Arc::new(StoredMembership::new(None, Membership::new(vec![voters], members).unwrap()));
-        RaftServerMetrics {
-            id: 1,
-            vote: Vote::new(1, 1),
-            state,
-            current_leader: None,
-            membership_config: membership.clone(),
-            committed_membership_config: membership,
+    /// Waits until the next decision is due. Returns whether the leader was found to be gone.
+    async fn wait(&self, duty: Duty, server: &RaftServerMetrics<Types>) -> bool {
+        match duty {
+            Duty::ProbeLeader(limit) => return timeout(limit, self.probe_leader(server)).await == Ok(true),
+            Duty::SendHeartbeat | Duty::PauseHeartbeats | Duty::Tick => sleep(self.heartbeat()).await,
+            Duty::Wait(time) => sleep(time).await,
+            Duty::Nothing => std::future::pending().await,
         }
+        false
     }
 
-    #[test]
-    fn follower_ticks_only_after_a_silence() {
-        let (heard, ms) = (Instant::now(), Duration::from_millis);
-        let duty = |contact, after| {
-            next_duty(&server(ServerState::Follower, 3), contact, &TIMING, heard + ms(after))
-        };
-        assert_eq!(duty(None, 0), Duty::Tick);
-        assert_eq!(duty(Some(heard), 0), Duty::WaitUntil(heard + ms(150)));
-        assert_eq!(duty(Some(heard), 149), Duty::WaitUntil(heard + ms(150)));
-        assert_eq!(duty(Some(heard), 150), Duty::Tick);
+    /// Returns whether the leader is gone. Otherwise takes at least a heartbeat interval, which limits the rate of probes.
+    async fn probe_leader(&self, server: &RaftServerMetrics<Types>) -> bool {
+        let leader = server.current_leader.and_then(|id| Some((id, server.membership_config.get_node(&id)?)));
+        if let Some((id, member)) = leader
+            && refuses_calls(&self.connections.connection(id, member, ConnectionPurpose::Control)).await
+        {
+            return true;
+        }
+        sleep(self.heartbeat()).await;
+        false
     }
 
-    #[test]
-    fn leader_sends_heartbeats_only_to_others() {
-        let duty = |size| next_duty(&server(ServerState::Leader, size), None, &TIMING, Instant::now());
-        assert_eq!([duty(1), duty(2)], [Duty::Nothing, Duty::SendHeartbeat]);
+    fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.timing.heartbeat_ms)
     }
 }

@@ -25,7 +25,7 @@ use super::append_stream::{self, Route};
 use super::connection::{CallFailure, PeerConnection};
 use super::connections::{ConnectionPurpose, PeerConnections};
 use super::envelope::{Envelope, decode, pack};
-use super::heartbeat_stream::HeartbeatStream;
+use super::heartbeat_stream::{HeartbeatPause, HeartbeatStream};
 use super::snapshot;
 use crate::api::Member;
 use crate::member_reports::MemberReports;
@@ -39,6 +39,7 @@ pub struct Network {
     pub connections: PeerConnections,
     /// Where the members' responses are noted.
     pub reports: MemberReports,
+    pub heartbeat_pause: HeartbeatPause,
 }
 
 impl Network {
@@ -66,7 +67,8 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Peer {
         let peer = self.peer(target, node, ConnectionPurpose::Control);
-        Peer { heartbeats: Some(HeartbeatStream::new(peer.control.clone())), ..peer }
+        let heartbeats = HeartbeatStream::new(peer.control.clone(), self.heartbeat_pause.clone());
+        Peer { heartbeats: Some(heartbeats), ..peer }
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &Member) -> Peer {

@@ -17,7 +17,7 @@ use crate::api::{Dial, Member};
 
 /// An attempt to connect ends after this time, and the next call starts a new one. That shortens the wait after a
 /// partition: the kernel repeats a lost SYN after ever longer pauses, and a new attempt sends one at once.
-const DIAL_DEADLINE: Duration = Duration::from_millis(1500);
+pub const DIAL_DEADLINE: Duration = Duration::from_millis(1500);
 /// After this many unanswered calls in a row the connection counts as dead.
 const MAX_UNANSWERED: u32 = 4;
 

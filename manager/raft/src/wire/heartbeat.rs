@@ -108,7 +108,7 @@ mod tests {
     use crate::member_reports::MemberReports;
     use crate::snapshots::Snapshots;
     use crate::types::{Command, Entry, LogId, Vote};
-    use crate::wire::{Network, PeerConnections};
+    use crate::wire::{HeartbeatPause, Network, PeerConnections};
 
     const SOON: Duration = Duration::from_secs(60);
 
@@ -141,6 +141,7 @@ mod tests {
             answer_timeout: SOON,
             connections: PeerConnections::new(Arc::new(Nobody)),
             reports: MemberReports::default(),
+            heartbeat_pause: HeartbeatPause::default(),
         };
         let config = Arc::new(Config { enable_elect: false, ..Config::default() }.validate().unwrap());
         (Raft::new(2, config, network, log, applier).await.unwrap(), watched)

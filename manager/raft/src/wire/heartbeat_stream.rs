@@ -1,8 +1,9 @@
 //! Sends heartbeats over a stream that stays open. To open a stream for each heartbeat costs more than the heartbeat.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use openraft::errors::RPCError;
+use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use swarm_proto::v1::RaftPayload;
 use tokio::sync::mpsc;
@@ -14,9 +15,20 @@ use super::connection::{CallFailure, PeerConnection};
 use super::envelope::{Envelope, decode, pack};
 use crate::types::Types;
 
+/// Holds back all heartbeats while it is set, including those that openraft sends to confirm a read.
+#[derive(Clone, Default)]
+pub struct HeartbeatPause(Arc<AtomicBool>);
+
+impl HeartbeatPause {
+    pub fn set(&self, is_paused: bool) {
+        self.0.store(is_paused, Ordering::Relaxed);
+    }
+}
+
 /// The stream to one peer, and its connection.
 pub struct HeartbeatStream {
     connection: Arc<PeerConnection>,
+    pause: HeartbeatPause,
     open: Option<OpenStream>,
 }
 
@@ -40,8 +52,8 @@ impl Drop for Unanswered<'_> {
 }
 
 impl HeartbeatStream {
-    pub fn new(connection: Arc<PeerConnection>) -> Self {
-        Self { connection, open: None }
+    pub fn new(connection: Arc<PeerConnection>, pause: HeartbeatPause) -> Self {
+        Self { connection, pause, open: None }
     }
 
     /// Sends a heartbeat and waits for its response. openraft drops this future if it takes too long. Then the stream
@@ -50,6 +62,9 @@ impl HeartbeatStream {
         &mut self,
         heartbeat: &Envelope<AppendEntriesRequest<Types>>,
     ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+        if self.pause.0.load(Ordering::Relaxed) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are paused")));
+        }
         let reused = self.open.take().filter(|open| open.resets == self.connection.resets());
         let connection = self.connection.clone();
         let mut unanswered = Unanswered(Some(&connection));
@@ -100,7 +115,7 @@ impl OpenStream {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
     use std::time::Duration;
 
     use futures::future::BoxFuture;
@@ -183,7 +198,12 @@ mod tests {
         let vote = Vote::new_committed(1, 1);
         let body = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let heartbeat = Envelope { heartbeat: true, ..Envelope::new(1, 2, body) };
-        let mut stream = HeartbeatStream::new(Arc::new(PeerConnection::new(member, Arc::new(Plaintext))));
+        let connection = Arc::new(PeerConnection::new(member, Arc::new(Plaintext)));
+        let pause = HeartbeatPause::default();
+        let mut stream = HeartbeatStream::new(connection, pause.clone());
+        pause.set(true);
+        assert!(stream.send(&heartbeat).await.is_err());
+        pause.set(false);
         for _ in 0..3 {
             assert_eq!(stream.send(&heartbeat).await.unwrap(), Ok(None));
         }

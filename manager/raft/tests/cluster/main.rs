@@ -11,3 +11,4 @@ mod recovery;
 mod refusals;
 mod restored_disks;
 mod rig;
+mod silent_leader;

@@ -30,7 +30,7 @@ pub const LONG_TIMING: Timing =
     Timing { heartbeat_ms: 100, election_min_ms: 2_000, election_max_ms: 3_200, request_ms: 60_000 };
 /// For tests that wait until a request times out.
 pub const SHORT_REQUESTS: Timing = Timing { request_ms: 5_000, ..LONG_TIMING };
-/// Any stall can start an election, so a test must tolerate that or run alone.
+/// A stall of two seconds can start an election, so a test must tolerate that or run alone.
 pub const SHORT_TIMING: Timing =
     Timing { heartbeat_ms: 60, election_min_ms: 300, election_max_ms: 600, request_ms: 3_000 };
 
@@ -312,16 +312,25 @@ impl Rig {
 
     /// With [`SHORT_TIMING`], any of the voters may lead.
     pub async fn group_with(size: u64, timing: Timing) -> Self {
-        let mut rig = Self { timing, ..Self::new() };
+        let mut rig = Self::with_timing(timing);
         for id in 1..=size {
             rig.start(id).await.unwrap();
         }
-        let first = &rig.nodes[&1];
-        first.raft.bootstrap(first.member.clone()).await.unwrap();
-        for id in 2..=size {
-            rig.add_voter(id).await;
-        }
+        rig.form_group().await;
         rig
+    }
+
+    pub fn with_timing(timing: Timing) -> Self {
+        Self { timing, ..Self::new() }
+    }
+
+    /// Makes the running nodes 1, 2, … the voters of a group.
+    pub async fn form_group(&self) {
+        let first = &self.nodes[&1];
+        first.raft.bootstrap(first.member.clone()).await.unwrap();
+        for id in self.nodes.keys().skip(1) {
+            self.add_voter(*id).await;
+        }
     }
 
     async fn add_voter(&self, id: u64) {
