@@ -45,6 +45,7 @@ mod policy;
 mod port;
 mod read_socket;
 mod reference;
+mod reported_text;
 mod revision;
 mod routes;
 mod same_text;

@@ -2,10 +2,11 @@
 //! moves to another node, or needs another container, is replaced by another task.
 
 use crate::node::text_enum;
+use crate::reported_text::one_line;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
     RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId,
-    UnknownValue, is_control_character,
+    UnknownValue,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -148,9 +149,6 @@ pub struct TaskStatus {
     pub data: DataStatus,
 }
 
-/// The longest text that a node can record with a task.
-const MAX_TEXT_BYTES: usize = 1000;
-
 impl TaskStatus {
     /// Why the last attempt failed. `None` if it did not, or if the node's release does not say.
     pub fn failure(&self) -> Option<FailureReason> {
@@ -227,17 +225,6 @@ impl TaskStatus {
             Self { is_prepared: false, attempts: 0, last_attempt: None, ..status }
         }
     }
-}
-
-pub(crate) fn one_line(text: &str) -> String {
-    let mut line = String::new();
-    for c in text.chars().map(|c| if is_control_character(c) { ' ' } else { c }) {
-        if line.len() + c.len_utf8() > MAX_TEXT_BYTES {
-            break;
-        }
-        line.push(c);
-    }
-    line.trim().to_string()
 }
 
 /// How an attempt to run a task's container ended.
@@ -369,12 +356,6 @@ pub struct AssignedTask {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn recorded_message_is_one_short_line() {
-        assert_eq!(one_line("pull failed:\n no such image\u{1b}[0m\n"), "pull failed:  no such image [0m");
-        assert_eq!(one_line(&"é".repeat(800)).len(), MAX_TEXT_BYTES);
-    }
 
     #[test]
     fn failure_after_a_long_run_is_new_although_the_count_stays() {

@@ -1,6 +1,6 @@
 //! What a node has found out about the data of a task. `swarm_spec::DataMount` defines which mounts hold data.
 
-use crate::task::one_line;
+use crate::reported_text::one_line;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;

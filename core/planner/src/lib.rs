@@ -39,6 +39,7 @@ mod runs;
 mod slot_version;
 mod slots;
 mod status;
+mod steps;
 mod surplus;
 mod timers;
 mod unstable;

@@ -19,6 +19,7 @@ use crate::room::{ForTask, Room};
 use crate::slot_version;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::{SlotStatus, has_usable_node};
+use crate::steps::Steps;
 use crate::surplus;
 use crate::timers::Timers;
 use crate::unstable::UnstableSlots;
@@ -35,18 +36,6 @@ use swarm_state::{NewTask, TaskChange, endpoints_of_task};
 
 /// A plan places at most this many tasks, so that other services get their turn.
 const MAX_PLACED: usize = 1024;
-
-/// The result of one pass over the slots.
-#[derive(Default)]
-pub struct Steps<'a> {
-    pub changes: Vec<TaskChange>,
-    /// The tasks that have to leave their nodes and get no replacement. `drain_order` decides when they stop.
-    pub unreplaced: Vec<&'a Task>,
-    pub waiting: Vec<Waiting>,
-    /// One for each slot that counts for the rollout.
-    pub statuses: Vec<SlotStatus>,
-    pub due_in_ms: Option<u64>,
-}
 
 /// A slot on its way to a version.
 struct Target<'v, 'a> {

@@ -2,9 +2,9 @@
 
 use crate::counts::finished_slots;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::replace::Steps;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
+use crate::steps::Steps;
 use crate::timers::{Progress, Timers};
 use alloc::format;
 use alloc::string::String;

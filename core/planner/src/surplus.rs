@@ -2,8 +2,8 @@
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
-use crate::replace::Steps;
 use crate::slots::{ServiceView, SlotView};
+use crate::steps::Steps;
 use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;

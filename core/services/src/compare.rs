@@ -1,7 +1,6 @@
 //! Compares two versions of a service.
 
 use crate::container::{ContainerConfig, container_config, driver_options};
-use crate::document::parse_stored;
 use crate::placeholders::Placeholders;
 use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -34,7 +33,8 @@ fn is_same_template(a: &StoredSpec, b: &StoredSpec) -> bool {
 
 /// See [`ServiceSpec::moves_stop_first`].
 pub fn moves_stop_first(spec: &StoredSpec) -> bool {
-    parse_stored(spec).moves_stop_first()
+    let task = TaskTemplate::parse(&spec.template).unwrap_or_default();
+    ServiceSpec { task, ..ServiceSpec::parse(&spec.document).unwrap_or_default() }.moves_stop_first()
 }
 
 /// True if the service has any update settings of its own.

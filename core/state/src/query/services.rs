@@ -2,6 +2,7 @@
 
 use crate::{Refusal, State};
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{

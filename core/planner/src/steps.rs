@@ -1,0 +1,18 @@
+//! The result of one pass over the slots.
+
+use crate::obstacle::Waiting;
+use crate::status::SlotStatus;
+use alloc::vec::Vec;
+use swarm_model::Task;
+use swarm_state::TaskChange;
+
+#[derive(Default)]
+pub struct Steps<'a> {
+    pub changes: Vec<TaskChange>,
+    /// The tasks that have to leave their nodes and get no replacement. `drain_order` decides when they stop.
+    pub unreplaced: Vec<&'a Task>,
+    pub waiting: Vec<Waiting>,
+    /// One for each slot that counts for the rollout.
+    pub statuses: Vec<SlotStatus>,
+    pub due_in_ms: Option<u64>,
+}
