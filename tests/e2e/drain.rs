@@ -12,7 +12,8 @@ fn drain_waits_for_its_tasks_and_fails_while_a_volume_keeps_one_down() {
         let (_engines, h1, h2) = (form(w, 2)?, w.host(1), w.host(2));
         h1.ctl("node update --availability pause h1")?.ok()?;
         for (name, flags) in [("web", ""), ("db", "--mount src=data,dst=/data")] {
-            let create = "docker service create -d --no-resolve-image --stop-grace-period 1s";
+            let create =
+                "docker service create -d --no-resolve-image --stop-grace-period 1s --update-monitor 1s";
             swarm(h1, &format!("{create} --name {name} {flags} {IMAGE} sleep 10000"))?.ok()?;
             all_run(h1, name, 1)?;
         }

@@ -55,7 +55,7 @@ fn container_that_stops_with_its_engine_has_not_completed() {
             wait_for_tasks(h1, service, &["h1:running"], STOP_NOTICED)?;
         }
         let shown = h1.ctl("service ps web")?.ok()?;
-        ensure!(shown.contains("restarted after a failure"), "{shown}");
+        ensure!(!shown.contains("failure"), "the restart of the engine counts against the task: {shown}");
         h1.sh("docker exec -d $(docker ps -q -f name=job) sh -c 'mkdir -p /tmp/done'")?.ok()?;
         wait_for_tasks(h1, "job", &["h1:complete"], STOP_NOTICED)
     });
