@@ -30,7 +30,8 @@ pub enum VolumeCommand {
     Adopt(VolumeAdoptArgs),
     /// Forget which node holds a volume, so that the next task can start on any node
     ///
-    /// The data is not deleted. The next task uses the volume of that name on its node, which may be empty or outdated.
+    /// The data is not deleted. The next task uses the volume of that name on its node, which may be empty or outdated. This also accepts the loss of a
+    /// volume for which a task is waiting.
     Forget(VolumeForgetArgs),
 }
 
