@@ -92,17 +92,19 @@ enum Seen {
 pub struct SeenData(VecDeque<Seen>);
 
 impl SeenData {
-    /// Returns true if that is new.
-    pub fn note_files(&mut self, volume: &str, directory: DirectoryId) -> bool {
-        let is_new = self.directory_of(volume) != Some(directory);
-        self.forget_volume(volume);
-        self.push(Seen::Volume(volume.to_string(), directory));
-        is_new
-    }
-
-    /// Call this when an operator replaces a volume's directory. Returns true if it was known.
-    pub fn forget_volume(&mut self, volume: &str) -> bool {
-        self.remove(|seen| matches!(seen, Seen::Volume(name, _) if name == volume))
+    /// Accepts what was found as the volume of this name. Returns true if that changes what is known.
+    pub fn note_volume(&mut self, volume: &str, found: FoundVolume) -> bool {
+        let before = self.directory_of(volume);
+        let with_files = match found {
+            FoundVolume::WithFiles(directory) => Some(directory),
+            FoundVolume::Empty(directory) => before.filter(|before| *before == directory),
+            FoundVolume::Missing | FoundVolume::Opaque => None,
+        };
+        self.remove(|seen| matches!(seen, Seen::Volume(name, _) if name == volume));
+        if let Some(directory) = with_files {
+            self.push(Seen::Volume(volume.to_string(), directory));
+        }
+        with_files != before
     }
 
     /// Call this when the task has a container and the path exists. Returns true if that is new.
@@ -177,7 +179,7 @@ mod tests {
         let expected = with_mount(r#""Type": "volume", "Source": "data""#).1.volumes.remove(0);
         let mut seen = SeenData::default();
         assert_eq!(seen.check_volume(&expected, FoundVolume::Empty(second)), Ok(()), "it never had files");
-        seen.note_files("data", first);
+        seen.note_volume("data", FoundVolume::WithFiles(first));
         let findings = [
             FoundVolume::Missing,
             FoundVolume::Empty(second),
@@ -188,6 +190,8 @@ mod tests {
             findings.map(|found| seen.check_volume(&expected, found).is_ok()),
             [false, false, true, true]
         );
+        seen.note_volume("data", FoundVolume::Missing);
+        assert_eq!(seen.check_volume(&expected, FoundVolume::Empty(second)), Ok(()), "the loss was accepted");
         let new = with_mount(r#""Type": "volume", "Source": "new""#).1.volumes.remove(0);
         assert_eq!(seen.check_volume(&new, FoundVolume::Missing), Ok(()));
     }

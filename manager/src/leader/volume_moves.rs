@@ -159,7 +159,11 @@ async fn copy_all(ctx: &ManagerContext, record: &VolumeMove, copied: &AtomicU64)
     };
     for name in &record.volumes {
         let replace = ctx.replica.read(|state| state.is_outdated_copy(record.to, name));
-        let staged = NodeVolume { ctx, node: record.from, name }.copy_to(record.to, replace, count).await?;
+        let source = NodeVolume { ctx, node: record.from, name };
+        if replace {
+            source.check_replaces(record.to).await?;
+        }
+        let staged = source.copy_to(record.to, replace, count).await?;
         // The fence: this attempt is still the current one while the target holds its lock, so no later one has installed anything.
         write(ctx, record, MoveStep::NoteVerified { name: name.clone() }).await?;
         staged.install().await?;

@@ -34,11 +34,12 @@ pub(super) fn check(
     Ok(())
 }
 
-/// A task of a removed service has no spec anymore, so it may have any port.
+/// A task of a removed service has no spec anymore, and a predecessor may be on the host's network, so they may have any port.
 fn is_of_other_task(host: &WorkerContext, task: &AssignedTask, port: &ServicePort) -> bool {
     let may_hold = |other: &AssignedTask| {
         let has_port = other.host_ports.iter().any(|held| held.published == port.published);
-        other.id != task.id && !other.status.state.is_final() && (has_port || other.template.is_empty())
+        let is_unknown = other.template.is_empty() || other.service == task.service;
+        other.id != task.id && !other.status.state.is_final() && (has_port || is_unknown)
     };
     host.cluster.assignments.read(|assigned| assigned.tasks.values().any(may_hold))
 }

@@ -22,6 +22,7 @@ mod volumes;
 
 pub(crate) use consent::takes_tasks;
 pub(crate) use containers::kill_if_replaced;
+pub(crate) use data::note_replaced_volume;
 pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;
 pub(crate) use networks::TaskNetworks;

@@ -130,7 +130,7 @@ fn place_one(
         note_resources(service, &mut task);
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;
-        volume::note_expected(step, service, &mut task);
+        volume::note_expected(step, &mut task);
     }
     if !is_held {
         task_endpoints::create(step, service, spec, new)?;
@@ -202,7 +202,7 @@ fn release(
     check_node(step, node)?;
     inherit_runs(step, service, &mut task)?;
     volume::check(step, service, &task)?;
-    volume::note_expected(step, service, &mut task);
+    volume::note_expected(step, &mut task);
     task_endpoints::create(step, service, spec, &new)?;
     step.state.put_task(task, &mut step.events);
     Ok(())

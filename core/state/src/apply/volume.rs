@@ -46,9 +46,9 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
 }
 
 /// Tells the task's node which volumes must not be new.
-pub fn note_expected(step: &Step<'_>, service: &Service, task: &mut Task) {
+pub fn note_expected(step: &Step<'_>, task: &mut Task) {
     if step.state.has_data_rules() {
-        task.expected_volumes = step.state.volumes_with_data(service, task);
+        task.expected_volumes = step.state.volumes_with_data(task);
     }
 }
 
@@ -222,7 +222,7 @@ pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<R
     nodes.iter().try_for_each(|node| step.state.check_not_moving(*node, name))?;
     let uses = |task: &&Task| !task.status.state.is_final() && task.volumes.iter().any(|used| used == name);
     let users: Vec<&Task> = nodes.iter().flat_map(|node| step.state.tasks_on(node)).filter(uses).collect();
-    if let Some(user) = users.iter().find(|user| user.status.data.missing.is_none()) {
+    if let Some(user) = users.iter().find(|user| !user.status.data.is_missing_volume(name)) {
         return Err(in_use(step, name, user));
     }
     let users: Vec<TaskId> = users.iter().map(|user| user.id).collect();

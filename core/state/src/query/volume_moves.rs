@@ -127,10 +127,10 @@ impl State {
         }
     }
 
-    /// A task that waits for missing data does not count, so that the data can be imported.
+    /// A task that waits for this missing volume does not count, so that it can be imported.
     pub fn check_volume_unused(&self, node: NodeId, name: &str) -> Result<(), Refusal> {
         let mut users = self.volume_users(node, name);
-        let Some(user) = users.find(|task| task.status.data.missing.is_none()) else { return Ok(()) };
+        let Some(user) = users.find(|task| !task.status.data.is_missing_volume(name)) else { return Ok(()) };
         let (service, host) = (user.service_name.to_string(), self.hostname(node));
         Err(Refusal::VolumeInUse { name: name.into(), service, host })
     }

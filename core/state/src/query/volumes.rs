@@ -23,11 +23,11 @@ impl State {
         self.tables.global_volumes.contains_key(&(name.to_string(), node))
     }
 
-    /// The volumes of a new task that have data on its node.
-    pub(crate) fn volumes_with_data(&self, service: &Service, task: &Task) -> Vec<String> {
-        let has_data = |name: &&String| match self.volume_for(service, task.slot, name) {
-            Some(home) => home.node == task.node && home.has_data,
-            None => task.slot == 0 && self.has_global_volume(task.node, name),
+    /// The volumes of a new task that have data on its node, whichever service has written it.
+    pub(crate) fn volumes_with_data(&self, task: &Task) -> Vec<String> {
+        let has_data = |name: &&String| {
+            self.has_global_volume(task.node, name)
+                || self.volumes_named(name).any(|volume| volume.node == task.node && volume.has_data)
         };
         task.volumes.iter().filter(has_data).cloned().collect()
     }

@@ -96,7 +96,7 @@ impl StateCopy {
         let search = VolumeSearch::for_command(&self.state, &self.scope, &command);
         self.apply(command)?;
         if let Some(search) = search {
-            result.warnings.extend(search.run(ctx).await.warnings);
+            result.warnings.extend(search.run(ctx).await?.warnings);
         }
         Ok(result)
     }

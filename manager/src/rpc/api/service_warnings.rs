@@ -1,8 +1,9 @@
 //! The warnings for a service that was created or updated.
 
 use swarm_model::{
-    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
-    PREFER_LOCAL_LABEL, PublishMode, Service, ServiceMode, ServiceSpec, UpdateOrder, volume_name,
+    ALLOW_FROM_LABEL, AnonymousVolume, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
+    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceMode, ServiceSpec, UpdateOrder,
+    volume_name,
 };
 use swarm_services::{TaskTemplate, is_same_container};
 use swarm_state::State;
@@ -45,15 +46,15 @@ pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &ServiceS
         (before.spec.mode, spec.mode),
         (ServiceMode::Replicated { replicas: old }, ServiceMode::Replicated { replicas: new }) if new < old
     );
-    (is_scaled_down || !is_same_container(&before.spec, spec)).then(|| {
-        format!(
-            "{} has files in an anonymous volume ({} on {}), and later tasks start without them; to keep such data, mount a named \
-             volume there",
-            volume.target,
-            volume.name,
-            state.hostname(task.node)
-        )
-    })
+    let fate = match (is_same_container(&before.spec, spec), is_scaled_down) {
+        (false, _) => "new tasks start without them, and they are deleted with the task history",
+        (true, true) => "they stay there, but later tasks start without them",
+        (true, false) => return None,
+    };
+    let (AnonymousVolume { name, target }, host) = (volume, state.hostname(task.node));
+    Some(format!(
+        "{target} has files in the anonymous volume {name} on {host}; {fate}; to keep such data, mount a named volume at that path"
+    ))
 }
 
 pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {

@@ -12,7 +12,13 @@ use super::start::{StartError, this_host};
 use crate::context::WorkerContext;
 use swarm_engine::client::DockerClient;
 use swarm_model::{AssignedTask, MissingData};
-use swarm_services::GuardedMounts;
+use swarm_services::{FoundVolume, GuardedMounts};
+
+/// Call this when a move or an import has replaced the volume's directory.
+pub(crate) async fn note_replaced_volume(host: &WorkerContext, docker: &DockerClient, name: &str) {
+    let found = probe::volume(docker, name).await.unwrap_or(FoundVolume::Opaque);
+    host.task_board.seen_data.change(|seen| seen.note_volume(name, found));
+}
 
 /// Call this before a container is created, which would also create whatever is missing.
 pub(super) async fn check(
@@ -22,9 +28,13 @@ pub(super) async fn check(
 ) -> Result<(), StartError> {
     let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).map_err(StartError::refused)?;
     let seen = &host.task_board.seen_data;
-    for volume in mounts.volumes.iter().filter(|volume| volume.expected_as.is_some()) {
+    for volume in &mounts.volumes {
         let found = probe::volume(docker, &volume.name).await?;
         seen.read(|seen| seen.check_volume(volume, found)).map_err(StartError::MissingData)?;
+        // The task may start, so this is the volume from now on, even if an earlier one of this name had files.
+        if !task.is_held {
+            seen.change(|seen| seen.note_volume(&volume.name, found));
+        }
     }
     for bind in mounts.binds {
         let is_awaited = seen.read(|seen| seen.awaits(task, &bind));

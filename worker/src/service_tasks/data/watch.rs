@@ -81,8 +81,8 @@ impl DataWatch {
         let (Watched::Named(name) | Watched::Anonymous(AnonymousVolume { name, .. })) = volume;
         match (probe::volume(docker, name).await?, volume) {
             (FoundVolume::Empty(_), _) => return Ok(true),
-            (FoundVolume::WithFiles(directory), Watched::Named(_)) => {
-                host.task_board.seen_data.change(|seen| seen.note_files(name, directory));
+            (found @ FoundVolume::WithFiles(_), Watched::Named(_)) => {
+                host.task_board.seen_data.change(|seen| seen.note_volume(name, found));
             }
             (FoundVolume::WithFiles(_), Watched::Anonymous(anonymous)) => {
                 self.anonymous_with_files.push(anonymous.clone());

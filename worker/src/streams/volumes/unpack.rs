@@ -4,6 +4,7 @@ use super::local::{LocalVolume, Owners};
 use super::space::Space;
 use super::staging::Staging;
 use super::{QUEUED_CHUNKS, await_confirmation, checksum_message};
+use crate::service_tasks::note_replaced_volume;
 use crate::streams::engine::engine_status;
 use prost::bytes::Buf;
 use std::fs::Metadata;
@@ -51,12 +52,14 @@ pub(super) async fn serve(
     volume.check_unused().await?;
     // Last, because a prune can begin during any of the other checks.
     staging.check_exists(volume).await?;
-    volume.host.task_board.seen_data.change(|seen| seen.forget_volume(volume.name));
+    let held = lock.clone();
     let install = move || {
-        let _lock = lock;
+        let _lock = held;
         staging.directory.install(&target, replace)
     };
-    volume.blocking("replace", install).await
+    volume.blocking("replace", install).await?;
+    note_replaced_volume(volume.host, volume.docker, volume.name).await;
+    Ok(())
 }
 
 /// Unpacks the archive into the staging volume, and verifies the files.

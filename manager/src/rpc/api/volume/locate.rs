@@ -46,7 +46,7 @@ impl VolumeSearch {
     }
 
     /// Asks all nodes at once. Changes nothing.
-    pub async fn run(&self, ctx: &ManagerContext) -> Locations {
+    pub async fn run(&self, ctx: &ManagerContext) -> Result<Locations, Status> {
         let nodes: Vec<NodeId> = ctx
             .replica
             .read(|state| state.nodes().filter(|node| may_have_volumes(node)).map(|node| node.id).collect());
@@ -56,7 +56,9 @@ impl VolumeSearch {
         }
         let found = join_all(requests).await;
         let responses: Responses = nodes.into_iter().zip(found).collect();
-        ctx.replica.read(|state| choose_locations(state, &self.spec, &self.names, &responses))
+        let mut locations =
+            ctx.replica.read(|state| choose_locations(state, &self.spec, &self.names, &responses));
+        locations.error.take().map_or(Ok(locations), |error| Err(Status::failed_precondition(error)))
     }
 }
 
@@ -90,7 +92,7 @@ pub async fn record_existing(
         None => VolumeSearch::for_command(state, scope, command),
     });
     let Some(search) = search else { return Ok(Vec::new()) };
-    let Locations { nodes, mut warnings } = search.run(ctx).await;
+    let Locations { nodes, mut warnings, .. } = search.run(ctx).await?;
     if !nodes.is_empty() {
         // The records are written with this manager's permissions, and a rejected command must not leave any behind.
         check_command(ctx, scope, command.clone()).await?;

@@ -21,6 +21,8 @@ pub struct Locations {
     /// The node to record for each volume.
     pub nodes: BTreeMap<String, NodeId>,
     pub warnings: Vec<String>,
+    /// Set if an external volume may be on a node that did not respond. A task that started elsewhere would hide it permanently.
+    pub error: Option<String>,
 }
 
 /// The local volumes that `spec` newly mounts, and that may have been created outside the cluster.
@@ -57,14 +59,22 @@ pub fn choose_locations(
 ) -> Locations {
     let mut locations = Locations::default();
     let nodes = by_preference(state, spec, responses);
+    let is_silent = |node: &&Node| responses.get(&node.id).is_some_and(Option::is_none);
+    let silent: Vec<&Node> = nodes.iter().copied().filter(is_silent).collect();
+    let needs_holder = stack_name(&spec.labels).is_some() && !spec.mode.is_global();
+    let possible_holder = silent.iter().find(|node| needs_holder && mismatch(spec, node).is_none());
     for name in names {
         let has_it =
             |node: &&Node| found_on(responses, node).contains(name) && !state.is_outdated_copy(node.id, name);
         let holders: Vec<&Node> = nodes.iter().copied().filter(has_it).collect();
+        if let (None, Some(Node { hostname, .. })) = (holders.first(), possible_holder) {
+            locations.error = Some(format!(
+                "external volume {name:?} was not found, but {hostname} did not respond; bring that node back or remove it, or \
+                 run `docker volume create {name}` on the node where the task should start empty"
+            ));
+        }
         locations.add(spec, name, &holders);
     }
-    let is_silent = |node: &&Node| responses.get(&node.id).is_some_and(Option::is_none);
-    let silent: Vec<&Node> = nodes.iter().copied().filter(is_silent).collect();
     if !silent.is_empty() {
         let hosts = hostnames(&silent);
         locations.warnings.extend(

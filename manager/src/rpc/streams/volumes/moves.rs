@@ -115,6 +115,9 @@ async fn check_nodes(ctx: &ManagerContext, begin: &BeginMove) -> Result<v1::Volu
         total.bytes = total.bytes.saturating_add(size.bytes);
         total.is_partial |= size.is_partial;
         let replace = ctx.replica.read(|state| state.is_outdated_copy(begin.to, name));
+        if replace {
+            NodeVolume { ctx, node: begin.from, name }.check_replaces(begin.to).await?;
+        }
         let check = Action::CheckTarget(v1::CheckTarget { replace, needed_bytes: total.bytes });
         let target = NodeVolume { ctx, node: begin.to, name }.open(check).await?;
         await_end(target).await.map_err(|status| match status.code() {
@@ -211,7 +214,7 @@ fn progress(state: &State, record: &VolumeMove) -> Result<v1::MoveProgress, Stat
 /// `None` while the tasks are starting.
 fn final_result(state: &State, record: &VolumeMove, is_overdue: bool) -> Option<Result<(), Status>> {
     let host = state.hostname(record.to);
-    let problem = match move_result(state, record, now_ms(), |_| true) {
+    let problem = match move_result(state, record, now_ms(), |_, _| true) {
         MoveResult::Stable => None,
         MoveResult::Pending if !is_overdue => return None,
         MoveResult::Pending => Some("its tasks are not stable there yet".to_owned()),

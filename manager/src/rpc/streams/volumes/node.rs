@@ -70,6 +70,20 @@ impl NodeVolume<'_> {
         }
     }
 
+    /// Fails if this volume is empty, and the outdated copy that it would replace on `node` has files. That may be the last copy.
+    pub async fn check_replaces(self, node: NodeId) -> Result<(), Status> {
+        if self.presence().await? != Presence::Empty
+            || (Self { node, ..self }).presence().await? != Presence::HasFiles
+        {
+            return Ok(());
+        }
+        let (name, host) = (self.name, self.ctx.replica.read(|state| state.hostname(node)));
+        Err(Status::failed_precondition(format!(
+            "volume {name:?} is empty, but its outdated copy on {host} has files; save them with `swarmctl volume export --outdated \
+             --node {host} {name} FILE`, or delete them with `swarmctl volume rm --force --node {host} {name}`"
+        )))
+    }
+
     /// Stages this volume on another node, and verifies it there. `count` gets the length of each chunk.
     pub async fn copy_to(
         self,
