@@ -11,19 +11,19 @@ use swarm_services::treats_success_differently;
 /// After this many failures of a task, another node is tried.
 pub const MANY_FAILURES: u32 = 5;
 
-/// Why a task is to be replaced.
+/// Why a task is to be replaced. Among several such tasks, the one with the earliest reason holds the slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Replacement {
     /// It has another version. It stays until a replacement is possible.
     Outdated,
+    /// A rebalance moves it. It stays if its destination cannot run the replacement.
+    Rebalanced,
     /// The node is drained, or no longer matches the task's own placement rules. The task stops even if no node can replace it.
     Evicted,
     /// It keeps failing on its node.
     Failing,
     /// Its volumes are moving to another node. The move stops it.
     Moving,
-    /// A rebalance moves it. It stays if its destination cannot run the replacement.
-    Rebalanced,
 }
 
 /// The unfinished tasks of one slot. Each is in exactly one set.

@@ -90,6 +90,9 @@ impl<'v, 'a> Pass<'v, 'a> {
             is_any_stopping: view.is_any_stopping(),
             placed: 0,
         };
+        if view.service.is_in_update() {
+            surplus::count_starting(view, &mut pass.budget);
+        }
         let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
         // Slots that are down come first: they use up the budget before a running task is touched. Drains come before updates.
         targets.sort_by_key(|target| match target.tasks.old {

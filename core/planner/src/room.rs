@@ -82,8 +82,7 @@ impl<'a> Room<'a> {
         if endpoints_of_task(spec) > state.room_for_endpoints() + freed_endpoints().count() {
             return Err(at_limit("endpoints", MAX_ENDPOINTS));
         }
-        for attached in spec.overlays() {
-            let network = attached.network;
+        for network in state.networks_of_task(spec).map(|network| network.id) {
             let tasks_without_address = if freed_endpoints().any(|endpoint| endpoint.network == network) {
                 // The task gets the address of one that exits.
                 0
@@ -94,7 +93,7 @@ impl<'a> Room<'a> {
             };
             let cached = self.has_addresses.entry((version, network, tasks_without_address));
             let has_addresses =
-                *cached.or_insert_with(|| state.has_addresses(spec, attached, tasks_without_address));
+                *cached.or_insert_with(|| state.has_addresses(spec, network, tasks_without_address));
             if !has_addresses {
                 return Err(network_full(state, network));
             }
@@ -114,7 +113,7 @@ fn network_full(state: &State, id: NetworkId) -> Blocked {
 fn held_on(state: &State, network: NetworkId) -> usize {
     let specs = state.held_tasks().filter_map(|task| state.service(&task.service)?.spec_of(task.version));
     specs
-        .filter(|spec| spec.networks.iter().any(|attachment| attachment.network == network))
+        .filter(|spec| state.networks_of_task(spec).any(|used| used.id == network))
         .take(MAX_RESERVED)
         .count()
 }

@@ -2,7 +2,7 @@
 
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
-use swarm_model::{Revision, UpdatePhase};
+use swarm_model::{Revision, Service, UpdatePhase};
 
 pub fn wanted(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Revision {
     let (service, earlier) = (view.service, earlier(view, slot));
@@ -16,14 +16,22 @@ pub fn wanted(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Revision {
 /// The version with which a slot recovers while the current one has no node. In a rollback, the earlier version is the bad one.
 pub fn fallback(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Option<Revision> {
     let service = view.service;
-    // An aborted move leaves a slot with the placement rules that only its target met.
+    // A move that is aborted or returns leaves a slot with the placement rules that only its target met.
     let has_volumes = slot.record.is_some() && !service.spec.local_volumes.is_empty();
     let with_old_rules =
-        || stable(view).filter(|stable| has_volumes && service.container_of(*stable) == service.container());
+        || version_with_old_rules(service).filter(|version| has_volumes && can_start(view, *version));
     match service.update.as_ref()?.phase {
         UpdatePhase::Updating | UpdatePhase::Paused => earlier(view, slot).or_else(with_old_rules),
         _ => None,
     }
+}
+
+/// The stable version, while an unfinished update has changed nothing in its container.
+pub fn version_with_old_rules(service: &Service) -> Option<Revision> {
+    let is_update = service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
+    service
+        .stable_version()
+        .filter(|stable| is_update && service.container_of(*stable) == service.container())
 }
 
 /// The earlier version that a slot has, if it can still run.

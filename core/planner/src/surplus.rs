@@ -2,6 +2,7 @@
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
+use crate::pace::has_been_tried;
 use crate::slots::{ServiceView, SlotView};
 use crate::steps::Steps;
 use alloc::vec::Vec;
@@ -18,6 +19,15 @@ pub fn remove<'a>(view: &ServiceView<'a>, budget: &mut Budget, steps: &mut Steps
         }
         ServiceMode::GlobalJob => steps.changes.extend(stop_runs(view)),
         ServiceMode::Global => steps.unreplaced.extend(on_excluded_nodes(view, budget)),
+    }
+}
+
+/// Counts the tasks of a global service that are still starting on nodes that the current version excludes.
+pub fn count_starting(view: &ServiceView<'_>, budget: &mut Budget) {
+    let on_nodes = view.surplus.iter().filter(|slot| slot.id.node().is_some());
+    let is_starting = |task: &&Task| !task.is_running() && !has_been_tried(task) && !view.is_lost(task);
+    for _ in on_nodes.flat_map(SlotView::live).filter(is_starting).filter(|task| !cannot_stay(view, task)) {
+        budget.count_stop();
     }
 }
 

@@ -1,8 +1,12 @@
 //! Scenarios for the scheduler. After each change the leader plans and the nodes do what they are told, until nothing is left to do.
 //! `tests/simulation` checks the same rules under random faults, with the nodes' real logic.
 
+mod drain_safety;
 mod drains;
 mod lost;
+mod missing_data;
+mod move_results;
+mod paused;
 mod rebalancing;
 mod schedules;
 mod short_programs;
@@ -37,6 +41,8 @@ struct Cluster {
     due_ms: Option<u64>,
     /// Tasks with this template end soon after they have started, six times.
     broken: &'static str,
+    /// So do all tasks on these nodes.
+    broken_nodes: Vec<NodeId>,
     /// The image of tasks with this template cannot be pulled.
     missing: &'static str,
     timers: BTreeMap<ServiceId, Timers>,
@@ -49,17 +55,22 @@ impl Cluster {
     }
 
     fn at_level(feature_level: u32) -> Self {
+        Self::with_pool(feature_level, "10.0.0.0/8")
+    }
+
+    fn with_pool(feature_level: u32, pool: &str) -> Self {
         let mut cluster = Self {
             state: State::default(),
             drawn: 1,
             now_ms: 1_000_000,
             due_ms: None,
             broken: "none",
+            broken_nodes: Vec::new(),
             missing: "none",
             timers: BTreeMap::new(),
         };
         let settings = ClusterSettings::with_defaults(
-            vec!["10.0.0.0/8".parse().unwrap()],
+            vec![pool.parse().unwrap()],
             "fd12:3456:789a::/48".parse().unwrap(),
         );
         cluster.ask(Command::CreateCluster(Box::new(CreateCluster {
@@ -216,8 +227,10 @@ impl Cluster {
                 .cloned()
                 .collect::<Vec<_>>()
             {
-                let (is_broken, is_missing) =
-                    (self.has_template(&task, self.broken), self.has_template(&task, self.missing));
+                let (is_broken, is_missing) = (
+                    self.has_template(&task, self.broken) || self.broken_nodes.contains(&node),
+                    self.has_template(&task, self.missing),
+                );
                 match task.status.state {
                     _ if !task.wanted && task.status.container.is_empty() => {
                         self.report_status(task.id, |status| TaskStatus {
@@ -227,7 +240,9 @@ impl Cluster {
                     }
                     _ if !task.wanted => self.report(task.id, TaskState::Shutdown),
                     TaskState::Starting
-                        if task.status.failures >= 6 || (task.is_held && task.status.is_prepared) =>
+                        if task.status.failures >= 6
+                            || task.status.data.missing.is_some()
+                            || (task.is_held && task.status.is_prepared) =>
                     {
                         continue;
                     }
@@ -626,6 +641,29 @@ fn full_network_is_a_reason_and_causes_no_writes() {
         cluster.service(1).update.unwrap().phase,
         UpdatePhase::Completed,
         "each task takes the address of its predecessor"
+    );
+}
+
+/// It grows until the pool has no further subnet.
+#[test]
+fn full_ingress_network_is_a_reason_and_causes_no_writes() {
+    let mut cluster = Cluster::with_pool(FEATURE_LEVEL, "10.77.0.0/24");
+    cluster.ask(Command::RemoveNetwork { network: id(99) });
+    let ipam = vec![IpamConfig { subnet: Some("10.77.0.0/29".parse().unwrap()), ..IpamConfig::default() }];
+    let spec = NetworkSpec { ipam, ..NetworkSpec::new("mesh".parse().unwrap(), Driver::Overlay) };
+    cluster.ask(Command::CreateNetwork(CreateNetwork {
+        id: id(7),
+        spec,
+        avoid: Vec::new(),
+        is_ingress: true,
+    }));
+    let (protocol, mode) = (Protocol::Tcp, PublishMode::Ingress);
+    let ports = vec![ServicePort { protocol, target: 80, published: Some(80), mode, ip: None }];
+    cluster.create(1, ServiceSpec { ports, ..replicated(5) });
+    cluster.settle();
+    assert_eq!(
+        (cluster.live(1).len(), cluster.reasons(1)),
+        (4, vec!["network mesh has no free address".into()])
     );
 }
 

@@ -6,6 +6,7 @@
 
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
+use crate::slot_version::version_with_old_rules;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -45,7 +46,8 @@ pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Opti
     if !record.is_active() {
         return record.is_watching().then(|| watch(state, record, now_ms));
     }
-    if let Some(hindrance) = move_hindrance(state, &record.volumes, record.from, record.to) {
+    let direction = if record.return_reason.is_some() { Direction::Back } else { Direction::Forward };
+    if let Some(hindrance) = hindrance(state, &record.volumes, record.from, record.to, direction) {
         return Some(match hindrance {
             MoveHindrance::Outage(reason) => MoveAction::Wait { reason, limit_ms: OUTAGE_MS },
             MoveHindrance::Permanent(reason) => MoveAction::Abort(reason),
@@ -68,7 +70,7 @@ fn watch(state: &State, record: &VolumeMove, now_ms: u64) -> MoveAction {
     let back = BeginMove::back(record);
     let can_return = state.check_move(&back).is_ok()
         && !matches!(
-            move_hindrance(state, &back.volumes, back.from, back.to),
+            hindrance(state, &back.volumes, back.from, back.to, Direction::Back),
             Some(MoveHindrance::Permanent(_))
         );
     match move_result(state, record, now_ms, |task| record.watched.contains(&(task.service, task.slot))) {
@@ -126,6 +128,23 @@ pub fn move_hindrance(
     from: NodeId,
     to: NodeId,
 ) -> Option<MoveHindrance> {
+    hindrance(state, volumes, from, to, Direction::Forward)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Forward,
+    /// The tasks may return with the placement rules that they had before the move.
+    Back,
+}
+
+fn hindrance(
+    state: &State,
+    volumes: &BTreeSet<String>,
+    from: NodeId,
+    to: NodeId,
+    direction: Direction,
+) -> Option<MoveHindrance> {
     let permanent = |reason: String| Some(MoveHindrance::Permanent(reason));
     let member = |id| state.node(&id).filter(|node| node.status.state != NodeState::Disconnected);
     let (Some(source), Some(target)) = (member(from), member(to)) else {
@@ -145,7 +164,10 @@ pub fn move_hindrance(
         return permanent(VolumeConflict::MountsChanged.to_string());
     }
     for (service, names) in state.mounts_on(from) {
+        let old_rules = version_with_old_rules(service).and_then(|version| service.spec_of(version));
+        let fits_old_rules = old_rules.is_some_and(|spec| mismatch(spec, target).is_none());
         if names.iter().any(|name| volumes.contains(name))
+            && !(direction == Direction::Back && fits_old_rules)
             && let Some(obstacle) = mismatch(&service.spec, target)
         {
             let (name, why) = (&service.spec.name, obstacle.describe(&target.hostname));

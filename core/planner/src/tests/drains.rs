@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn on_h1(replicas: u32, document: &str) -> Cluster {
+pub(super) fn on_h1(replicas: u32, document: &str) -> Cluster {
     let mut cluster = Cluster::new();
     let others = || (0..NODES).filter(|n| *n != 1);
     others().for_each(|n| cluster.set_availability(n, Availability::Pause));
@@ -18,7 +18,7 @@ fn status(cluster: &Cluster, followed: &[u32]) -> Vec<DrainSlot> {
     drain_status(&cluster.state, cluster.state.node(&id(1)).unwrap(), &followed, cluster.now_ms + 60_000)
 }
 
-fn phases(cluster: &Cluster, followed: &[u32]) -> Vec<(DrainPhase, bool)> {
+pub(super) fn phases(cluster: &Cluster, followed: &[u32]) -> Vec<(DrainPhase, bool)> {
     status(cluster, followed).iter().map(|slot| (slot.phase, slot.is_on_node)).collect()
 }
 
@@ -115,14 +115,15 @@ fn drained_task_waits_for_a_node_that_has_only_lost_its_session() {
 }
 
 #[test]
-fn replacement_that_gives_up_is_not_tried_again() {
+fn replacement_that_gives_up_leaves_the_old_task_running() {
     let mut cluster = on_h1(1, "{}");
     cluster.set_availability(1, Availability::Drain);
     cluster.lead();
     let new = cluster.live(1).into_iter().find(|task| task.node != id(1)).unwrap();
     cluster.report(new.id, TaskState::Failed);
     cluster.settle();
-    assert_eq!((cluster.hosts(1).as_str(), cluster.state.tasks().len()), ("", 2));
+    assert_eq!((cluster.hosts(1).as_str(), cluster.state.tasks().len()), ("h1", 2));
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, true)]);
 }
 
 #[test]

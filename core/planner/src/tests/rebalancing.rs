@@ -76,3 +76,14 @@ fn tasks_stay_if_their_destinations_cannot_run_them() {
         }
     }
 }
+
+#[test]
+fn task_stays_if_its_destination_is_drained_before_the_new_one_is_stable() {
+    let mut cluster = Cluster::lopsided(replicated(3));
+    let before = cluster.ids();
+    assert_eq!(cluster.start_rebalance(), Ok(1));
+    while cluster.lead() || cluster.work() {}
+    cluster.set_availability(2, Availability::Drain);
+    cluster.settle();
+    assert_eq!(cluster.ids(), before);
+}

@@ -16,16 +16,16 @@ fn rules(order: UpdateOrder, on_failure: FailureAction) -> UpdateRules {
 }
 
 impl Cluster {
-    fn set_template(&mut self, template: &str) {
+    pub(super) fn set_template(&mut self, template: &str) {
         self.update(1, |spec| spec.template = template.into());
     }
 
-    fn ids(&self) -> Vec<TaskId> {
+    pub(super) fn ids(&self) -> Vec<TaskId> {
         self.live(1).into_iter().map(|task| task.id).collect()
     }
 
     /// How many live tasks have each template.
-    fn templates(&self) -> BTreeMap<String, usize> {
+    pub(super) fn templates(&self) -> BTreeMap<String, usize> {
         let mut templates = BTreeMap::new();
         for task in self.live(1) {
             let service = self.service(1);
@@ -34,7 +34,7 @@ impl Cluster {
         templates
     }
 
-    fn phase(&self) -> Option<UpdatePhase> {
+    pub(super) fn phase(&self) -> Option<UpdatePhase> {
         self.service(1).update.map(|update| update.phase)
     }
 
@@ -414,4 +414,20 @@ fn paused_node_of_a_global_service_lacks_no_task() {
         (cluster.phase(), cluster.reasons(1).len(), cluster.live(1).len()),
         (Some(UpdatePhase::Completed), 0, 5)
     );
+}
+
+#[test]
+fn starting_task_on_a_newly_excluded_node_still_uses_the_budget() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, spec("agent", ServiceMode::Global));
+    cluster.settle();
+    cluster.set_template("2");
+    let is_starting = |task: &Task| !task.is_held && !task.is_running();
+    while !cluster.live(1).iter().any(is_starting) {
+        cluster.work();
+        cluster.lead();
+    }
+    let host = cluster.state.hostname(cluster.live(1).into_iter().find(is_starting).unwrap().node);
+    cluster.update(1, |spec| *spec = constrained(spec.clone(), &format!("node.hostname != {host}")));
+    assert!(!cluster.lead());
 }

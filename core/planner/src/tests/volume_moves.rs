@@ -3,10 +3,10 @@
 use super::volumes::{database, with_volume};
 use super::*;
 
-const MOVE: u64 = 7;
+pub(super) const MOVE: u64 = 7;
 
 impl Cluster {
-    fn begin_move(&mut self, number: u64, from: u64, to: u64) -> Reply {
+    pub(super) fn begin_move(&mut self, number: u64, from: u64, to: u64) -> Reply {
         let volumes = self.state.volumes_tied_to(id(from), "data");
         self.ask(Command::BeginMove(BeginMove { id: id(number), volumes, from: id(from), to: id(to) }))
     }
@@ -16,7 +16,7 @@ impl Cluster {
     }
 
     /// One step of the move, of the planner and of the nodes. False if no move is active.
-    fn step_move(&mut self) -> bool {
+    pub(super) fn step_move(&mut self) -> bool {
         let Some(record) = self.state.unfinished_moves().next().cloned() else { return false };
         let advance =
             |step| Command::AdvanceMove(AdvanceMove { id: record.id, attempt: record.attempt, step });
@@ -43,12 +43,12 @@ impl Cluster {
         true
     }
 
-    fn finish_move(&mut self) {
+    pub(super) fn finish_move(&mut self) {
         assert!((0..40).any(|_| !self.step_move()), "the move does not end");
         self.settle();
     }
 
-    fn copies(&self) -> String {
+    pub(super) fn copies(&self) -> String {
         let current = self.state.volumes().map(|volume| format!("{}@{}", volume.name, volume.hostname));
         let outdated = self.state.outdated_copies().map(|copy| format!("({}@{})", copy.name, copy.hostname));
         current.chain(outdated).collect::<Vec<_>>().join(" ")

@@ -78,6 +78,22 @@ fn restart_policy_decides_the_final_state() {
 }
 
 #[test]
+fn engine_restarts_use_up_no_attempts() {
+    let policy = RestartPolicy { max_attempts: 1, ..RestartPolicy::default() };
+    let mut history = TaskHistory::default();
+    let mut end = |container| {
+        let (_, status) = history.next(&task(), &policy, Some(&container), SECOND);
+        (status.state, status.attempts, status.failures)
+    };
+    for id in ["a", "b", "c"] {
+        let stopped = ContainerState::Ended { exit_code: 255, cause: ExitCause::EngineStopped };
+        assert_eq!(end(container(id, stopped)), (TaskState::Starting, 0, 0));
+    }
+    assert_eq!(end(ended("d", 1)), (TaskState::Starting, 1, 1));
+    assert_eq!(end(ended("e", 1)), (TaskState::Failed, 2, 2));
+}
+
+#[test]
 fn only_attempts_within_the_window_count() {
     let policy = RestartPolicy { max_attempts: 1, window: 60_000_000_000, ..RestartPolicy::default() };
     let mut history = TaskHistory::default();

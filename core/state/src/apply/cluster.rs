@@ -1,6 +1,6 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, global_volume, network, node, ownership, slot};
+use super::{Step, global_volume, network, node, ownership, slot, volume};
 use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
@@ -101,6 +101,7 @@ pub fn set_feature_level(
     }
     if newly_reached.contains(&DATA_LEVEL) {
         global_volume::migrate(step);
+        volume::migrate(step);
     }
     if newly_reached.contains(&STACK_NAMES_LEVEL) {
         let state = &*step.state;

@@ -52,6 +52,16 @@ pub fn note_expected(step: &Step<'_>, task: &mut Task) {
     }
 }
 
+/// Gives the existing tasks their expected volumes when the cluster reaches `DATA_LEVEL`.
+pub fn migrate(step: &mut Step<'_>) {
+    let has_volumes = |task: &&Task| task.is_live() && !task.volumes.is_empty();
+    for mut task in step.state.tasks().filter(has_volumes).cloned().collect::<Vec<_>>() {
+        let Some(service) = step.state.service(&task.service) else { continue };
+        task.expected_volumes = step.state.volumes_with_data(service, &task);
+        step.state.put_task(task, &mut step.events);
+    }
+}
+
 /// The tasks of a global service have slot 0. `global_volume` records their volumes.
 fn is_global(task: &Task) -> bool {
     task.slot == 0

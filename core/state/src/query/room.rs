@@ -6,7 +6,7 @@ use crate::limits::{MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST};
 use crate::pool::find_address;
 use alloc::collections::BTreeSet;
 use core::net::IpAddr;
-use swarm_model::{Discovery, DnsName, Network, NetworkId, NodeId, ServiceNetwork, ServiceSpec, mac_for_ip};
+use swarm_model::{DISCOVERY_LEVEL, Discovery, DnsName, Network, NetworkId, NodeId, ServiceSpec, mac_for_ip};
 
 /// A time at which no released address rests anymore.
 const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
@@ -14,14 +14,16 @@ const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
 impl State {
     /// True if a network has addresses for this many tasks of a spec, and for the virtual IPs that it does not have yet. Addresses that were
     /// released a moment ago count as free, and so do those of a subnet that the network would add.
-    pub fn has_addresses(&self, spec: &ServiceSpec, attached: &ServiceNetwork, tasks: usize) -> bool {
-        let id = attached.network;
+    pub fn has_addresses(&self, spec: &ServiceSpec, id: NetworkId, tasks: usize) -> bool {
         let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
             return false;
         };
+        let has_virtuals = !network.predefined || self.feature_level() >= DISCOVERY_LEVEL;
+        let aliases =
+            spec.overlays().filter(|attached| attached.network == id).flat_map(|attached| &attached.aliases);
         let names_with_virtual_ip: BTreeSet<&DnsName> = match spec.discovery {
-            Discovery::VirtualAddress => attached.aliases.iter().chain([&spec.name]).collect(),
-            Discovery::Tasks => BTreeSet::new(),
+            Discovery::VirtualAddress if has_virtuals => aliases.chain([&spec.name]).collect(),
+            Discovery::VirtualAddress | Discovery::Tasks => BTreeSet::new(),
         };
         // The addresses that the service has or would get. The search below must not find them again.
         let mut found: BTreeSet<IpAddr> = BTreeSet::new();

@@ -195,8 +195,6 @@ impl State {
             macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
             expected_volumes: match spec {
                 Some(spec) if spec.leaves_volumes || !task.is_live() => Vec::new(),
-                // A task from before `DATA_LEVEL` has no list.
-                _ if task.status.has_had_container() => task.volumes.clone(),
                 _ => task.expected_volumes.clone(),
             },
         })

@@ -22,7 +22,7 @@ fn subnets(log: &Log) -> Vec<String> {
 
 fn has_room_for_task(log: &Log) -> bool {
     let spec = service_spec("web", &[1]);
-    log.state.has_addresses(&spec, &spec.networks[0], 1)
+    log.state.has_addresses(&spec, spec.networks[0].network, 1)
 }
 
 fn add(subnet: &str) -> Command {

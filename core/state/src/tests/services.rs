@@ -217,7 +217,7 @@ fn only_a_change_of_the_tasks_gives_a_new_version() {
     assert!(service.version > version && service.spec_of(version).unwrap().template.contains("busybox"));
     assert!(log.state.assigned(&id(1)).tasks[&task_id(1)].template.contains("busybox"));
     assert!(matches!(log.place(2, 1, (1, 2)).as_slice(), []));
-    // The earlier spec is forgotten with its last task.
+    // The earlier spec is forgotten with its last task, once the rollout has ended.
     for n in 10..16 {
         log.place(n, 1, (1, 1));
         log.report(1, n, TaskState::Shutdown);
@@ -227,6 +227,10 @@ fn only_a_change_of_the_tasks_gives_a_new_version() {
         log.place(n, 1, (1, 1));
         log.report(1, n, TaskState::Shutdown);
     }
+    assert_eq!(log.state.service(&id(1)).unwrap().earlier.len(), 1, "new slots may need it");
+    let (version, verdict) = (log.state.service(&id(1)).unwrap().version, crate::Verdict::Good);
+    let good = crate::JudgeVersion { service: id(1), version, verdict, cause: None, if_revision: None };
+    log.ask(Command::JudgeVersion(good));
     assert_eq!(log.state.service(&id(1)).unwrap().earlier.len(), 0);
     // Five ended tasks are kept as history, and task 2 is still live.
     assert_eq!(log.state.tasks_of(&id(1)).count(), 5 + 1);
@@ -275,6 +279,8 @@ fn tasks_that_stand_in_for_slots_are_kept_without_a_history() {
 fn a_decision_about_an_earlier_version_is_rejected() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
+    // The first version stays available during the rollout, so the test needs another one.
+    log.ask(change(1, ServiceSpec { template: "{ }".into(), ..service_spec("web", &[]) }));
     let version = log.state.service(&id(1)).unwrap().version;
     log.ask(change(1, ServiceSpec { template: "{}".into(), ..service_spec("web", &[]) }));
     let task = NewTask {
