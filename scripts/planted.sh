@@ -27,12 +27,15 @@ run_test_for() {
     lost-for-ever) finds planner tasks_of_a_lost_node_run_elsewhere 'h0 h0 h1 h3 h4' ;;
     too-many-at-once) finds simulation every_seed 'O1: .* down at once' SIM_SEEDS=500 ;;
     stop-before-pull) finds simulation every_seed 'O1: .* before its replacement' SIM_SEEDS=500 ;;
-    drain-starts-first) finds simulation every_seed 'O2: ' SIM_SEEDS=500 ;;
+    drain-starts-first) finds simulation every_seed 'O[29]: ' SIM_SEEDS=500 ;;
     late-failure-ignored) finds simulation every_seed 'O3: ' SIM_SEEDS=500 ;;
     scale-down-keeps-broken) finds simulation every_seed 'O4: ' SIM_SEEDS=500 ;;
     attempts-per-node) finds simulation every_seed 'O5: ' SIM_SEEDS=500 ;;
     silent-full-network) finds simulation every_seed 'O6: ' SIM_SEEDS=500 ;;
     volume-forgotten) finds simulation every_seed 'away from its data' SIM_SEEDS=500 ;;
+    second-writer) finds simulation every_seed 'O9: ' SIM_SEEDS=500 ;;
+    empty-volume) finds simulation every_seed 'O10: ' SIM_SEEDS=500 ;;
+    started-is-stable) finds simulation every_seed 'O1: .* given up' SIM_SEEDS=500 ;;
     *) echo "no test is named for $1 in $0" >&2; return 2 ;;
   esac
 }

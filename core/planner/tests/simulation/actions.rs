@@ -1,6 +1,6 @@
 //! Generates random operator actions and faults, and the repairs after which the cluster must converge.
 
-use crate::app::{App, Behavior, KINDS, Kind};
+use crate::app::{App, Behavior, Data, KINDS, Kind};
 use crate::world::{Checked, HOSTS, World};
 use swarm_model::*;
 use swarm_services::{FoundNetwork, is_same_container, read_service};
@@ -23,6 +23,9 @@ impl World {
         }
         if self.state.has_slots() && self.percent(5) {
             self.rebalance_all()?;
+        }
+        if self.state.has_slots() && self.percent(4) {
+            self.random_data_action()?;
         }
         let is_new_leader = self.percent(2);
         if is_new_leader {
@@ -55,10 +58,21 @@ impl World {
             (72..95, _) => self.disturb(host),
             _ => {
                 self.wall_offset_ms = self.pick(&[-3_600_000, 0, 3_600_000]);
+                self.drain_ledger.note_clock_jump();
                 self.note(format!("the wall clock is off by {} ms", self.wall_offset_ms));
                 Ok(())
             }
         }
+    }
+
+    fn random_data_action(&mut self) -> Checked {
+        let host = self.below(HOSTS);
+        match self.below(100) {
+            0..45 => self.lose_volume(host),
+            45..75 => self.resolve_missing_volumes()?,
+            _ => self.replace_removed_holder(host)?,
+        }
+        Ok(())
     }
 
     fn raise_level(&mut self) -> Checked {
@@ -74,11 +88,14 @@ impl World {
             name: format!("{kind:?}{}", self.below(2)).to_lowercase(),
             behavior: if kind == Kind::Limited {
                 self.pick(&Behavior::BAD)
+            } else if kind == Kind::Web && self.percent(40) {
+                Behavior::CrashesOnSomeHosts
             } else {
                 App::good_behavior(kind)
             },
             tag: self.now_ms,
             replicas: if kind == Kind::Database { 1 } else { self.pick(&[1, 2, 3, 5]) },
+            data: self.pick(Data::choices(kind)),
             constraint: None,
             max_per_node: if kind == Kind::Web { self.pick(&[0, 0, 1, 2]) } else { 0 },
             reserved_gib: self.pick(&[0, 0, 1]),
@@ -99,7 +116,7 @@ impl World {
         let previous = self.state.service(&id).map(|service| &*service.spec);
         let spec =
             read_service(&app.document(), None, &app.name.parse().unwrap(), previous, &network).unwrap().spec;
-        let container = |app: &App| (app.behavior, app.tag, app.reserved_gib, app.has_network);
+        let container = |app: &App| (app.behavior, app.tag, app.data, app.reserved_gib, app.has_network);
         // Below `SLOTS_LEVEL`, every change runs a job again.
         if self.apps.insert(id, app.clone()).is_some_and(|old| container(&old) != container(&app))
             || !self.state.has_slots()
@@ -112,6 +129,7 @@ impl World {
     fn change(&mut self, id: ServiceId, mut app: App) -> Checked {
         let has_slots = self.state.has_slots();
         match self.below(100) {
+            0..3 if has_slots => app.data = self.pick(Data::choices(app.kind)),
             0..20 => (app.behavior, app.tag) = (App::good_behavior(app.kind), self.now_ms),
             20..45 => (app.behavior, app.tag) = (self.pick(&Behavior::BAD), self.now_ms),
             45..60 if has_slots => app.constraint = self.pick(&CONSTRAINTS),
@@ -266,6 +284,7 @@ impl World {
         }
         for _ in 0..2_000 {
             let revision = self.state.revision();
+            self.resolve_missing_volumes()?;
             self.lead(false)?;
             (0..HOSTS).try_for_each(|number| self.work(number))?;
             let due = self

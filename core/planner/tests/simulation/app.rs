@@ -1,6 +1,7 @@
 //! The services that operators deploy, and how their containers behave.
 
 use serde_json::{Value, json};
+use swarm_services::TaskTemplate;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -16,6 +17,59 @@ pub enum Kind {
 pub const KINDS: [Kind; 5] = [Kind::Web, Kind::Database, Kind::Agent, Kind::Job, Kind::Limited];
 pub const MAX_ATTEMPTS: u32 = 6;
 
+/// Where the containers of a service write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Data {
+    None,
+    /// A named volume on one host.
+    Local(&'static str),
+    Anonymous,
+    /// A directory that all hosts have mounted.
+    Bind,
+    /// A volume on NFS.
+    Shared,
+}
+
+/// The volume of `Kind::Database`.
+pub const DATABASE_VOLUME: &str = "data";
+/// The volume that `Kind::Agent` may have on each host.
+pub const AGENT_VOLUME: &str = "spool";
+
+impl Data {
+    pub fn choices(kind: Kind) -> &'static [Self] {
+        match kind {
+            Kind::Database => &[Self::Local(DATABASE_VOLUME)],
+            Kind::Agent => &[Self::None, Self::Bind, Self::Local(AGENT_VOLUME)],
+            Kind::Web | Kind::Job | Kind::Limited => &[Self::None, Self::Anonymous, Self::Bind, Self::Shared],
+        }
+    }
+
+    /// Reads the mount without `swarm_spec`'s definition of data, which is under test.
+    pub fn of(template: &TaskTemplate) -> Self {
+        match template.container.mounts.first().map(|mount| mount.source.as_str()) {
+            None => Self::None,
+            Some("") => Self::Anonymous,
+            Some(DATABASE_VOLUME) => Self::Local(DATABASE_VOLUME),
+            Some(AGENT_VOLUME) => Self::Local(AGENT_VOLUME),
+            Some("nfs") => Self::Shared,
+            Some(_) => Self::Bind,
+        }
+    }
+
+    fn mounts(self) -> Value {
+        let nfs = json!({ "DriverConfig": { "Options": { "type": "nfs", "device": ":/export" } } });
+        match self {
+            Self::None => Value::Null,
+            Self::Local(name) => json!([{ "Type": "volume", "Source": name, "Target": "/data" }]),
+            Self::Anonymous => json!([{ "Type": "volume", "Target": "/data" }]),
+            Self::Bind => json!([{ "Type": "bind", "Source": "/mnt/share", "Target": "/data" }]),
+            Self::Shared => {
+                json!([{ "Type": "volume", "Source": "nfs", "Target": "/data", "VolumeOptions": nfs }])
+            }
+        }
+    }
+}
+
 /// The behavior of an image. It is the first part of the image's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Behavior {
@@ -26,13 +80,24 @@ pub enum Behavior {
     Crashes,
     /// Fails after `monitor`.
     CrashesLate,
+    /// Serves on h0 and h1. On the other hosts it starts, and fails shortly before `monitor` is over.
+    CrashesOnSomeHosts,
+    /// Like `CrashesOnSomeHosts`, but after `monitor`.
+    CrashesLateOnSomeHosts,
     CannotStart,
     /// The registry does not have it.
     Missing,
 }
 
 impl Behavior {
-    pub const BAD: [Self; 4] = [Self::Crashes, Self::CrashesLate, Self::CannotStart, Self::Missing];
+    pub const BAD: [Self; 6] = [
+        Self::Crashes,
+        Self::CrashesLate,
+        Self::CrashesOnSomeHosts,
+        Self::CrashesLateOnSomeHosts,
+        Self::CannotStart,
+        Self::Missing,
+    ];
 
     pub fn of(image: &str) -> Self {
         let mut all = Self::BAD.into_iter().chain([Self::Serves, Self::Finishes]);
@@ -44,8 +109,10 @@ impl Behavior {
     }
 
     /// When the container exits by itself, and its exit code.
-    pub fn exit(self) -> Option<(u64, i32)> {
+    pub fn exit(self, host: usize) -> Option<(u64, i32)> {
         match self {
+            Self::CrashesOnSomeHosts => (host >= 2).then_some((3_000, 1)),
+            Self::CrashesLateOnSomeHosts => (host >= 2).then_some((8_000, 1)),
             Self::Finishes => Some((2_000, 0)),
             Self::Crashes => Some((1_000, 1)),
             Self::CrashesLate => Some((8_000, 1)),
@@ -62,6 +129,7 @@ pub struct App {
     /// Tells releases with the same behavior apart.
     pub tag: u64,
     pub replicas: u32,
+    pub data: Data,
     pub constraint: Option<&'static str>,
     pub max_per_node: u32,
     pub reserved_gib: u64,
@@ -91,7 +159,7 @@ impl App {
         let template = json!({
             "ContainerSpec": {
                 "Image": format!("{}:{}", self.behavior.name(), self.tag),
-                "Mounts": only_if(self.kind == Kind::Database, json!([{ "Type": "volume", "Source": "data", "Target": "/data" }])),
+                "Mounts": self.data.mounts(),
             },
             "Placement": { "Constraints": Vec::from_iter(self.constraint), "MaxReplicas": self.max_per_node },
             "Resources": { "Reservations": { "MemoryBytes": self.reserved_gib << 30 } },

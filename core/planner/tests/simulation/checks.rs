@@ -9,14 +9,12 @@ use swarm_planner::{Now, Timers, finished_slots, is_task_lost, plan, waiting};
 use swarm_services::TaskTemplate;
 use swarm_state::*;
 
-type SlotKey = (ServiceId, SlotId);
+pub type SlotKey = (ServiceId, SlotId);
 
 #[derive(Default)]
 pub struct Ledger {
     /// The slots whose running task the scheduler has stopped before another one ran.
     taken_down: BTreeSet<SlotKey>,
-    /// The host that has written the volume last.
-    volume_host: Option<usize>,
     /// The revision at which each slot of a job has completed with the container that was deployed last.
     completed: BTreeMap<SlotKey, Revision>,
     /// The attempts in each slot with each version, since the last fault or change that may reset or hide some.
@@ -38,7 +36,7 @@ impl Ledger {
     }
 }
 
-fn require(condition: bool, problem: impl FnOnce() -> String) -> Checked {
+pub fn require(condition: bool, problem: impl FnOnce() -> String) -> Checked {
     if condition { Ok(()) } else { Err(problem()) }
 }
 
@@ -63,8 +61,9 @@ impl World {
             let mut new = state
                 .tasks_in(service, *slot)
                 .filter(|task| task.is_live() && !is_task_lost(&state, task, 0));
-            new.any(|task| !task.is_running() && task.status.failures == 0)
-                && !state.tasks_in(service, *slot).any(|task| task.is_live() && task.is_running())
+            new.any(|task| {
+                !task.is_running() && task.status.failures == 0 && task.status.data.missing.is_none()
+            }) && !state.tasks_in(service, *slot).any(|task| task.is_live() && task.is_running())
         };
         self.ledger.taken_down.retain(is_still_down);
         let is_scaled_away =
@@ -188,7 +187,7 @@ impl World {
             format!("O1: {name} was stopped before its replacement had a node and an image")
         })?;
         let app = &self.apps[&service.id];
-        let can_lack_room = app.kind == Kind::Database
+        let can_lack_room = others().any(|other| !other.volumes.is_empty())
             || app.max_per_node > 0
             || app.has_network
             || others().any(|other| !service.spec_of(other.version).unwrap().reserved.is_none());
@@ -284,8 +283,8 @@ impl World {
         })
     }
 
-    /// O2, O5 and the rules for volumes, for an attempt to start a task on a host.
-    pub fn check_attempt(&mut self, host: usize, Attempt { task, container }: &Attempt) -> Checked {
+    /// O2 and O5, for an attempt to start a task on a host.
+    pub fn check_attempt(&mut self, host: usize, Attempt { task, container, .. }: &Attempt) -> Checked {
         let (key, name) = (
             (task.service, SlotId::new(task.slot, self.hosts[host].node)),
             format!("{}.{}", task.service_name, task.slot),
@@ -332,16 +331,6 @@ impl World {
             require(!(0..self.hosts.len()).flat_map(others).any(is_twin), || {
                 format!("O2: {name} starts before its predecessor has exited")
             })?;
-        }
-        if container.has_volume {
-            require(!others(host).any(|other| other.has_volume), || {
-                format!("volumes: {name} starts beside another user")
-            })?;
-            let last = self.ledger.volume_host.replace(host);
-            require(last.is_none_or(|last| last == host), || {
-                format!("volumes: {name} starts on h{host}, away from its data")
-            })?;
-            self.seen.extend(last.map(|_| "volume reused".into()));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! A host: a model of its engine and of its task runners, around the real `TaskHistory`.
 
-use crate::app::Behavior;
+use crate::app::{Behavior, Data};
+use crate::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_model::{AssignedTask, FailureReason, NodeId, ServiceId, TaskId, TaskStatus};
@@ -8,6 +9,7 @@ use swarm_services::{Action, Container, ContainerState, ExitCause, Health, TaskH
 
 const PULL_MS: u64 = 1_500;
 const STOP_MS: u64 = 2_000;
+const RECHECK_DATA: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone)]
 pub struct SimContainer {
@@ -15,7 +17,7 @@ pub struct SimContainer {
     pub service: ServiceId,
     pub slot: u32,
     pub image: String,
-    pub has_volume: bool,
+    pub data: Data,
     /// When it exits, and with which code.
     pub exit: Option<(u64, i32)>,
     /// True if the managers could not reach it at some time, so that they may have replaced it without waiting.
@@ -36,6 +38,8 @@ struct Runner {
 }
 
 pub struct Host {
+    number: usize,
+    pub disk: Disk,
     pub node: NodeId,
     pub is_member: bool,
     pub is_connected: bool,
@@ -52,12 +56,24 @@ pub struct Host {
 pub struct Attempt {
     pub task: AssignedTask,
     pub container: Option<SimContainer>,
+    /// True if its local volume had no files.
+    pub is_on_empty_volume: bool,
 }
 
 impl Host {
-    pub fn new(node: NodeId) -> Self {
-        let (images, containers, runners) = Default::default();
-        Self { node, is_member: true, is_connected: true, images, containers, runners, due_ms: None }
+    pub fn new(number: usize, node: NodeId) -> Self {
+        let (disk, images, containers, runners) = Default::default();
+        Self {
+            number,
+            disk,
+            node,
+            is_member: true,
+            is_connected: true,
+            images,
+            containers,
+            runners,
+            due_ms: None,
+        }
     }
 
     pub fn has_image(&self, image: &str, now_ms: u64) -> bool {
@@ -110,7 +126,14 @@ impl Host {
                 }
                 (Action::Wait | Action::Stop, _) => {}
                 (action, _) => {
-                    let behavior = Behavior::of(image);
+                    let (behavior, data) = (Behavior::of(image), Data::of(template));
+                    if let Data::Local(name) = data
+                        && let Err(missing) = self.disk.check(task, name)
+                    {
+                        history.note_missing_data(missing, now + RECHECK_DATA);
+                        due.push(now_ms + 1);
+                        continue;
+                    }
                     let pulled_ms = (behavior != Behavior::Missing)
                         .then(|| *self.images.entry(image.clone()).or_insert(now_ms + PULL_MS));
                     due.push(pulled_ms.unwrap_or_default().max(now_ms + 1));
@@ -139,13 +162,20 @@ impl Host {
                                     service: task.service,
                                     slot: task.slot,
                                     image: image.clone(),
-                                    has_volume: !template.container.mounts.is_empty(),
-                                    exit: behavior.exit().map(|(after_ms, code)| (now_ms + after_ms, code)),
+                                    data,
+                                    exit: behavior
+                                        .exit(self.number)
+                                        .map(|(after_ms, code)| (now_ms + after_ms, code)),
                                     was_cut_off: !self.is_connected,
                                 }
                             });
                         self.containers.extend(container.clone().map(|container| (task.id, container)));
-                        attempts.push(Attempt { task: task.clone(), container });
+                        let mut is_on_empty_volume = false;
+                        if let (Data::Local(name), Some(_)) = (data, &container) {
+                            is_on_empty_volume = !self.disk.has_files(name);
+                            self.disk.write(name);
+                        }
+                        attempts.push(Attempt { task: task.clone(), container, is_on_empty_volume });
                     }
                 }
             }

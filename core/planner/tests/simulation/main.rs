@@ -1,4 +1,4 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O8 of ARCHITECTURE.md.
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O10 of ARCHITECTURE.md.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
 //! and clocks are models. A seed always gives the same run.
@@ -9,6 +9,9 @@
 mod actions;
 mod app;
 mod checks;
+mod data;
+mod disk;
+mod drains;
 mod host;
 mod rebalance;
 mod world;
@@ -21,19 +24,25 @@ use world::World;
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 12] = [
+const EXPECTED: [&str; 18] = [
     "job completed",
     "level raised",
     "restart limit reached",
     "rollout Completed",
     "rollout Paused",
     "rollout RolledBack",
+    "second writer on request",
     "slot taken down",
     "task adopted",
     "task rebalanced",
     "task stayed in a rebalance",
+    "task waited for its volume",
     "volume adopted",
+    "volume forgotten",
+    "volume imported",
+    "volume imported elsewhere",
     "volume reused",
+    "working task given up",
 ];
 
 fn number(variable: &str) -> Option<u64> {

@@ -2,6 +2,8 @@
 
 use crate::app::App;
 use crate::checks::Ledger;
+use crate::data::DataLedger;
+use crate::drains::DrainLedger;
 use crate::host::Host;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
@@ -35,6 +37,8 @@ pub struct World {
     pub apps: BTreeMap<ServiceId, App>,
     pub schedules: BTreeMap<ServiceId, Schedule>,
     pub ledger: Ledger,
+    pub data_ledger: DataLedger,
+    pub drain_ledger: DrainLedger,
     pub seen: BTreeSet<String>,
     events: Vec<String>,
 }
@@ -50,6 +54,8 @@ impl World {
             apps: BTreeMap::new(),
             schedules: BTreeMap::new(),
             ledger: Ledger::default(),
+            data_ledger: DataLedger::default(),
+            drain_ledger: DrainLedger::default(),
             seen: BTreeSet::new(),
             events: Vec::new(),
         };
@@ -87,7 +93,7 @@ impl World {
             (self.id(), NetworkSpec { ipam, ..NetworkSpec::new("small".parse().unwrap(), Driver::Overlay) });
         self.ask(Command::CreateNetwork(CreateNetwork { id, spec, avoid: Vec::new(), is_ingress: false }))?;
         for number in 0..HOSTS {
-            let host = Host::new(self.id());
+            let host = Host::new(number, self.id());
             self.hosts.push(host);
             self.join(number)?;
         }
@@ -127,13 +133,16 @@ impl World {
         let before = self.state.clone();
         let entry = Entry { request: None, now_ms: self.wall_ms(), command };
         let Applied { reply, events } = apply(&mut self.state, before.revision() + 1, &entry);
-        self.check_change(&before, &entry.command, &events).map(|()| reply)
+        self.check_change(&before, &entry.command, &events)?;
+        self.note_reported_data(&before, &entry.command);
+        self.check_given_up(&before, &entry.command).map(|()| reply)
     }
 
     /// The host joins under a new id, with its volumes and without containers.
     pub fn join(&mut self, number: usize) -> Checked {
         let node = self.id();
         self.hosts[number].assign(BTreeMap::new());
+        self.data_ledger.note_new_member(number);
         (self.hosts[number].node, self.hosts[number].is_member) = (node, true);
         self.ask(Command::AdmitNode(admission(node, number, Role::Worker)))?;
         self.connect(number)
@@ -204,6 +213,7 @@ impl World {
         }
         for attempt in self.hosts[number].work(self.now_ms) {
             self.check_attempt(number, &attempt)?;
+            self.check_data(number, &attempt)?;
         }
         let tasks = self.hosts[number].reports(self.state.feature_level());
         if is_connected && !tasks.is_empty() {
