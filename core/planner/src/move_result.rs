@@ -1,8 +1,10 @@
 //! Decides whether the tasks of a volume work on the node to which it has moved.
 
+use crate::obstacle::Prospect;
+use crate::waiting::waiting;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{Task, TaskState, VolumeMove};
+use swarm_model::{NodeId, Service, ServiceId, SlotId, SlotResult, Task, VolumeMove};
 use swarm_state::State;
 
 /// With fewer failures, a task may only have waited for another one that has moved with it.
@@ -16,22 +18,24 @@ pub enum MoveResult {
     Failed(String),
 }
 
-/// The result of those tasks of a completed move that `counts` selects. Jobs do not count.
+/// The result of a completed move, for the services and slots that `counts` selects. Jobs do not count.
 pub fn move_result(
     state: &State,
     record: &VolumeMove,
     now_ms: u64,
-    counts: impl Fn(&Task) -> bool,
+    counts: impl Fn(ServiceId, u32) -> bool,
 ) -> MoveResult {
-    let is_of_move = |task: &&Task| {
-        let has_failed_since = task.status.state == TaskState::Failed && task.revision > record.revision;
-        task.wanted
-            && (task.is_live() || has_failed_since)
-            && task.volumes.iter().any(|name| record.volumes.contains(name))
-    };
     let mut result = MoveResult::Stable;
-    for task in state.tasks_on(&record.to).filter(is_of_move).filter(|task| counts(task)) {
-        match of_task(state, task, now_ms) {
+    for volume in record.volumes.iter().flat_map(|name| state.volumes_named(name)) {
+        let is_counted = |service: &&Service| {
+            let mounts_it = service.volumes_of(service.version, volume.slot).contains(&volume.name);
+            volume.node == record.to
+                && mounts_it
+                && !service.spec.mode.is_job()
+                && counts(service.id, volume.slot)
+        };
+        let Some(service) = state.service_named(&volume.service).filter(is_counted) else { continue };
+        match of_slot(state, service, SlotId::Replica(volume.slot), record.to, now_ms) {
             MoveResult::Stable => {}
             MoveResult::Pending => result = MoveResult::Pending,
             failed @ MoveResult::Failed(_) => return failed,
@@ -40,22 +44,38 @@ pub fn move_result(
     result
 }
 
-fn of_task(state: &State, task: &Task, now_ms: u64) -> MoveResult {
-    let service = state.service(&task.service).filter(|service| !service.spec.mode.is_job());
-    let Some(service) = service else { return MoveResult::Stable };
-    let status = task.status.without_details();
+fn of_slot(state: &State, service: &Service, id: SlotId, node: NodeId, now_ms: u64) -> MoveResult {
+    // The service has been scaled down.
+    let Some(slot) = state.slot(service.id, id) else { return MoveResult::Stable };
     let failed = |why: &str| {
-        let host = state.hostname(task.node);
-        MoveResult::Failed(format!("service \"{}\" does not run on {host}: {why}", task.service_name))
+        let (name, host) = (&service.spec.name, state.hostname(node));
+        MoveResult::Failed(format!("service \"{name}\" does not run on {host}: {why}"))
     };
+    if let Some(task) = state.tasks_in(&service.id, id).find(|task| task.is_live() && task.node == node) {
+        return of_task(service, task, now_ms).unwrap_or_else(|why| failed(&why));
+    }
+    match slot.runs_of(service.container_of(slot.version)).result {
+        Some(SlotResult::Completed) => MoveResult::Stable,
+        Some(SlotResult::GaveUp) => {
+            failed("its task has failed, and the restart policy allows no further attempt")
+        }
+        None => waiting(state, service, now_ms)
+            .into_iter()
+            .find(|waiting| waiting.slot == Some(id) && waiting.prospect != Prospect::Soon)
+            .map_or(MoveResult::Pending, |waiting| failed(&waiting.reason)),
+    }
+}
+
+fn of_task(service: &Service, task: &Task, now_ms: u64) -> Result<MoveResult, String> {
+    let status = task.status.without_details();
     let ran_ms = now_ms.saturating_sub(status.since_ms);
     if task.was_good || (task.is_running() && ran_ms >= service.spec.update.monitor_ms) {
-        MoveResult::Stable
+        Ok(MoveResult::Stable)
     } else if status.data.missing.is_some() {
-        failed(&status.message)
-    } else if !task.is_running() && (status.failures >= MAX_FAILURES || !task.is_live()) {
-        failed(status.failure_message())
+        Err(status.message)
+    } else if !task.is_running() && status.failures >= MAX_FAILURES {
+        Err(status.failure_message().into())
     } else {
-        MoveResult::Pending
+        Ok(MoveResult::Pending)
     }
 }

@@ -2,7 +2,8 @@
 
 use crate::slots::{ServiceView, SlotView};
 use crate::timers::Timers;
-use swarm_model::{Task, UpdateRules};
+use core::cell::OnceCell;
+use swarm_model::{ServiceSpec, Task, UpdateRules};
 use swarm_services::{RESET_FAILURES_AFTER, has_update_config};
 
 /// Without an `update_config`, a rollout does not wait for `monitor` between tasks. It watches the first task for this long …
@@ -16,17 +17,21 @@ pub struct Pace<'t> {
     pub rules: UpdateRules,
     /// How long a task of a rollout runs before the next slot is replaced.
     between_tasks_ms: u64,
+    spec: &'t ServiceSpec,
+    /// Read from the service's document when a drain first needs it.
+    has_own_pace: OnceCell<bool>,
     /// The time until the earliest pending wait ends.
     pub due_in_ms: Option<u64>,
 }
 
 impl<'t> Pace<'t> {
-    pub fn new(view: &ServiceView<'_>, timers: &'t Timers) -> Self {
+    pub fn new(view: &ServiceView<'t>, timers: &'t Timers) -> Self {
         let service = view.service;
         let is_rollout = service.is_in_update();
         let rules = if is_rollout { *service.update_rules() } else { service.spec.update };
         let between_tasks_ms = time_between_tasks_ms(view, &rules);
-        Self { timers, is_rollout, rules, between_tasks_ms, due_in_ms: None }
+        let (spec, has_own_pace) = (&*service.spec, OnceCell::new());
+        Self { timers, is_rollout, rules, between_tasks_ms, spec, has_own_pace, due_in_ms: None }
     }
 
     /// True if the task has been running for this long. If it has to run longer, lowers `due_in_ms` to the remaining time.
@@ -52,6 +57,13 @@ impl<'t> Pace<'t> {
     pub fn has_recovered(&mut self, task: &Task) -> bool {
         has_finished_periodic_run(task)
             || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// True if a drain or a rebalance may begin the next replacement while this one runs beside its predecessor and is not stable yet.
+    /// That gives up no task, and a node with many tasks would otherwise take minutes. A service with its own settings gets those.
+    pub fn may_overlap(&self, new: &Task) -> bool {
+        let read = || self.rules != UpdateRules::default() || has_update_config(self.spec);
+        !self.is_rollout && new.is_running() && !*self.has_own_pace.get_or_init(read)
     }
 
     /// True if the next slot need not wait for this task. Outside of a rollout, it only holds up stops (see `unstable`).

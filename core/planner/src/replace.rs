@@ -149,7 +149,9 @@ impl<'v, 'a> Pass<'v, 'a> {
         if !is_kept {
             self.note_waiting(slot, target.tasks.current, &blocked);
         }
-        if target.tasks.current.is_some() || blocked.cause == WaitCause::GaveUp {
+        if target.tasks.current.is_some()
+            || matches!(blocked.cause, WaitCause::GaveUp | WaitCause::Predecessor)
+        {
             return;
         }
         self.fall_back(target, blocked.prospect);

@@ -68,12 +68,15 @@ pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Opti
 
 fn watch(state: &State, record: &VolumeMove, now_ms: u64) -> MoveAction {
     let back = BeginMove::back(record);
+    // There is nothing to copy back then, and the outdated copy is the last one.
+    let is_lost = |task: &Task| record.volumes.iter().any(|name| task.status.data.is_missing_volume(name));
     let can_return = state.check_move(&back).is_ok()
+        && !state.tasks_on(&record.to).any(is_lost)
         && !matches!(
             hindrance(state, &back.volumes, back.from, back.to, Direction::Back),
             Some(MoveHindrance::Permanent(_))
         );
-    match move_result(state, record, now_ms, |task| record.watched.contains(&(task.service, task.slot))) {
+    match move_result(state, record, now_ms, |service, slot| record.watched.contains(&(service, slot))) {
         MoveResult::Pending if can_return => MoveAction::Watch { limit_ms: WATCH_MS },
         MoveResult::Failed(reason) if can_return => MoveAction::Return(reason),
         MoveResult::Pending | MoveResult::Failed(_) | MoveResult::Stable => MoveAction::Keep,

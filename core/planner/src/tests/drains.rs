@@ -84,7 +84,12 @@ fn drain_is_stuck_if_no_other_node_can_pull_the_image() {
 
 #[test]
 fn drain_moves_one_task_at_a_time_in_the_order_of_the_service() {
-    for (document, expected) in [("{}", (3, 4)), (r#"{"UpdateConfig":{"Order":"stop-first"}}"#, (2, 3))] {
+    for (document, expected) in [
+        // Without settings, old tasks do not hold up the next replacement while they wait for `monitor`.
+        ("{}", (3, 6)),
+        (r#"{"UpdateConfig":{"Parallelism":1}}"#, (3, 4)),
+        (r#"{"UpdateConfig":{"Order":"stop-first"}}"#, (2, 3)),
+    ] {
         let mut cluster = on_h1(3, document);
         cluster.set_availability(1, Availability::Drain);
         assert_eq!(

@@ -56,8 +56,7 @@ pub fn note_expected(step: &Step<'_>, task: &mut Task) {
 pub fn migrate(step: &mut Step<'_>) {
     let has_volumes = |task: &&Task| task.is_live() && !task.volumes.is_empty();
     for mut task in step.state.tasks().filter(has_volumes).cloned().collect::<Vec<_>>() {
-        let Some(service) = step.state.service(&task.service) else { continue };
-        task.expected_volumes = step.state.volumes_with_data(service, &task);
+        task.expected_volumes = step.state.volumes_with_data(&task);
         step.state.put_task(task, &mut step.events);
     }
 }
