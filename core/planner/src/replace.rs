@@ -366,7 +366,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
-            unstable.check(&self.budget)?;
+            unstable.check(&self.budget, target.slot.id)?;
         }
         if !old.is_running() || self.budget.may_take_down() {
             self.stop([old]);

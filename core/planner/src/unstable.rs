@@ -9,7 +9,7 @@ use crate::pace::Pace;
 use crate::slots::{ServiceView, SlotView};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::SlotResult;
+use swarm_model::{SlotId, SlotResult, Task};
 
 pub struct UnstableSlots(Vec<UnstableSlot>);
 
@@ -17,7 +17,7 @@ pub struct UnstableSlots(Vec<UnstableSlot>);
 struct UnstableSlot {
     /// False if its task has failed, or waits for its data.
     is_running: bool,
-    number: u32,
+    id: SlotId,
 }
 
 impl UnstableSlots {
@@ -26,14 +26,16 @@ impl UnstableSlots {
         Self(slots.filter_map(|slot| UnstableSlot::of(view, slot, pace)).collect())
     }
 
-    /// Fails if these slots use up the budget.
-    pub fn check(&self, budget: &Budget) -> Result<(), Blocked> {
-        let Some(worst) = self.0.iter().min().filter(|_| !budget.may_take_down_beside(self.0.len())) else {
+    /// Fails if the slots other than `next` use up the budget.
+    pub fn check(&self, budget: &Budget, next: SlotId) -> Result<(), Blocked> {
+        let others = || self.0.iter().filter(|slot| slot.id != next);
+        let Some(worst) = others().min().filter(|_| !budget.may_take_down_beside(others().count())) else {
             return Ok(());
         };
+        let number = worst.id.number();
         let (prospect, reason) = match worst.is_running {
-            true => (Prospect::Soon, format!("waiting until replica {} is stable", worst.number)),
-            false => (Prospect::NoRoom, format!("keeps running, because replica {} is down", worst.number)),
+            true => (Prospect::Soon, format!("waiting until replica {number} is stable")),
+            false => (Prospect::NoRoom, format!("keeps running, because replica {number} is down")),
         };
         Err(Blocked::new(WaitCause::Predecessor, prospect, reason))
     }
@@ -41,18 +43,25 @@ impl UnstableSlots {
 
 impl UnstableSlot {
     fn of(view: &ServiceView<'_>, slot: &SlotView<'_>, pace: &mut Pace<'_>) -> Option<Self> {
-        let number = slot.id.number();
+        let id = slot.id;
         let live: Vec<_> = slot.live().filter(|task| !view.is_lost(task)).collect();
+        let has_to_leave = |task: &Task| task.moves_to.is_some() || is_evicted(view, task, task.version);
         match live.as_slice() {
+            // It may be an earlier replacement whose node has been drained too.
+            [task] | [task, Task { is_held: true, .. }] | [Task { is_held: true, .. }, task]
+                if task.is_running() && has_to_leave(task) =>
+            {
+                (!pace.has_run_for_monitor(task)).then_some(Self { is_running: true, id })
+            }
             [] => {
                 let has_given_up =
                     slot.result(view.service, slot.record.as_ref()?.version) == Some(SlotResult::GaveUp);
-                has_given_up.then_some(Self { is_running: false, number })
+                has_given_up.then_some(Self { is_running: false, id })
             }
-            [task] if task.moves_to.is_some() || is_evicted(view, task, task.version) => None,
+            [task] if has_to_leave(task) => None,
             // The budget counts a task that is still starting.
             [task] if !task.is_held && pace.is_settled(task) && !pace.has_run_for_monitor(task) => {
-                Some(Self { is_running: task.is_running(), number })
+                Some(Self { is_running: task.is_running(), id })
             }
             _ => None,
         }

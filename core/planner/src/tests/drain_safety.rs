@@ -101,3 +101,15 @@ fn job_whose_container_is_not_healthy_yet_is_left_to_finish() {
         assert!(!cluster.lead(), "{mode:?}");
     }
 }
+
+#[test]
+fn new_replacement_on_a_drained_node_holds_back_other_stops() {
+    let mut cluster = on_h1(2, STOP_FIRST);
+    cluster.set_availability(1, Availability::Drain);
+    cluster.settle_for_now();
+    cluster.set_availability(0, Availability::Drain);
+    cluster.settle_for_now();
+    assert_eq!(cluster.running_on(1), 1);
+    cluster.settle();
+    assert_eq!([0, 1].map(|n| cluster.running_on(n)), [0, 0]);
+}
