@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, POLICY_LEVEL,
-    READ_SOCKET_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, TaskId, has_read_socket, is_one_off,
+    READ_SOCKET_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId, has_read_socket, is_one_off,
     needs_policy_level,
 };
 
@@ -110,6 +110,11 @@ impl Blocked {
             prospect.unwrap_or(Prospect::NoMatch),
             no_node_message(obstacles),
         )
+    }
+
+    pub fn by_predecessor(task: &Task) -> Self {
+        let reason = format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
+        Self::new(WaitCause::Predecessor, Prospect::Soon, reason)
     }
 
     /// The node with the task's volume cannot run it.

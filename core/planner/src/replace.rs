@@ -23,9 +23,8 @@ use crate::steps::Steps;
 use crate::surplus;
 use crate::timers::Timers;
 use crate::unstable::UnstableSlots;
-use crate::volumes;
+use crate::volumes::{self, former_writer};
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{
@@ -56,6 +55,7 @@ pub struct Pass<'v, 'a> {
     adopted: BTreeSet<TaskId>,
     /// Read from the service's document when a drain first needs it.
     moves_stop_first: OnceCell<bool>,
+    former_writer: OnceCell<Option<&'a Task>>,
     failing_nodes: OnceCell<FailingNodes>,
     /// Found when a drain or a rebalance first wants to stop a running task.
     unstable: Option<UnstableSlots>,
@@ -85,6 +85,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             },
             adopted,
             moves_stop_first: OnceCell::new(),
+            former_writer: OnceCell::new(),
             failing_nodes: OnceCell::new(),
             unstable: None,
             is_any_stopping: view.is_any_stopping(),
@@ -264,6 +265,11 @@ impl<'v, 'a> Pass<'v, 'a> {
         if !(has_turn || is_moving) || self.placed >= MAX_PLACED {
             return Ok(());
         }
+        if slot.record.is_none()
+            && let Some(writer) = self.former_writer.get_or_init(|| former_writer(self.view))
+        {
+            return Err(Blocked::by_predecessor(writer));
+        }
         let old = tasks.old.map(|(task, _)| task);
         let replaces: Vec<&Task> =
             old.iter().chain(&tasks.stopping).chain(&tasks.superseded).copied().collect();
@@ -384,9 +390,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             new.volumes.iter().filter_map(|name| state.closing_user(self.view.service, new.node, name)),
         );
         if let Some(task) = predecessors.next() {
-            let reason =
-                format!("waiting for task {} of service {} to exit", task.id.short(), task.service_name);
-            return Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason));
+            return Err(Blocked::by_predecessor(task));
         }
         self.room.check_endpoints(target.version, target.spec, ForTask::Held, &[])?;
         let endpoints = self.endpoint_ids(target.spec);

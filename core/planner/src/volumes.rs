@@ -5,7 +5,8 @@ use crate::slots::ServiceView;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, Revision, SlotId, Volume};
+use swarm_model::{Node, NodeId, NodeState, Revision, SlotId, Task, Volume};
+use swarm_services::moves_stop_first;
 
 pub struct Home<'v> {
     pub node: &'v Node,
@@ -55,6 +56,19 @@ pub fn home<'v>(
 pub fn own_reservation<'v>(view: &'v ServiceView<'_>, slot: SlotId, version: Revision) -> Option<&'v String> {
     let Ok(Some(Home { volume, is_binding, .. })) = home(view, slot, version) else { return None };
     (is_binding && !volume.has_data && volume.service == view.service.spec.name).then_some(&volume.name)
+}
+
+/// A task of a removed service with this name that may still write to the shared storage of the service. A local volume has a record, by
+/// which `State::closing_user` finds its users.
+pub fn former_writer<'a>(view: &ServiceView<'a>) -> Option<&'a Task> {
+    let service = view.service;
+    let is_former = |task: &&Task| {
+        task.is_stopping()
+            && task.service != service.id
+            && task.service_name == service.spec.name
+            && !view.is_lost(task)
+    };
+    view.state.tasks().find(is_former).filter(|_| moves_stop_first(&service.spec))
 }
 
 /// Fails while a move reads or writes one of these volumes on the node.

@@ -317,8 +317,8 @@ impl WorkerHandle {
 
     /// Call this before `shutdown` if the daemon comes back soon. The cluster then leaves the tasks of services on this node for a while.
     pub async fn announce_stop(&self) {
-        // Without tasks nobody would wait for this node.
-        if self.has_tasks() {
+        // A drain of another node waits for this one too, even if it has no tasks yet.
+        if self.has_tasks() || self.host.task_board.offers_engine() {
             self.shutdown.announced.say().await;
         }
     }

@@ -35,6 +35,17 @@ fn writer_of_a_bind_mount_stops_first_unless_it_says_start_first() {
 }
 
 #[test]
+fn recreated_service_waits_for_the_former_writer_of_its_bind_mount() {
+    let task = r#"{"ContainerSpec":{"Mounts":[{"Type":"bind","Source":"/mnt/share","Target":"/data"}]}}"#;
+    let (mut cluster, spec) = (Cluster::new(), ServiceSpec { template: task.into(), ..replicated(1) });
+    cluster.create(2, spec.clone());
+    cluster.settle();
+    cluster.ask(Command::RemoveService { service: id(2) });
+    cluster.create(1, spec);
+    assert_eq!((cluster.settle_and_count().1, cluster.live(1).len()), (1, 1));
+}
+
+#[test]
 fn next_working_task_stops_after_the_replacement_has_run_for_monitor() {
     for (document, kept) in [("{}", 2), (STOP_FIRST, 1)] {
         let mut cluster = on_h1(2, document);

@@ -97,3 +97,22 @@ fn move_returns_if_the_task_gives_up_on_the_target() {
     cluster.finish_move();
     assert_runs_on(&cluster, "h2", "gave up");
 }
+
+#[test]
+fn move_from_a_drained_node_to_a_full_one_is_no_success() {
+    let mut cluster = database();
+    let reserved = Resources { nano_cpus: 0, memory_bytes: 5 << 30 };
+    cluster.update(1, |spec| spec.reserved = reserved);
+    cluster.create(2, constrained(ServiceSpec { reserved, ..replicated(1) }, "node.hostname == h3"));
+    cluster.settle();
+    cluster.set_availability(2, Availability::Drain);
+    cluster.settle();
+    cluster.begin_move(MOVE, 2, 3);
+    cluster.finish_move();
+    let record = cluster.state.volume_move(&id(MOVE)).unwrap();
+    let result = move_result(&cluster.state, record, cluster.now_ms, |_, _| true);
+    assert!(
+        matches!(&result, MoveResult::Failed(reason) if reason.contains("unreserved memory")),
+        "{result:?}"
+    );
+}

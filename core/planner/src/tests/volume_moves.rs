@@ -32,7 +32,9 @@ impl Cluster {
             MoveAction::StopTasks => advance(MoveStep::StopTasks),
             MoveAction::Copy if record.phase == MovePhase::Stopping => advance(MoveStep::BeginCopy),
             MoveAction::Copy => {
-                assert_eq!(self.started(), 0, "a task runs during the copy");
+                let is_writer =
+                    |task: &Task| !task.status.state.is_final() && !task.is_held && !task.volumes.is_empty();
+                assert!(!self.state.tasks().any(is_writer), "a task runs during the copy");
                 let next = record.volumes.difference(&record.verified).next().cloned();
                 advance(next.map_or(MoveStep::Switch, |name| MoveStep::NoteVerified { name }))
             }

@@ -30,7 +30,7 @@ impl Disk {
             _ => self.new_directory(),
         };
         self.volumes.insert(name, FoundVolume::WithFiles(directory));
-        self.seen.note_files(name, directory);
+        self.seen.note_volume(name, FoundVolume::WithFiles(directory));
     }
 
     /// `is_recreated`: somebody has created an empty volume with its name.

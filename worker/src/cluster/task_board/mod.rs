@@ -235,6 +235,10 @@ impl TaskBoard {
         }
     }
 
+    pub(crate) fn offers_engine(&self) -> bool {
+        matches!(*self.engine.borrow(), EngineOffer::Offered(_))
+    }
+
     /// True if this node has reported that it has no engine for tasks.
     pub(crate) fn has_no_engine(&self) -> bool {
         *self.engine.borrow() == EngineOffer::NoEngine
