@@ -193,12 +193,13 @@ mod tests {
     }
 
     #[test]
-    fn missing_volume_and_silent_node_get_warnings() {
-        let Locations { nodes, warnings } = locate(&[], [Some(&[]), None]);
-        assert!(nodes.is_empty());
+    fn missing_volume_is_a_warning_unless_a_node_is_silent() {
+        let Locations { nodes, warnings, error } = locate(&[], [Some(&[]), Some(&[])]);
         assert!(
-            warnings[0].contains("new, empty volume") && warnings[1].contains("cannot check"),
+            nodes.is_empty() && error.is_none() && warnings[0].contains("new, empty volume"),
             "{warnings:?}"
         );
+        assert!(locate(&[], [Some(&[]), None]).error.unwrap().contains("did not respond"));
+        assert!(locate(&[], [Some(&["data"]), None]).warnings[0].contains("cannot check"));
     }
 }
