@@ -62,7 +62,14 @@ pub struct OutdatedCopy {
     pub node: NodeId,
     /// The node's hostname when the record was written.
     pub hostname: String,
-    /// The node that has the current copy of this data. Since `DATA_LEVEL`.
+    /// The node that has the newest copy of this data: `node` itself once the current one was forgotten or deleted. Since `DATA_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_on: Option<NodeId>,
+}
+
+impl OutdatedCopy {
+    /// True if no other volume has this data, whatever its name. A move must not overwrite such a copy.
+    pub fn is_last(&self) -> bool {
+        self.current_on == Some(self.node)
+    }
 }

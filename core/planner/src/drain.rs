@@ -1,6 +1,6 @@
 //! Reports how far the drain of a node has come. It changes nothing: `replace` moves the tasks.
 
-use crate::classify::keeps_failing;
+use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
@@ -272,7 +272,13 @@ impl<'a> ServiceDrain<'a> {
         } else if new.status.data.missing.is_some() {
             (DrainPhase::Stuck, format!("waiting on {host}: {}", new.status.message))
         } else if new.status.failures > 0 {
-            let phase = if keeps_failing(new) { DrainPhase::Stuck } else { DrainPhase::Moving };
+            // The scheduler tries another node when one has had its failures, so those of the slot count.
+            let failures = new.status.failures.saturating_add(new.earlier_failures);
+            let phase = if failures >= MANY_FAILURES && !new.is_running() {
+                DrainPhase::Stuck
+            } else {
+                DrainPhase::Moving
+            };
             (phase, format!("failing on {host}: {}", new.status.without_details().failure_message()))
         } else {
             self.obstacle(slot)

@@ -338,6 +338,7 @@ impl TaskHistory {
                 (FailureReason::OutOfMemory, format!("{exit}: out of memory (OOM killed)"))
             }
             ExitCause::EngineStopped => {
+                self.output.clear();
                 (FailureReason::EngineStopped, "container was stopped with the Docker engine".to_string())
             }
             ExitCause::Error(error) => (FailureReason::StartError, error.clone()),

@@ -51,7 +51,8 @@ impl fmt::Display for DataMount {
         let Self { kind, source, target } = self;
         match kind {
             DataKind::LocalVolume | DataKind::SharedVolume => write!(f, "volume {source}"),
-            DataKind::AnonymousVolume => write!(f, "the anonymous volume at {target}"),
+            DataKind::AnonymousVolume if source.is_empty() => write!(f, "the anonymous volume at {target}"),
+            DataKind::AnonymousVolume => write!(f, "the anonymous volume {source} at {target}"),
             DataKind::BindMount => write!(f, "the bind mount {source}"),
         }
     }

@@ -30,4 +30,9 @@ pub enum VolumeConflict {
     MountsChanged,
     #[error("the move has ended, or has begun another attempt")]
     StepOutdated,
+    #[error(
+        "{host} has the last copy of an earlier volume {name:?}; save it with `swarmctl volume export --outdated --node {host} {name} \
+         FILE`, or delete it with `swarmctl volume rm --force --node {host} {name}`"
+    )]
+    TargetHasLast { name: String, host: String },
 }

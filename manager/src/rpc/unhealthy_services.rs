@@ -50,7 +50,9 @@ pub fn has_earlier_container(service: &Service) -> bool {
 fn missing_data(state: &State, service: &Service) -> Option<ServiceTrouble> {
     let mut live = state.tasks_of(&service.id).filter(|task| task.is_live());
     let (task, missing) = live.find_map(|task| Some((task, task.status.data.missing.clone()?)))?;
-    Some(ServiceTrouble::DataMissing { host: state.hostname(task.node), missing })
+    let outdated = state.outdated_copies().find(|copy| task.status.data.is_missing_volume(&copy.name));
+    let outdated_on = outdated.map(|copy| copy.hostname.clone());
+    Some(ServiceTrouble::DataMissing { host: state.hostname(task.node), missing, outdated_on })
 }
 
 /// The service's rollout, if it is paused. A version that has since become stable needs no attention.

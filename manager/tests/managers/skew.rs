@@ -86,7 +86,10 @@ fn services_of_level_9_give_the_same_state_and_migrate_without_a_new_task() {
         (state.revision() + 1, Command::SetFeatureLevel { level: FEATURE_LEVEL, leader_records });
     assert_eq!(apply(&mut state, index, &Entry { request: None, now_ms, command }).reply, Reply::Done);
     state.check_invariants().unwrap();
-    assert_eq!(assigned(&state), before);
+    let mut after = assigned(&state);
+    let tasks = after.iter_mut().flat_map(|tasks| tasks.values_mut());
+    let expected: Vec<String> = tasks.flat_map(|task| std::mem::take(&mut task.expected_volumes)).collect();
+    assert_eq!((after, expected), (before, vec!["data-1".to_owned()]));
     let volumes: Vec<_> = state
         .volumes()
         .map(|volume| (volume.name.as_str(), volume.hostname.as_str(), volume.has_data))

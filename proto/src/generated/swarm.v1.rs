@@ -273,6 +273,9 @@ pub struct VolumeSizes {
     /// those without files; since feature level 11
     #[prost(string, repeated, tag = "2")]
     pub empty: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those that the engine does not have; since feature level 11
+    #[prost(string, repeated, tag = "3")]
+    pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckSource {}
@@ -4974,7 +4977,7 @@ pub enum VolumeStatus {
     Moving = 6,
     /// left behind by a move
     Outdated = 7,
-    /// its node has lost the data, and a task waits for it
+    /// its node has lost the data
     Missing = 8,
 }
 impl VolumeStatus {

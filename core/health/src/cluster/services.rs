@@ -39,8 +39,8 @@ pub enum ServiceTrouble {
     GaveUp(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
-    /// A task waits, because its node has lost its data.
-    DataMissing { host: String, missing: MissingData },
+    /// A task waits, because its node has lost its data. `outdated_on`: a host with a copy from before a move.
+    DataMissing { host: String, missing: MissingData, outdated_on: Option<String> },
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
     /// The service's rollout is paused.
@@ -92,11 +92,14 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
             format!("Make the node with the volume available again, move the volume, or fix the placement constraints that exclude it. `{}` shows where each \
                 volume is.", list_volumes()),
         ),
-        ServiceTrouble::DataMissing { host, missing } => (
-            "service-data-missing",
-            format!("A task of service \"{name}\" is waiting on {host}: {missing}."),
-            fix_for_missing_data(host, missing),
-        ),
+        ServiceTrouble::DataMissing { host, missing, outdated_on } => {
+            let copy = outdated_on.as_ref().map(|other| format!(" {other} still has an outdated copy, which you can export."));
+            (
+                "service-data-missing",
+                format!("A task of service \"{name}\" is waiting on {host}: {missing}.{}", copy.unwrap_or_default()),
+                fix_for_missing_data(host, missing),
+            )
+        }
         ServiceTrouble::NoRoom(reason) => (
             "service-unplaced",
             format!("Cannot create more tasks for service \"{name}\": {reason}."),

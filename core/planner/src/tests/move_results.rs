@@ -116,3 +116,17 @@ fn move_from_a_drained_node_to_a_full_one_is_no_success() {
         "{result:?}"
     );
 }
+
+#[test]
+fn move_does_not_overwrite_the_copy_of_a_forgotten_volume() {
+    let mut cluster = database();
+    cluster.begin_move(MOVE, 2, 3);
+    cluster.finish_move();
+    cluster.scale(1, 0);
+    cluster.settle();
+    cluster.ask(Command::ForgetVolume { name: "data".into(), node: Some(id(3)) });
+    cluster.scale(1, 1);
+    cluster.settle();
+    let conflict = VolumeConflict::TargetHasLast { name: "data".into(), host: "h2".into() };
+    assert_eq!(cluster.begin_move(MOVE + 1, cluster.node_of(1), 2), Reply::Refused(conflict.into()));
+}

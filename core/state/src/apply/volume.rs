@@ -236,7 +236,10 @@ pub fn forget(step: &mut Step<'_>, name: &str, node: Option<NodeId>) -> Result<R
     }
     let users: Vec<TaskId> = users.iter().map(|user| user.id).collect();
     users.into_iter().for_each(|id| task::stop_one(step, id));
-    volumes.iter().for_each(|volume| step.state.remove_volume(&volume.key(), &mut step.events));
+    for volume in &volumes {
+        step.state.remove_volume(&volume.key(), &mut step.events);
+        volume_move::redirect_outdated(step, volume, None);
+    }
     for node in nodes {
         volume_move::unmark_outdated(step, node, name);
         global_volume::remove(step, node, name);

@@ -105,14 +105,20 @@ fn bounded(reason: &str) -> String {
     reason.chars().filter(|c| !is_control_character(*c)).take(MAX_MESSAGE_BYTES).collect()
 }
 
+/// Tells the outdated copies of a record's data where it has gone. `None`: it is given up.
+pub fn redirect_outdated(step: &mut Step<'_>, volume: &Volume, to: Option<NodeId>) {
+    for copy in step.state.tables.outdated_copies.values_mut() {
+        if copy.name == volume.name && copy.current_on == Some(volume.node) {
+            let copy = Arc::make_mut(copy);
+            copy.current_on = Some(to.unwrap_or(copy.node));
+        }
+    }
+}
+
 /// Says that the data of a record is on another node now.
 pub fn move_record(step: &mut Step<'_>, volume: Volume, to: NodeId) {
     unmark_outdated(step, to, &volume.name);
-    for copy in step.state.tables.outdated_copies.values_mut() {
-        if copy.name == volume.name && copy.current_on == Some(volume.node) {
-            Arc::make_mut(copy).current_on = Some(to);
-        }
-    }
+    redirect_outdated(step, &volume, Some(to));
     step.state.put_volume(Volume { node: to, hostname: step.host(to), ..volume }, &mut step.events);
 }
 

@@ -165,6 +165,9 @@ impl State {
             VolumeConflict::NoData { name: name.into(), host: self.hostname(from) }
         } else if self.volumes_named(name).any(|volume| volume.node == to) {
             VolumeConflict::TargetHasOwn { name: name.into(), host: self.hostname(to) }
+        } else if self.tables.outdated_copies.get(&(name.to_string(), to)).is_some_and(|copy| copy.is_last())
+        {
+            VolumeConflict::TargetHasLast { name: name.into(), host: self.hostname(to) }
         } else if let Some(run) = self.volume_users(from, name).find(is_job) {
             VolumeConflict::RunningJob { name: name.into(), service: run.service_name.to_string() }
         } else {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_archive::{DiskUsage, disk_usage};
 use swarm_engine::client::DockerClient;
 use swarm_proto::v1;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const LIST_DEADLINE: Duration = Duration::from_secs(2);
 const MOVE_DEADLINE: Duration = Duration::from_secs(10);
@@ -20,10 +20,14 @@ pub(super) async fn sizes(
     for name in names {
         let Some(left) = end.checked_duration_since(Instant::now()) else { break };
         // A volume with many files leaves time for the others.
-        let result = measure(LocalVolume { host, docker, name: &name }, left / 2).await;
-        let Ok((size, is_empty)) = result else { continue };
-        measured.empty.extend(is_empty.then(|| name.clone()));
-        measured.sizes.insert(name, size);
+        match measure(LocalVolume { host, docker, name: &name }, left / 2).await {
+            Ok((size, is_empty)) => {
+                measured.empty.extend(is_empty.then(|| name.clone()));
+                measured.sizes.insert(name, size);
+            }
+            Err(status) if status.code() == Code::NotFound => measured.missing.push(name),
+            Err(_) => {}
+        }
     }
     measured
 }

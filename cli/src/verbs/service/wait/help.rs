@@ -53,7 +53,7 @@ pub fn for_missing_volume(tasks: &[v1::Task], nodes: &Nodes) -> Option<String> {
         tasks.iter().filter(|task| task.wanted).find_map(|task| missing_volume(task, nodes))?;
     Some(format!(
         "restore it with `swarmctl volume import --node {host} {volume} FILE`, or start with an empty volume: `swarmctl volume forget \
-         --node {host} {volume}`"
+         --node {host} {volume}`; `swarmctl volume ls` shows whether another node has an outdated copy to export"
     ))
 }
 

@@ -200,6 +200,6 @@ mod tests {
             "{warnings:?}"
         );
         assert!(locate(&[], [Some(&[]), None]).error.unwrap().contains("did not respond"));
-        assert!(locate(&[], [Some(&["data"]), None]).warnings[0].contains("cannot check"));
+        assert!(locate(&[], [Some(&["data"]), None]).warnings.concat().contains("cannot check"));
     }
 }

@@ -4,7 +4,8 @@ use super::node::{receive, unless_idle};
 use super::{VolumeCall, current_copies, is_member, with_help};
 use crate::rpc::failure::refusal;
 use std::sync::Arc;
-use swarm_model::{DnsName, Labels, STACK_LABEL};
+use swarm_model::{DnsName, Labels, NodeId, STACK_LABEL};
+use swarm_planner::mismatch;
 use swarm_proto::stream::{Stream, StreamSender};
 use swarm_proto::v1::{self, node_volume_request::Action};
 use swarm_state::{Command, NoteImport, State};
@@ -56,10 +57,25 @@ pub(super) async fn import(
             _ => with_help(&status, "nothing was changed"),
         }
     })?;
+    let node = import.node;
     call.write(Command::NoteImport(import)).await?;
-    let warnings = staged.warnings.clone();
+    let mut warnings = staged.warnings.clone();
+    warnings.extend(call.ctx.replica.read(|state| exclusion_warning(state, node, call.name)));
     staged.install().await?;
     client.tx.message(&v1::ChangedVolume { hostname, warnings }).await
+}
+
+/// A warning if a service that mounts the volume may not run on its node.
+fn exclusion_warning(state: &State, node: NodeId, name: &str) -> Option<String> {
+    let (host, mounts) = (state.node(&node)?, state.mounts_on(node));
+    let mut users = mounts.iter().filter(|(_, names)| names.iter().any(|mounted| mounted == name));
+    let (service, obstacle) =
+        users.find_map(|(service, _)| Some((service, mismatch(&service.spec, host)?)))?;
+    Some(format!(
+        "service \"{}\" cannot use the volume yet: {}; change its placement, or move the volume",
+        service.spec.name,
+        obstacle.describe(&host.hostname)
+    ))
 }
 
 fn plan_import(state: &State, call: VolumeCall<'_>, stack: &str) -> Result<NoteImport, Status> {

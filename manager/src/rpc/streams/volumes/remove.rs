@@ -68,9 +68,10 @@ fn check_removable(state: &State, node: NodeId, name: &str, request: v1::RemoveV
         return Err(Status::not_found(format!("the cluster has no record of volume {name:?} on {host}")));
     }
     if !is_member(state, node) {
+        let adopt =
+            if is_current { "if the host has rejoined, run `swarmctl volume adopt NODE`; " } else { "" };
         return rejected(format!(
-            "is out of reach, because the node has left; if the host has rejoined, run `swarmctl volume adopt NODE`; \
-             to drop only the record, `swarmctl volume forget --node {host} {name}`"
+            "is out of reach, because the node has left; {adopt}to drop only the record, run `swarmctl volume forget --node {host} {name}`"
         ));
     }
     if is_current && request.outdated {

@@ -5,6 +5,7 @@ use crate::rpc::ManagerContext;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use swarm_model::is_plain_volume_name;
 use swarm_proto::v1::{self, VolumeStatus, node_volume_request::Action};
 use tokio::time::{Instant, timeout_at};
 
@@ -28,7 +29,13 @@ pub async fn add_sizes(ctx: &ManagerContext, volumes: &mut [v1::Volume]) {
         measured.extend(response);
     }
     for volume in volumes {
-        volume.size = measured.get(&volume.node).and_then(|of_node| of_node.sizes.get(&volume.name)).copied();
+        let Some(of_node) = measured.get(&volume.node) else { continue };
+        volume.size = of_node.sizes.get(&volume.name).copied();
+        // Only its node can fill in the placeholders of a name.
+        let is_missing = of_node.missing.contains(&volume.name) && is_plain_volume_name(&volume.name);
+        if is_missing && volume.status() == VolumeStatus::Unused {
+            volume.set_status(VolumeStatus::Missing);
+        }
     }
 }
 
