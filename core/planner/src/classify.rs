@@ -1,6 +1,7 @@
 //! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
 use crate::obstacle::mismatch;
+use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
 use alloc::collections::BTreeSet;
@@ -145,10 +146,9 @@ pub fn is_replaced_server(view: &ServiceView<'_>, old: &Task, version: Revision)
     let (Some(old_spec), Some(spec)) = (service.spec_of(old.version), service.spec_of(version)) else {
         return false;
     };
-    let has_run_for_monitor = view.now_ms.saturating_sub(old.status.since_ms) >= old_spec.update.monitor_ms;
     let has_exited_successfully = old.status.exit_code == Some(0) && old.status.failure().is_none();
     old.is_running()
-        && (old.was_good || has_run_for_monitor)
+        && (old.was_good || has_recorded_monitor_run(old, old_spec, view.now_ms))
         && !has_exited_successfully
         && service.container_of(old.version) != service.container_of(version)
         && !treats_success_differently(old_spec, spec)

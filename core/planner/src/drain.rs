@@ -4,6 +4,7 @@ use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
+use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
 use crate::waiting::waiting;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -264,9 +265,7 @@ impl<'a> ServiceDrain<'a> {
 
     fn start_progress(&self, slot: &SlotView<'a>, new: &Task) -> Progress {
         let host = self.view.state.node(&new.node).map_or("another node", |node| node.hostname.as_str());
-        let has_settled = new.is_running()
-            && self.view.now_ms.saturating_sub(new.status.since_ms)
-                >= self.view.service.spec.update.monitor_ms;
+        let has_settled = has_recorded_monitor_run(new, &self.view.service.spec, self.view.now_ms);
         if has_settled || new.status.is_periodic() {
             (DrainPhase::Done, format!("running on {host}"))
         } else if new.status.data.missing.is_some() {

@@ -1,6 +1,7 @@
 //! Decides whether the tasks of a volume work on the node to which it has moved.
 
 use crate::obstacle::Prospect;
+use crate::pace::has_recorded_monitor_run;
 use crate::waiting::waiting;
 use alloc::format;
 use alloc::string::String;
@@ -68,8 +69,7 @@ fn of_slot(state: &State, service: &Service, id: SlotId, node: NodeId, now_ms: u
 
 fn of_task(service: &Service, task: &Task, now_ms: u64) -> Result<MoveResult, String> {
     let status = task.status.without_details();
-    let ran_ms = now_ms.saturating_sub(status.since_ms);
-    if task.was_good || (task.is_running() && ran_ms >= service.spec.update.monitor_ms) {
+    if task.was_good || has_recorded_monitor_run(task, &service.spec, now_ms) {
         Ok(MoveResult::Stable)
     } else if status.data.missing.is_some() {
         Err(status.message)

@@ -31,12 +31,6 @@ fn is_same_template(a: &StoredSpec, b: &StoredSpec) -> bool {
     }
 }
 
-/// See [`ServiceSpec::moves_stop_first`].
-pub fn moves_stop_first(spec: &StoredSpec) -> bool {
-    let task = TaskTemplate::parse(&spec.template).unwrap_or_default();
-    ServiceSpec { task, ..ServiceSpec::parse(&spec.document).unwrap_or_default() }.moves_stop_first()
-}
-
 /// True if the service has any update settings of its own.
 pub fn has_update_config(spec: &StoredSpec) -> bool {
     ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update != Default::default())

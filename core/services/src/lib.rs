@@ -15,7 +15,6 @@ mod engine_run;
 mod expand;
 mod file_access;
 mod health;
-mod left_behind;
 mod local_image;
 mod login;
 mod manual_start;
@@ -28,12 +27,13 @@ mod redact;
 mod restart;
 mod schedule;
 mod secrets_and_configs;
+mod stored_data;
 #[cfg(test)]
 mod testing;
 mod unprivileged;
 mod work;
 
-pub use compare::{has_update_config, is_same_container, moves_stop_first, treats_success_differently};
+pub use compare::{has_update_config, is_same_container, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
     RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
@@ -45,7 +45,6 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
-pub use left_behind::data_left_behind;
 pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages, is_replaced};
 pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};
 pub use manual_start::{is_manual_start_error, manual_start_error};
@@ -59,6 +58,7 @@ pub use ownership::{
 pub use redact::SpecView;
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
+pub use stored_data::{data_left_behind, moves_stop_first};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataMount, RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in,

@@ -1,7 +1,7 @@
 //! Decides whether a service that was scaled during a paused update has its new slots. They run the last stable version, and the
 //! tasks of the failed update may never run, so the service's version says nothing about them.
 
-use super::status::{Status, failure_reason, is_between_runs, will_not_run};
+use super::status::{Status, failure_reason, is_between_runs, is_retried_failure, will_not_run};
 use crate::verbs::service::stopping::Nodes;
 use std::collections::BTreeSet;
 use swarm_proto::v1::{self, RolloutPhase, TaskState};
@@ -34,10 +34,9 @@ impl PausedSlots {
             if self.slots.contains(&task.slot) {
                 continue;
             }
-            let is_retried = status.state() == TaskState::Failed && service.given_up == Some(0);
             if matches!(status.state(), TaskState::Running | TaskState::Complete) || is_between_runs(status) {
                 added.insert(task.slot);
-            } else if will_not_run(service, status) && !is_retried {
+            } else if will_not_run(service, status) && !is_retried_failure(service, status) {
                 let host = nodes.hostname(&task.node);
                 return Status::Failed(format!("task failed on {host}: {}", failure_reason(status)));
             } else if !status.message.is_empty() {

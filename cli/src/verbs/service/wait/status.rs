@@ -103,14 +103,11 @@ fn is_job(service: &v1::Service) -> bool {
 
 /// Considers only the tasks of the current version.
 fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {
-    // `given_up` counts the slots that get no further attempt. If it is 0, every failed task will be replaced, and is ignored here.
-    let is_retried_failure =
-        |status: &v1::TaskStatus| status.state() == TaskState::Failed && service.given_up == Some(0);
     let current: Vec<(&v1::Task, &v1::TaskStatus)> = tasks
         .iter()
         .filter(|task| task.wanted && task.version == service.version)
         .filter_map(|task| Some((task, task.status.as_ref()?)))
-        .filter(|(_, status)| !is_retried_failure(status))
+        .filter(|(_, status)| !is_retried_failure(service, status))
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
     let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
@@ -169,6 +166,11 @@ fn rollout_status(update: &v1::ServiceUpdate, progress: String) -> Status {
         RolloutPhase::RollingBack => Status::Waiting(format!("rolling back: {message}")),
         RolloutPhase::Updating | RolloutPhase::Unspecified => Status::Waiting(progress),
     }
+}
+
+/// `given_up` counts the slots that get no further attempt. If it is 0, every failed task will be replaced.
+pub fn is_retried_failure(service: &v1::Service, status: &v1::TaskStatus) -> bool {
+    status.state() == TaskState::Failed && service.given_up == Some(0)
 }
 
 pub fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
