@@ -1,4 +1,4 @@
-//! What a node has found out about the data of a task. `swarm_spec::DataMount` defines which mounts hold data.
+//! A node reports a task's anonymous volumes and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
 
 use crate::reported_text::one_line;
 use alloc::string::String;

@@ -14,7 +14,7 @@ const REPLACEMENT_MS: u64 = 5 * 60_000;
 /// No event says that a replacement has become stable.
 const RECHECK_MS: u64 = 1_000;
 
-/// What the tasks that stop last are waiting for.
+/// The tasks that stop last wait for one of these events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Departure {
     /// A task has yet to exit.

@@ -23,7 +23,7 @@ pub struct GuardedMounts {
 pub struct GuardedVolume {
     /// The engine's name for it.
     pub name: String,
-    /// Its name in the cluster's records, if they say that it has data on this node.
+    /// The volume's name in the cluster's records. `None` unless the volume has had data on this node.
     pub expected_as: Option<String>,
 }
 
@@ -69,7 +69,7 @@ pub struct DirectoryId {
     pub born_ms: Option<u64>,
 }
 
-/// What a node finds under the name of a volume.
+/// The result of looking up a volume in the node's engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FoundVolume {
     Missing,

@@ -4,7 +4,7 @@ use super::volumes::{database, with_volume};
 use super::*;
 
 impl Cluster {
-    /// What the node of the service's first task is told.
+    /// Reads the list from the assignment of the service's first task.
     fn expected_volumes(&self, n: u64) -> Vec<String> {
         let task = &self.live(n)[0];
         self.state.assigned(&task.node).tasks[&task.id].expected_volumes.clone()

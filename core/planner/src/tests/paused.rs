@@ -1,4 +1,4 @@
-//! What happens while a failed update is paused, and what is no failure.
+//! Tests the slots of a paused update, and the exits that pause none.
 
 use super::*;
 

@@ -16,7 +16,7 @@ impl Disk {
         matches!(self.volumes.get(name), Some(FoundVolume::WithFiles(_)))
     }
 
-    /// What a node checks before it prepares a task or creates a container.
+    /// A node runs this check before it prepares a task or creates a container.
     pub fn check(&self, task: &AssignedTask, name: &str) -> Result<(), MissingData> {
         let expected_as = task.expected_volumes.iter().find(|expected| *expected == name).cloned();
         let found = self.volumes.get(name).copied().unwrap_or(FoundVolume::Missing);

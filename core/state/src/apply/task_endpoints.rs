@@ -90,7 +90,7 @@ fn sample_task(spec: &ServiceSpec) -> NewTask {
     }
 }
 
-/// What the endpoints of a task get from the service as it is now, whichever version the task has.
+/// A task's endpoints get these values from the current service, whichever version the task has.
 struct FromService {
     labels: Option<Arc<NetworkLabels>>,
     /// For the endpoint on `ingress`.

@@ -26,7 +26,7 @@ pub enum Duty {
     Tick,
 }
 
-/// What this manager has noticed of the others.
+/// This manager's last contact with the leader and with a majority.
 #[derive(Debug, Clone, Copy)]
 pub struct Signs {
     /// On a leader: the time since a majority last responded.

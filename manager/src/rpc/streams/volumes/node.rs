@@ -26,7 +26,7 @@ pub struct StagedVolume {
     pub(super) warnings: Vec<String>,
 }
 
-/// What a node has of a volume.
+/// Says whether a node has a volume, and whether the volume has files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
     /// Or the node cannot read it.
