@@ -8,6 +8,8 @@ pub const FEATURE_LEVEL: u32 = 11;
 pub const POLICY_LEVEL: u32 = 11;
 /// The first level at which nodes report on the data of tasks, moves return if their tasks fail, and scaling resumes no rollout.
 pub const DATA_LEVEL: u32 = 11;
+/// The first level at which `apply` keeps the names, ports and replicas of one stack from harming another.
+pub const TENANT_LEVEL: u32 = 11;
 /// The first level at which address pools, and networks other than `ingress`, can grow.
 pub const GROWTH_LEVEL: u32 = 11;
 /// The first level with macvlan networks of the cluster.
