@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
     Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId, Task, User,
-    UserId, UserRole,
+    UserId, UserRole, Volume,
 };
 use swarm_state::{Command, Confined, Refusal, State};
 
@@ -88,6 +88,21 @@ impl StackScope {
     /// Also true for a shared network that the caller may join.
     pub fn includes_network(&self, network: &Network) -> bool {
         self.grants().is_none_or(|grants| allow_list::may_join(grants, network))
+    }
+
+    /// True for the records of the stack's volumes, and for those of other volumes that its services mount.
+    pub fn includes_volume(&self, state: &State, volume: &Volume) -> bool {
+        self.includes(&volume.stack)
+            || state.service_named(&volume.service).is_some_and(|service| self.includes(&service.stack))
+    }
+
+    /// False if a record names a service of another stack. Only its name tells the stack of a removed service.
+    pub fn includes_user_of(&self, state: &State, volume: &Volume) -> bool {
+        let Some(grants) = self.grants() else { return true };
+        match state.service_named(&volume.service) {
+            Some(service) => grants.owns(&service.stack),
+            None => short_name(&grants.stack, volume.service.as_str()).is_some(),
+        }
     }
 
     /// Checks that the caller may run a command in a container of this version, or connect to it.

@@ -7,7 +7,7 @@ use crate::violation::{Violation, excerpt};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Grants, STACK_LABEL, ServiceSpec, is_plain_volume_name};
+use swarm_model::{DnsName, Grants, STACK_LABEL, Service, ServiceSpec, Volume, is_plain_volume_name};
 use swarm_services::is_same_container;
 use swarm_spec::{Mount, MountType};
 use swarm_state::State;
@@ -27,16 +27,27 @@ pub fn check_mount(
     // The engine copies the label to a volume that it creates for the mount.
     let is_declared = short_name(&grants.stack, &pattern.start).is_some()
         && mount.volume.labels.get(STACK_LABEL) == Some(&grants.stack);
-    // An admin can share one of the stack's volumes, for example with a backup service.
-    let mut is_own: BTreeMap<&str, bool> = BTreeMap::new();
-    for (name, stack) in known_uses(state, &pattern) {
-        *is_own.entry(name).or_default() |= stack == Some(grants.stack.as_str());
-    }
-    if is_declared && is_own.values().all(|is_own| *is_own) {
+    if is_declared && owns_all(state, grants, service, &pattern) {
         Ok(())
     } else {
         Err(Violation::Volume(excerpt(source)))
     }
+}
+
+/// True if the stack owns each known volume that matches. An admin can mount any volume in any stack, so the mounts of other services
+/// count only for a volume without a record.
+fn owns_all(state: &State, grants: &Grants, service: &DnsName, pattern: &NamePattern) -> bool {
+    let mut recorded: BTreeMap<&str, bool> = BTreeMap::new();
+    for volume in records(state).filter(|volume| pattern.matches(&volume.name)) {
+        *recorded.entry(volume.name.as_str()).or_default() |= grants.owns(&volume.stack);
+    }
+    let mut is_own = recorded.clone();
+    for (name, user) in mounts(state).filter(|(name, _)| pattern.matches(name)) {
+        if user.spec.name == *service || !recorded.contains_key(name) {
+            *is_own.entry(name).or_default() |= grants.owns(&user.stack);
+        }
+    }
+    is_own.values().all(|is_own| *is_own)
 }
 
 /// The volume's name and the owning stack, for each record and service that has a matching volume.
@@ -44,11 +55,19 @@ pub fn known_uses<'s>(
     state: &'s State,
     pattern: &NamePattern,
 ) -> impl Iterator<Item = (&'s str, Option<&'s str>)> {
-    let records = state.volumes().map(|volume| (volume.name.as_str(), volume.stack.as_deref()));
-    let mounts = state.services().flat_map(|service| {
-        service.spec.local_volumes.iter().map(move |name| (name.as_str(), service.stack.as_deref()))
-    });
-    records.chain(mounts).filter(move |(name, _)| pattern.matches(name))
+    let recorded = records(state).map(|volume| (volume.name.as_str(), volume.stack.as_deref()));
+    let mounted = mounts(state).map(|(name, service)| (name, service.stack.as_deref()));
+    recorded.chain(mounted).filter(move |(name, _)| pattern.matches(name))
+}
+
+fn records(state: &State) -> impl Iterator<Item = &Volume> {
+    state.volumes().chain(state.global_volumes())
+}
+
+fn mounts(state: &State) -> impl Iterator<Item = (&str, &Service)> {
+    state
+        .services()
+        .flat_map(|service| service.spec.local_volumes.iter().map(move |name| (name.as_str(), service)))
 }
 
 /// The `checked_volumes` of a deployer's spec. Scaling an admin's container adds none, or running tasks could fail at their next restart.

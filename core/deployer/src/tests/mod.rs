@@ -299,6 +299,18 @@ fn admins_deploy_does_not_use_names_that_a_deployer_took_first() {
 }
 
 #[test]
+fn admins_mount_does_not_give_a_recorded_volume_to_the_deployer() {
+    let mut cluster = TestCluster::new();
+    for (name, owner) in [("shop_a_old", Some("shop_a")), ("shop_unowned", None)] {
+        let import =
+            swarm_state::NoteImport { name: name.into(), node: id("h1"), stack: owner.map(Into::into) };
+        cluster.admin(Command::NoteImport(import));
+        cluster.admin(cluster.update_web(&with_volume("shop", name)));
+        cluster.assert_denied(create(&service("shop", "new", &with_volume("shop", name))), "--allow-volume");
+    }
+}
+
+#[test]
 fn respelled_placeholder_is_still_checked_by_nodes() {
     let mut cluster = TestCluster::new();
     for source in ["{{.Service.Name}}", "{{ .Service.Name }}", "shop_web"] {

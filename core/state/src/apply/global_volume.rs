@@ -1,6 +1,6 @@
 //! Records the volumes of global services, so that operators can list and remove them. Each node has its own, so they decide no placement.
 
-use super::Step;
+use super::{Step, ownership};
 use crate::Event;
 use crate::limits::MAX_VOLUMES;
 use crate::tables::GlobalVolume;
@@ -28,7 +28,7 @@ pub fn note_data(step: &mut Step<'_>, task: &Task) {
             hostname: step.host(task.node),
             has_data: true,
             scaled_down: None,
-            stack: task.stack.clone(),
+            stack: ownership::volume_owner(step.state, task, name),
         };
         step.state.tables.global_volumes.insert((name.clone(), task.node), Arc::new(GlobalVolume(volume)));
         step.events.push(Event::VolumesChanged);

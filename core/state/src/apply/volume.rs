@@ -2,7 +2,7 @@
 //!
 //! The home of a slot's volume is the record that says on which node the volume is (`State::volume_for`).
 
-use super::{Step, global_volume, node, task, volume_move};
+use super::{Step, global_volume, node, ownership, task, volume_move};
 use crate::limits::MAX_VOLUMES;
 use crate::tables::VolumeKey;
 use crate::tables::rows::Row;
@@ -10,7 +10,7 @@ use crate::{ReassignVolumes, Refusal, Reply};
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{NodeId, NodeState, Service, Task, TaskId, Volume};
+use swarm_model::{NodeId, NodeState, Service, TENANT_LEVEL, Task, TaskId, Volume};
 
 /// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
@@ -79,6 +79,7 @@ fn in_use(step: &Step<'_>, name: &str, user: &Task) -> Refusal {
 }
 
 fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
+    let stack = ownership::volume_owner(step.state, task, name);
     let (service, slot, name) = key(task, name);
     Volume {
         service,
@@ -88,7 +89,7 @@ fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
         hostname: step.host(task.node),
         has_data,
         scaled_down: None,
-        stack: task.stack.clone(),
+        stack,
     }
 }
 
@@ -149,27 +150,26 @@ fn note_data(step: &mut Step<'_>, service: &Service, task: &Task, name: &str) {
         }
         return;
     }
+    // The new record takes its owner from the records that it supersedes.
+    let volume = record(step, task, name, true);
     if !service.spec.mode.is_job() {
-        remove_superseded(step, service, task, name, home.map(|home| home.node));
+        remove_superseded(step, service, &volume, home.map(|home| home.node));
     }
-    step.state.put_volume(record(step, task, name, true), &mut step.events);
+    step.state.put_volume(volume, &mut step.events);
 }
 
 /// Removes the records that jobs and removed services have of this volume, on the task's node and on the volume's previous node. The
 /// task's slot takes over from them, and they would be outdated after a move.
-fn remove_superseded(
-    step: &mut Step<'_>,
-    service: &Service,
-    task: &Task,
-    name: &str,
-    previous_node: Option<NodeId>,
-) {
+fn remove_superseded(step: &mut Step<'_>, service: &Service, volume: &Volume, previous_node: Option<NodeId>) {
+    // Records from lower levels can disagree about the owner, and none of these stacks may lose the volume.
+    let keeps_owners = step.state.feature_level() >= TENANT_LEVEL;
+    let is_kept = |other: &Volume| keeps_owners && other.node == volume.node && other.stack != volume.stack;
     let is_superseded = |other: &&Volume| {
-        let is_same_volume = other.node == task.node || Some(other.node) == previous_node;
+        let is_same_volume = other.node == volume.node || Some(other.node) == previous_node;
         let owner = step.state.service_named(&other.service);
-        is_same_volume && owner.is_none_or(|owner| owner.spec.mode.is_job())
+        is_same_volume && !is_kept(other) && owner.is_none_or(|owner| owner.spec.mode.is_job())
     };
-    let others = step.state.volumes_of_others(service, task.slot, name);
+    let others = step.state.volumes_of_others(service, volume.slot, &volume.name);
     let superseded: Vec<VolumeKey> = others.filter(is_superseded).map(Row::key).collect();
     superseded.iter().for_each(|key| step.state.remove_volume(key, &mut step.events));
 }

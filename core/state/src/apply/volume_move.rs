@@ -3,7 +3,7 @@
 //! Only `MoveStep::Switch` changes which copy is current, and no task starts on either copy before the move has ended. So a move can be
 //! aborted at any step.
 
-use super::{Step, global_volume, node, slot, task};
+use super::{Step, global_volume, node, ownership, slot, task};
 use crate::limits::{MAX_MESSAGE_BYTES, MAX_RECORDED_MOVES, MAX_VOLUME_NAME_BYTES};
 use crate::{AdvanceMove, BeginMove, Event, MoveStep, NoteImport, Refusal, Reply, VolumeConflict, size};
 use alloc::collections::BTreeSet;
@@ -172,7 +172,8 @@ pub fn note_import(
     }
     let mut records = records_on(step, host.id, name);
     if records.is_empty() && step.state.global_user(name).is_none() {
-        records.extend(Volume::unclaimed(name, &host, stack.clone()));
+        let owner = ownership::imported_volume_owner(step.state, name, stack.clone());
+        records.extend(Volume::unclaimed(name, &host, owner));
     }
     for volume in records {
         step.state.put_volume(Volume { has_data: true, ..volume }, &mut step.events);

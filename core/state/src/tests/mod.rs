@@ -17,6 +17,7 @@ mod losses;
 mod network_labels;
 mod networks;
 mod nodes;
+mod ownership;
 mod pairs;
 mod ports;
 mod properties;

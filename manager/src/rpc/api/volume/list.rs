@@ -9,9 +9,11 @@ use swarm_state::State;
 
 pub fn list(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
     let mut holders = holders(state);
-    holders.iter_mut().for_each(|holder| holder.volumes.retain(|volume| scope.includes(&volume.stack)));
+    holders
+        .iter_mut()
+        .for_each(|holder| holder.volumes.retain(|volume| scope.includes_volume(state, volume)));
     let mut volumes: Vec<v1::Volume> =
-        holders.into_iter().flat_map(|holder| to_messages(state, holder)).collect();
+        holders.into_iter().flat_map(|holder| to_messages(state, scope, holder)).collect();
     volumes.sort_by(|a, b| (&a.name, &a.service, a.slot).cmp(&(&b.name, &b.service, b.slot)));
     volumes.extend(state.outdated_copies().filter(|_| scope.grants().is_none()).map(|copy| v1::Volume {
         name: copy.name.clone(),
@@ -25,11 +27,12 @@ pub fn list(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
     v1::ListVolumesResponse { volumes }
 }
 
-fn to_messages(state: &State, holder: Holder) -> impl Iterator<Item = v1::Volume> {
+fn to_messages(state: &State, scope: &StackScope, holder: Holder) -> impl Iterator<Item = v1::Volume> {
     let (used, missing) = (used_volumes(state, holder.id), missing_volumes(state, holder.id));
     holder.volumes.into_iter().map(move |volume| {
         let target = state.move_target(holder.id, &volume.name);
-        let service = if volume.is_unclaimed() { String::new() } else { volume.service.to_string() };
+        let shows_service = !volume.is_unclaimed() && scope.includes_user_of(state, &volume);
+        let service = if shows_service { volume.service.to_string() } else { String::new() };
         let status = match holder.state {
             None => VolumeStatus::NodeGone,
             Some(NodeState::Down) => VolumeStatus::NodeDown,

@@ -7,9 +7,8 @@ use crate::rpc::api::check::check_command;
 use crate::rpc::node_requests::ask;
 use futures::future::join_all;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use swarm_deployer::StackScope;
-use swarm_model::{Node, NodeId, NodeState, RequestId, ServiceSpec, stack_name};
+use swarm_model::{Node, NodeId, NodeState, RequestId, ServiceSpec};
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Command, NoteImport, ServiceChange, State};
 use tonic::Status;
@@ -20,8 +19,6 @@ const ENGINE_DEADLINE_MS: u64 = 3_000;
 /// The volumes to look for before a command creates or updates a service.
 pub struct VolumeSearch {
     spec: ServiceSpec,
-    /// The stack that owns the service.
-    stack: Option<Arc<str>>,
     names: BTreeSet<String>,
 }
 
@@ -40,9 +37,7 @@ impl VolumeSearch {
         if names.is_empty() {
             return None;
         }
-        let owner = before.and_then(|service| service.stack.clone());
-        let stack = owner.or_else(|| stack_name(&spec.labels).map(Arc::from));
-        Some(Self { spec: spec.clone(), stack, names })
+        Some(Self { spec: spec.clone(), names })
     }
 
     /// Asks all nodes at once. Changes nothing.
@@ -98,7 +93,8 @@ pub async fn record_existing(
         check_command(ctx, scope, command.clone()).await?;
     }
     for (name, node) in nodes {
-        let import = NoteImport { name: name.clone(), node, stack: search.stack.clone() };
+        // The service's stack has not created the volume, so it does not own it.
+        let import = NoteImport { name: name.clone(), node, stack: None };
         match ctx.propose_own(Command::NoteImport(import)).await {
             Ok(_) => {}
             Err(ProposeFailed::Refused(reason)) => {
