@@ -1,7 +1,9 @@
 //! A deployer runs its own stack next to a stack whose names have the same prefix.
 
 use crate::code;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 use swarm_tests::docker::{Engine, IMAGE, image};
 use swarm_tests::{Output, Setup, World, eventually, scenario};
 
@@ -43,6 +45,7 @@ fn deployer_runs_its_stack_and_reaches_nothing_else() {
         as_user(w, "ci", "service rollback shop_web")?.ok()?;
         check_reads(w)?;
         check_rejections(w)?;
+        check_one_off_outlives_prune(w)?;
         check_node(w, &engine)?;
         as_user(w, "ci", "stack rm shop")?.ok()?;
         check_follower(w)
@@ -89,6 +92,26 @@ fn check_rejections(w: &World) -> Result<()> {
     for words in ["stack rm shop_a", "events", "volume move shop_data h2"] {
         as_user(w, "dev", words)?.refused(&[code::REFUSED])?;
     }
+    Ok(())
+}
+
+fn check_one_off_outlives_prune(w: &World) -> Result<()> {
+    let (keys, rest) = ("volumes: ['data:/data']", "volumes: {data: }");
+    let with_old = format!("  old: {{image: {IMAGE}, deploy: {{replicas: 0}}}}\n{rest}");
+    as_user(w, "ci", &deploy(w, "shop", keys, &with_old)?)?.ok()?;
+    let words =
+        format!("-H tcp://{}:2377 --identity /run/dev service run -i shop_old -- sh -c", w.host(1).ip);
+    // The script outlasts the interval at which the manager checks a stream's permission.
+    let script = "echo started; cat; sleep 2; echo migrated; exit 7";
+    let args: Vec<&str> = words.split(' ').chain([script]).collect();
+    let mut run = w.host(1).ctl_command(&args)?.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(run.stdout.take().context("the client has no output")?).lines();
+    ensure!(lines.next().transpose()?.as_deref() == Some("started"));
+    let plan = as_user(w, "ci", &deploy(w, "shop", keys, rest)?)?.ok()?;
+    ensure!(plan.contains("- service shop_old") && !plan.contains("-run-"), "{plan}");
+    drop(run.stdin.take());
+    ensure!(lines.next().transpose()?.as_deref() == Some("migrated"));
+    ensure!(run.wait()?.code() == Some(7));
     Ok(())
 }
 

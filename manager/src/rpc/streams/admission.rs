@@ -128,7 +128,9 @@ fn find_target(
         }
         (Scope::Manager, Operation::RunOneOff(run)) => {
             let service = visible.service(state, &run.service, Purpose::Change).map_err(|e| refusal(&e))?;
-            Ok(Target { service: Some(service.id), ..Target::default() })
+            // The container has a copy of the spec and outlives the service, so the service is not checked again.
+            visible.check_exec(state, &service.id, service.version).map_err(|e| refusal(&e))?;
+            Ok(Target::default())
         }
         (Scope::Manager, _) => Ok(Target::default()),
     }
