@@ -46,6 +46,7 @@ fn deployer_runs_its_stack_and_reaches_nothing_else() {
         check_reads(w)?;
         check_rejections(w)?;
         check_one_off_outlives_prune(w)?;
+        check_rejected_removal(w)?;
         check_node(w, &engine)?;
         as_user(w, "ci", "stack rm shop")?.ok()?;
         check_follower(w)
@@ -113,6 +114,17 @@ fn check_one_off_outlives_prune(w: &World) -> Result<()> {
     ensure!(lines.next().transpose()?.as_deref() == Some("migrated"));
     ensure!(run.wait()?.code() == Some(7));
     Ok(())
+}
+
+fn check_rejected_removal(w: &World) -> Result<()> {
+    let (h1, keys) = (w.host(1), "volumes: ['data:/data']");
+    let rest = "  zone: {image: zone, cap_add: [NET_ADMIN], deploy: {replicas: 0}}\nvolumes: {data: }";
+    as_user(w, "ci", "stack rm shop shop_a")?.refused_naming(&[code::REFUSED], &["shop_a"])?;
+    ensure!(h1.ctl("service ls")?.ok()?.contains("shop_web"), "a rejected removal changed the stack");
+    h1.ctl(&deploy(w, "shop", keys, rest)?)?.ok()?;
+    as_user(w, "ci", "stack rm shop")?.refused_naming(&[code::REFUSED], &["shop_zone"])?;
+    ensure!(h1.ctl("service ls")?.ok()?.contains("shop_web"), "a rejected removal changed the stack");
+    h1.ctl("service rm shop_zone")?.ok().map(drop)
 }
 
 /// Managers know neither the engine's own volumes nor the labels of an image.

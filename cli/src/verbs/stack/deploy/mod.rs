@@ -5,6 +5,8 @@ mod deployed;
 mod execute;
 mod requests;
 
+pub use check::check_changes;
+
 use super::cluster::Cluster;
 use super::read::read;
 use super::scope;
