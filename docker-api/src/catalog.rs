@@ -6,13 +6,13 @@ use tonic::Status;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-/// Sends each request to a manager.
+/// Sends each request of one client to a manager, and fills in the client's task.
 #[derive(Clone)]
 pub struct Catalog(pub BoxCloneSyncService<pb::ReadCatalogRequest, pb::ReadCatalogResponse, Status>);
 
 impl Catalog {
     async fn read(&self, list: List) -> Result<pb::ReadCatalogResponse, Status> {
-        self.0.clone().oneshot(pb::ReadCatalogRequest { list: Some(list) }).await
+        self.0.clone().oneshot(pb::ReadCatalogRequest { list: Some(list), task: String::new() }).await
     }
 
     pub(crate) async fn services(

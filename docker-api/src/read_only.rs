@@ -31,14 +31,15 @@ const MAX_CLIENTS: usize = 32;
 /// A connection has one request, and no response is endless.
 const MAX_CONNECTION_TIME: Duration = Duration::from_secs(60);
 
-/// Serves the socket until the future is dropped.
-pub async fn serve_read_only(listener: UnixListener, catalog: Catalog) {
+/// Serves the socket until the future is dropped. `catalog_for` gets the process ID of each client, if the kernel reports it.
+pub async fn serve_read_only(listener: UnixListener, catalog_for: impl Fn(Option<i32>) -> Catalog) {
     let engine = Arc::new(HostEngine::new(None, PathBuf::new()));
-    let api = Arc::new(Api { calls: Calls::read_only(catalog), engine });
     let (slots, arrivals) = (Arc::new(Semaphore::new(MAX_CLIENTS)), Arc::<Arrivals>::default());
     while let Ok(slot) = slots.clone().acquire_owned().await {
         let client = accept(&listener).await;
-        let serving = timeout(MAX_CONNECTION_TIME, serve_client(client, api.clone(), arrivals.add()));
+        let pid = client.peer_cred().ok().and_then(|peer| peer.pid());
+        let api = Arc::new(Api { calls: Calls::read_only(catalog_for(pid)), engine: engine.clone() });
+        let serving = timeout(MAX_CONNECTION_TIME, serve_client(client, api, arrivals.add()));
         tokio::spawn(async move {
             let _ = serving.await;
             drop(slot);

@@ -103,8 +103,37 @@ fn read_only_socket_on_a_worker_lists_without_environment_values() {
         ensure!(error.contains("this socket only lists"), "{error}");
         let error = docker(manager, "service ls 2>&1 || true")?.ok()?;
         ensure!(error.contains("no task on this node"), "{error}");
-        Ok(())
+        check_deployer_labels(manager, engine, &task)
     });
+}
+
+/// Starts a second reader next to the container `outsider`. Only the new one shares a network with the deployer's service.
+fn check_deployer_labels(manager: &Host, engine: &Engine<'_>, outsider: &str) -> Result<()> {
+    manager.ctl("user create ci --role deployer --stack shop -o /run/ci")?.ok()?;
+    let on_worker = format!("{QUICK} --constraint node.role==worker --network shop_front");
+    let stack = "--label com.docker.stack.namespace=shop";
+    let create = format!(
+        "set -e; docker network create -d overlay {stack} --label route=r0ute shop_front\n\
+         docker service create {on_worker} --name edge -l swarm.socket=read {IMAGE} sleep 10000\n\
+         docker service create {on_worker} --name shop_web {stack} -l route=r0ute --container-label route=r0ute \
+         {IMAGE} sleep 10000"
+    );
+    swarm(manager, &create)?.ok()?;
+    let insider = container_of(engine.host, "edge", "")?;
+    container_of(engine.host, "shop_web", "")?;
+    for (container, is_shown) in [(insider.as_str(), true), (outsider, false)] {
+        for path in ["services", "services/shop_web", "tasks", "networks"] {
+            // The image has no client for Unix sockets, so the host's curl joins the container's cgroup.
+            let request = format!(
+                "for group in $(find /sys/fs/cgroup/ -type d -name {container} 2>/dev/null); do echo $$ >$group/cgroup.procs; done\n\
+                 curl -sSf --max-time 20 --unix-socket /run/swarmd/read/api http://docker/{path}"
+            );
+            let shown = eventually(path, || engine.host.sh(&request)?.ok())?;
+            ensure!(shown.contains("com.docker.stack.namespace"), "{path}: {shown}");
+            ensure!(shown.contains("r0ute") == is_shown, "{container}, {path}: {shown}");
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -13,10 +13,12 @@ mod allow_list;
 mod collisions;
 mod commands;
 mod names;
+mod read_socket;
 mod scope;
 #[cfg(test)]
 mod tests;
 mod violation;
 mod volumes;
 
+pub use read_socket::SocketView;
 pub use scope::{StackScope, network_outside_stack};

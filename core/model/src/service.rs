@@ -298,6 +298,9 @@ pub struct Service {
     /// Only for a scheduled job.
     #[serde(default, skip_serializing_if = "JobRuns::is_unused")]
     pub runs: JobRuns,
+    /// True if a deployer of its stack has been removed, so the spec may be that user's. Since `TENANT_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub had_deployer: bool,
 }
 
 impl Service {

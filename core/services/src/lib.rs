@@ -55,7 +55,7 @@ pub use ownership::{
     ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
     free_container_name, previous_container_name, role_by_name,
 };
-pub use redact::SpecView;
+pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use stored_data::{data_left_behind, moves_stop_first};

@@ -48,6 +48,25 @@ impl SpecView {
     }
 }
 
+/// Takes a result of [`SpecView::document`], and keeps only the stack labels of the service and its container.
+pub fn document_without_labels(document: &str) -> String {
+    let mut spec = ServiceSpec::parse(document).unwrap_or_default();
+    spec.labels.retain(|name, _| is_stack_label(name));
+    spec.task.container.labels.retain(|name, _| is_stack_label(name));
+    spec.with_required_fields().to_json().to_string()
+}
+
+/// Takes a result of [`SpecView::template`], and keeps only the stack labels of the container.
+pub fn template_without_labels(template: &str) -> String {
+    let mut task = TaskTemplate::parse(template).unwrap_or_default();
+    task.container.labels.retain(|name, _| is_stack_label(name));
+    task.to_json().to_string()
+}
+
+pub fn is_stack_label(name: &str) -> bool {
+    name.starts_with(STACK_LABELS)
+}
+
 fn redact_task(task: TaskTemplate) -> TaskTemplate {
     let TaskTemplate { container, resources, restart_policy, placement, networks, .. } = task;
     let network = |NetworkAttachment { target, aliases, .. }| NetworkAttachment {
@@ -75,10 +94,7 @@ fn redact_container(container: ContainerSpec) -> ContainerSpec {
 }
 
 fn clear_values(labels: &mut BTreeMap<String, String>) {
-    labels
-        .iter_mut()
-        .filter(|(name, _)| !name.starts_with(STACK_LABELS))
-        .for_each(|(_, value)| value.clear());
+    labels.iter_mut().filter(|(name, _)| !is_stack_label(name)).for_each(|(_, value)| value.clear());
 }
 
 #[cfg(test)]
@@ -96,6 +112,18 @@ mod tests {
         assert!(view.document(&stored).contains("shop.test"));
         for text in [view.document(&stored), view.template(&stored).unwrap()] {
             assert!(text.contains("app:1") && !text.contains("s3cr3t"), "{text}");
+        }
+    }
+
+    #[test]
+    fn spec_without_labels_keeps_its_image_and_stack() {
+        let labels = json!({ "com.docker.stack.namespace": "shop", "traefik.enable": "true" });
+        let container = json!({ "Image": "app:1", "Labels": labels });
+        let spec = json!({ "Labels": labels, "TaskTemplate": { "ContainerSpec": container } });
+        let (stored, view) = (read(&spec).unwrap(), SpecView::Catalog);
+        let document = document_without_labels(&view.document(&stored));
+        for text in [document, template_without_labels(&view.template(&stored).unwrap())] {
+            assert!(text.contains("app:1") && text.contains("shop") && !text.contains("traefik"), "{text}");
         }
     }
 

@@ -14,10 +14,6 @@ use tower::util::BoxCloneSyncService;
 pub fn serve(run_dir: &Path, daemon: Arc<Daemon>) -> impl Future<Output = ()> + use<> {
     let path = run_dir.join(READ_SOCKET);
     let opened = socket::open_read_only(&path);
-    let read = move |request| {
-        let worker = daemon.worker();
-        async move { worker?.read_catalog(request).await.map_err(Status::from) }
-    };
     async move {
         let listener = match opened {
             Ok(listener) => listener,
@@ -25,6 +21,14 @@ pub fn serve(run_dir: &Path, daemon: Arc<Daemon>) -> impl Future<Output = ()> + 
         };
         // Nothing waits for this, because a container's file system may hang.
         tokio::task::spawn_blocking(move || socket::remount(&[path]));
-        serve_read_only(listener, Catalog(BoxCloneSyncService::new(tower::service_fn(read)))).await;
+        serve_read_only(listener, move |pid| catalog_for(daemon.clone(), pid)).await;
     }
+}
+
+fn catalog_for(daemon: Arc<Daemon>, pid: Option<i32>) -> Catalog {
+    let read = move |request| {
+        let worker = daemon.worker();
+        async move { worker?.read_catalog(request, pid).await.map_err(Status::from) }
+    };
+    Catalog(BoxCloneSyncService::new(tower::service_fn(read)))
 }

@@ -9648,6 +9648,9 @@ pub struct FetchFileResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadCatalogRequest {
+    /// the task whose container asks; empty if the node cannot tell, and from older releases
+    #[prost(string, tag = "5")]
+    pub task: ::prost::alloc::string::String,
     #[prost(oneof = "read_catalog_request::List", tags = "1, 2, 3, 4")]
     pub list: ::core::option::Option<read_catalog_request::List>,
 }

@@ -12,7 +12,7 @@ use crate::diagnosis::requests::Answerer;
 use crate::diagnosis::status::status_of;
 use crate::host::{local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
-use crate::service_tasks::{TaskFigures, task_figures};
+use crate::service_tasks::{TaskFigures, task_figures, task_of_process};
 use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, mesh};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -114,11 +114,17 @@ impl WorkerHandle {
         self.host.known(|known| local::networks(self.host.config.node, known))
     }
 
-    /// Requests a list for the read-only Docker API socket from a manager.
+    /// Requests a list for the read-only Docker API socket from a manager, on behalf of the process `client`.
     pub async fn read_catalog(
         &self,
-        request: v1::ReadCatalogRequest,
+        mut request: v1::ReadCatalogRequest,
+        client: Option<i32>,
     ) -> Result<v1::ReadCatalogResponse, WorkerError> {
+        if let Some(pid) = client
+            && let Some(task) = task_of_process(&self.host, pid).await
+        {
+            request.task = task.to_string();
+        }
         self.host.cluster.calls.read_catalog(request).await
     }
 

@@ -35,6 +35,13 @@ fn labeled_container(container: &ContainerSummary) -> Option<LabeledContainer<'_
     })
 }
 
+/// The task in whose container a process runs.
+pub(crate) async fn task_of_process(host: &WorkerContext, pid: i32) -> Option<TaskId> {
+    let cgroups = tokio::fs::read_to_string(format!("/proc/{pid}/cgroup")).await.ok()?;
+    // The cgroup of a container is `PARENT/ID` or `docker-ID.scope`, depending on the cgroup driver.
+    cgroups.split(|c: char| !c.is_ascii_hexdigit()).find_map(|id| host.task_board.containers.task_of(id))
+}
+
 /// Completes the record, and returns all containers of tasks. Call this while no runner exists. `reported` has the container IDs
 /// in the statuses of the tasks.
 pub(super) async fn recover(

@@ -21,7 +21,7 @@ mod usage;
 mod volumes;
 
 pub(crate) use consent::takes_tasks;
-pub(crate) use containers::kill_if_replaced;
+pub(crate) use containers::{kill_if_replaced, task_of_process};
 pub(crate) use data::note_replaced_volume;
 pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;

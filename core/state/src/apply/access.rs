@@ -15,8 +15,8 @@ use crate::{Refusal, Reply};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use swarm_model::{
-    IssuedToken, OUTDATED_LEVEL, TokenFault, TokenId, TokenUse, User, UserId, check_label_limits,
-    is_user_name,
+    IssuedToken, OUTDATED_LEVEL, TENANT_LEVEL, TokenFault, TokenId, TokenUse, User, UserId,
+    check_label_limits, is_user_name,
 };
 
 pub fn create_token(step: &mut Step<'_>, create: &CreateToken) -> Result<Reply, Refusal> {
@@ -153,9 +153,8 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
     // During a rotation, the new root issues the user's certificate. `mark_outdated` needs to know that.
     let cluster = step.state.cluster().filter(|cluster| cluster.feature_level >= OUTDATED_LEVEL);
     let rotation = cluster.and_then(|cluster| cluster.rotation.as_ref()).map(|rotation| rotation.number);
-    let users = &mut step.state.tables.users;
     if let Some(evicted) = evicted {
-        users.remove(&evicted);
+        remove_user(step, evicted)?;
     }
     let user = Arc::new(User {
         id: create.user,
@@ -167,13 +166,18 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
         rotation,
         grants: create.grants.clone(),
     });
-    users.insert(create.user, Arc::clone(&user));
+    step.state.tables.users.insert(create.user, Arc::clone(&user));
     Ok(Reply::User(user))
 }
 
 pub fn remove_user(step: &mut Step<'_>, id: UserId) -> Result<Reply, Refusal> {
-    match step.state.tables.users.remove(&id) {
-        Some(_) => Ok(Reply::Done),
-        None => Err(Refusal::UserNotFound(id.to_string())),
+    let user = step.state.tables.users.remove(&id).ok_or_else(|| Refusal::UserNotFound(id.to_string()))?;
+    if let Some(grants) = &user.grants
+        && step.state.feature_level() >= TENANT_LEVEL
+    {
+        for service in step.state.tables.services.values_mut().filter(|service| grants.owns(&service.stack)) {
+            Arc::make_mut(service).had_deployer = true;
+        }
     }
+    Ok(Reply::Done)
 }

@@ -48,6 +48,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         last_changed: None,
         containers: BTreeMap::new(),
         runs: JobRuns::default(),
+        had_deployer: false,
     };
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
