@@ -51,7 +51,9 @@ impl StackScope {
         let Some(grants) = self.grants() else { return refusal };
         let is_own = |name| state.service_named(name).is_some_and(|service| grants.owns(&service.stack));
         match &refusal {
-            Refusal::PortOfService { port, service, .. } | Refusal::PortBound { port, service }
+            Refusal::PortOfService { port, service, .. }
+            | Refusal::PortBound { port, service }
+            | Refusal::PortInHostMode { port, service }
                 if !is_own(service) =>
             {
                 Refusal::InUse(format!("port {port}"))

@@ -44,6 +44,10 @@ pub const MAX_SPEC_BYTES: usize = 192 * 1024 * 1024;
 pub const MAX_SECRETS_AND_CONFIGS: usize = 2_000;
 /// Size of the contents of all secrets and configs. Each manager has them in memory, and in each snapshot.
 pub const MAX_FILE_BYTES: usize = 20 * 1024 * 1024;
+/// A deployer can fill each limit of the cluster, divided by this, with its stack.
+pub const STACK_QUOTA_DIVISOR: usize = 4;
+/// Deployers leave each limit of the cluster, divided by this, to admins.
+pub const ADMIN_RESERVE_DIVISOR: usize = 5;
 /// Size of one object in the log. The size is estimated from the text and a fixed size for each field, and the estimate is never
 /// too low.
 pub const MAX_OBJECT_BYTES: usize = 8 * 1024;

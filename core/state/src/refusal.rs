@@ -5,7 +5,7 @@
 //! - The fields of a variant, including the message in `Invalid`, because replies are stored (`requests`).
 //! - The messages of the variants that `apply::version::roll_back` can return, because a failed automatic rollback stores its error
 //!   in the service's update status. These are `Invalid`, `TooLong`, `Limit`, `TooMany`, `NetworkNotFound`, `FileNotFound`,
-//!   `IngressOfService`, `BoundPortUnreachable` and all `Port*` variants.
+//!   `IngressOfService`, `BoundPortUnreachable`, `InUse` and all `Port*` variants.
 
 use crate::Verb;
 use crate::VolumeConflict;
@@ -338,6 +338,18 @@ pub enum Refusal {
     SpecsTooLarge { name: DnsName, total: usize, limit: usize },
     #[error("port {port} cannot be published on every node: service {service} binds it to an address")]
     PortBound { port: HostPort, service: DnsName },
+    #[error("port {port} is already published by service \"{service}\" in mode host; choose another port")]
+    PortInHostMode { port: HostPort, service: DnsName },
+    #[error(
+        "stack \"{stack}\" would have {wanted} {what}, and the limit for a deployer is {quota}; remove what the stack does not \
+         need, or ask an admin to make this change"
+    )]
+    StackQuota { stack: String, what: String, wanted: usize, quota: usize },
+    #[error(
+        "only an admin can take the cluster beyond {limit} {what}; remove what the stack does not need, or ask an admin to make \
+         this change"
+    )]
+    AdminReserve { what: String, limit: usize },
     #[error(
         "service {0} cannot bind a port to an address, because all its networks are internal: add one that is not"
     )]
@@ -430,6 +442,7 @@ impl Refusal {
             | Self::PortsWithoutAddress
             | Self::PortOfService { .. }
             | Self::PortBound { .. }
+            | Self::PortInHostMode { .. }
             | Self::BoundPortUnreachable(_)
             | Self::FileSize(_)
             | Self::FileInUse { .. }
@@ -474,6 +487,8 @@ impl Refusal {
             Self::Limit { .. }
             | Self::TooManyReplicas { .. }
             | Self::SpecsTooLarge { .. }
+            | Self::StackQuota { .. }
+            | Self::AdminReserve { .. }
             | Self::VnisExhausted
             | Self::PortsExhausted
             | Self::SubnetsExhausted { .. }

@@ -267,6 +267,17 @@ fn errors_reveal_nothing_of_other_stacks() {
 }
 
 #[test]
+fn host_port_of_another_stack_is_rejected_without_its_name() {
+    let mut cluster = TestCluster::new();
+    cluster.admin(Command::SetFeatureLevel { level: swarm_model::TENANT_LEVEL, leader_records: None });
+    cluster.admin(create(&service("hidden", "a", &with_port(8080, "host"))));
+    for mode in ["ingress", "host"] {
+        let error = cluster.deployer(cluster.update_web(&with_port(8080, mode))).unwrap_err();
+        assert_eq!(error.to_string(), "port 8080/tcp is in use");
+    }
+}
+
+#[test]
 fn nodes_check_the_volumes_of_a_deployers_container_even_after_an_admins_update() {
     let mut cluster = TestCluster::new();
     let mut changes = with_volume("shop", "shop_data1");

@@ -20,7 +20,9 @@ mod names;
 mod network;
 mod node;
 mod ownership;
+mod port_modes;
 mod ports;
+mod quota;
 mod readiness;
 mod rebalance;
 mod recovery;
@@ -39,10 +41,11 @@ mod virtuals;
 mod volume;
 mod volume_move;
 
-use crate::{Applied, Command, Entry, Event, Refusal, Reply, State};
+use crate::{Applied, Command, Confined, Entry, Event, Refusal, Reply, State};
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{NetworkId, NodeId, Revision};
+use swarm_model::{Grants, NetworkId, NodeId, Revision};
 
 /// Applies the entry at Raft index `index`. Deterministic: the same state and entry give the same state and reply on every
 /// manager, whatever the entry contains.
@@ -59,7 +62,7 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     if let Some(reply) = entry.request.and_then(|request| state.tables.requests.recall(&request, verb)) {
         return Applied { reply, events: Vec::new() };
     }
-    let mut step = Step { state, index, wall_ms: entry.now_ms, events: Vec::new() };
+    let mut step = Step { state, index, wall_ms: entry.now_ms, deployer: None, events: Vec::new() };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
     let events = step.events;
@@ -79,6 +82,8 @@ struct Step<'a> {
     /// The proposer's wall clock, for the times in records, and for the expiry of tokens and certificates. Resting addresses and
     /// remembered requests follow the state's own clock.
     wall_ms: u64,
+    /// The grants of the deployer that has sent the command.
+    deployer: Option<Arc<Grants>>,
     events: Vec<Event>,
 }
 
@@ -91,10 +96,7 @@ impl Step<'_> {
         }
         match command {
             Command::NoOp => Ok(Reply::Done),
-            Command::Confined(confined) => {
-                ownership::check_still_valid(self.state, confined)?;
-                self.run(&confined.command)
-            }
+            Command::Confined(confined) => self.run_confined(confined),
             Command::CreateCluster(create) => cluster::create(self, create),
             Command::RotateJoinSecret(rotate) => cluster::rotate_join_secret(self, rotate),
             Command::AdmitNode(admit) => node::admit(self, admit),
@@ -155,6 +157,12 @@ impl Step<'_> {
             Command::AbortMove { id, reason } => volume_move::abort(self, *id, reason),
             Command::NoteImport(import) => volume_move::note_import(self, import),
         }
+    }
+
+    fn run_confined(&mut self, confined: &Confined) -> Result<Reply, Refusal> {
+        ownership::check_still_valid(self.state, confined)?;
+        self.deployer = self.state.user(&confined.user).and_then(|user| user.grants.clone());
+        self.run(&confined.command)
     }
 
     fn host(&self, node: NodeId) -> String {

@@ -1,6 +1,6 @@
 //! Rules for networks. Subnets, gateways and VNIs are allocated here. Only unused networks can be removed.
 
-use super::{Step, closing_networks, names, ownership, task_endpoints};
+use super::{Step, closing_networks, names, ownership, quota, task_endpoints};
 use crate::limits::{MAX_ENDPOINTS_NAMED, MAX_NETWORKS};
 use crate::pool::{Cursors, default_gateway, first_of_size, next_ipv4, next_ipv6, next_vni};
 use crate::size;
@@ -27,6 +27,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateNetwork) -> Result<Reply, Refu
         return reply;
     }
     let plan = plan(step, &cluster.settings, create)?;
+    quota::check_network(step, &plan.network)?;
     step.state.note_manager_routes(&create.avoid);
     Ok(commit(step, plan))
 }

@@ -5,6 +5,7 @@
 //! (`service`), and no other sandbox can publish them. Every node learns of published ports, because they
 //! are part of the endpoints on `ingress`, which every node is assigned.
 
+use super::port_modes::PortCheck;
 use crate::{NewEndpoint, Refusal, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -33,6 +34,7 @@ pub fn check<'a>(
     if new.ports.len() > MAX_PORTS {
         return Err(Refusal::TooMany { what: "published ports".into(), limit: MAX_PORTS });
     }
+    let modes = (!is_of_task && !new.ports.is_empty()).then(|| PortCheck::for_sandbox(state));
     let mut seen = BTreeSet::new();
     for port in new.ports.iter().map(|port| port.host_port()) {
         if !seen.insert(port) {
@@ -42,7 +44,7 @@ pub fn check<'a>(
             return Err(Refusal::PortReserved { port, what: what.into() });
         }
         // A task's ports were checked against other services when its own service was stored.
-        if !is_of_task {
+        if let Some(modes) = &modes {
             if let Some(service) = state.service_with_port(port) {
                 return Err(Refusal::PortOfService {
                     port,
@@ -51,6 +53,7 @@ pub fn check<'a>(
                 });
             }
             check_not_bound(state, port, None)?;
+            modes.check_mesh_port(port)?;
         }
         let stored_ids = state.indices.ports.get(&port).into_iter().flatten();
         let stored = stored_ids.filter_map(|id| state.endpoint(id));
@@ -74,13 +77,25 @@ pub fn check_not_bound(state: &State, port: HostPort, own: Option<ServiceId>) ->
     }
 }
 
+/// Rejects a port that a sandbox publishes on every node.
+pub fn check_not_of_sandbox(state: &State, port: HostPort) -> Result<(), Refusal> {
+    let holders = state.indices.ports.get(&port).into_iter().flatten();
+    let mut holders = holders.filter_map(|id| state.endpoint(id));
+    match holders.find(|endpoint| state.task_with(endpoint).is_none()) {
+        None => Ok(()),
+        Some(other) => {
+            Err(Refusal::PortTaken { port, user: sandbox_name(other), host: state.hostname(other.node) })
+        }
+    }
+}
+
 fn shares_name(holder: &Endpoint, new: &NewEndpoint) -> bool {
     let names: Vec<&DnsName> = core::iter::once(&new.name).chain(&new.aliases).collect();
     holder.names().any(|name| names.contains(&name))
 }
 
 /// The name of the sandbox. A publishing endpoint has it as its first alias.
-pub fn sandbox_name(endpoint: &Endpoint) -> DnsName {
+fn sandbox_name(endpoint: &Endpoint) -> DnsName {
     endpoint.aliases.first().unwrap_or(&endpoint.name).clone()
 }
 

@@ -1,6 +1,7 @@
 //! Records how a rollout ends: it completes, pauses, or turns into a rollback.
 
 use super::Step;
+use super::port_modes::without_other_stacks;
 use super::service::existing;
 use super::version::{put, roll_back};
 use crate::limits::MAX_OBJECT_BYTES;
@@ -33,6 +34,7 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
         Verdict::RollBack(reason) => {
             let message = format!("update rolled back due to {reason}");
             roll_back(step, &before, before.previous.as_ref(), &message, cause).unwrap_or_else(|refusal| {
+                let refusal = without_other_stacks(step.state, &before, refusal);
                 pause(step, &before, &format!("{reason}; there is no way back: {refusal}"), cause)
             })
         }

@@ -1,6 +1,6 @@
 //! Rules for secrets and configs.
 
-use super::{Step, ownership, version};
+use super::{Step, ownership, quota, version};
 use crate::limits::{MAX_FILE_BYTES, MAX_OBJECT_BYTES, MAX_SECRETS_AND_CONFIGS};
 use crate::size;
 use crate::{CreateFile, Refusal, Reply, UpdateFile};
@@ -32,6 +32,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal
         return Err(Refusal::Limit { what: "secrets and configs".into(), limit: MAX_SECRETS_AND_CONFIGS });
     }
     check_total_size(step, data)?;
+    quota::check_new_file(step, data.0.len())?;
     let file = SecretOrConfig {
         id: *id,
         kind: *kind,
@@ -63,6 +64,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
     if let Some(data) = update.data.as_ref().filter(|data| **data != before.data) {
         check_size(file.kind, data)?;
         check_total_size(step, data)?;
+        quota::check_new_data(step, file.id, data.0.len())?;
         file.earlier.insert(before.version, Arc::clone(&before.data));
         file.data = Arc::clone(data);
         file.version = step.index;

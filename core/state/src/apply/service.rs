@@ -1,6 +1,7 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
-use super::{Step, capacity, job, ownership, ports, secrets_and_configs, slot, task};
+use super::port_modes::PortCheck;
+use super::{Step, capacity, job, ownership, ports, quota, secrets_and_configs, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
@@ -52,6 +53,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
     };
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
+    quota::check_service(step, &service, None)?;
     step.state.put_service(service, &mut step.events);
     Ok(Reply::Service { service: *id, revision: step.index })
 }
@@ -125,6 +127,7 @@ pub fn choose_ports(
         return Err(Refusal::TooMany { what: "published ports".into(), limit: MAX_PORTS });
     }
     let own = before.map(|service| service.id);
+    let modes = PortCheck::for_service(step, spec, before);
     let mut published_ports: Vec<Publication> = Vec::new();
     let ingress_ports = || spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
     // Ports with a number come first, so that none of their numbers is chosen for another port.
@@ -136,9 +139,11 @@ pub fn choose_ports(
         }
         check_port(step, port.host_port(), own)?;
         ports::check_not_bound(step.state, port.host_port(), own)?;
+        modes.check_mesh_port(port.host_port())?;
         published_ports.push(Publication { port, mode: PublishMode::Ingress, ip: None });
     }
     check_bound_ports(step, spec, &published_ports, own)?;
+    modes.check_host_ports(step.state)?;
     for port in ingress_ports().filter(|port| port.published.is_none()) {
         let is_free = |candidate: &HostPort| {
             let taken = published_ports.iter().any(|other| other.port.host_port() == *candidate);
@@ -146,6 +151,7 @@ pub fn choose_ports(
                 spec.fixed_host_ports().any(|held| held.ip.is_some() && held.host_port() == *candidate);
             !taken
                 && !is_bound
+                && modes.check_mesh_port(*candidate).is_ok()
                 && check_port(step, *candidate, own).is_ok()
                 && ports::check_not_bound(step.state, *candidate, own).is_ok()
         };
@@ -194,12 +200,5 @@ fn check_port(step: &Step<'_>, port: HostPort, own: Option<ServiceId>) -> Result
         let (service, id) = (other.spec.name.clone(), other.id);
         return Err(Refusal::PortOfService { port, service, id });
     }
-    let holders = step.state.indices.ports.get(&port).into_iter().flatten();
-    let mut holders = holders.filter_map(|id| step.state.endpoint(id));
-    match holders.find(|endpoint| step.state.task_with(endpoint).is_none()) {
-        None => Ok(()),
-        Some(other) => {
-            Err(Refusal::PortTaken { port, user: ports::sandbox_name(other), host: step.host(other.node) })
-        }
-    }
+    ports::check_not_of_sandbox(step.state, port)
 }

@@ -1,7 +1,7 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, job, ownership, rebalance, secrets_and_configs, slot};
+use super::{Step, capacity, job, ownership, quota, rebalance, secrets_and_configs, slot};
 use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
@@ -40,6 +40,7 @@ fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Ref
     } else {
         service.previous = undone;
     }
+    quota::check_tasks(step, &service, Some(before))?;
     put(step, before, service);
     Ok(())
 }
@@ -75,6 +76,7 @@ fn change_to(
         service.update.clone_from(&before.update);
     }
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
+    quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
     if update.is_redeploy && !service.is_scheduled() && slot::retry_given_up(step, &service) {
         // The new tasks have to pass `monitor`, as the first ones had to.
