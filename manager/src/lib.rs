@@ -18,6 +18,7 @@ mod backup;
 mod clock;
 mod config;
 mod consensus;
+mod control_rpcs;
 mod leader;
 mod lifecycle;
 mod peers;

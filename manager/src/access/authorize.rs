@@ -1,7 +1,8 @@
-//! Decides who may call which method: a table of methods and kinds of callers.
+//! Decides who may call which method, by the rules in `method.rs`.
 //!
 //! A call is carried out only with a value of type [`Authorized`], which only this module makes.
 
+use super::method::{DeployerAccess, Proof, Roles};
 use crate::access::{Caller, CallingNode, Method};
 use swarm_deployer::StackScope;
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
@@ -163,97 +164,18 @@ pub enum Denied {
 
 /// Whether this kind of caller may call this method.
 pub fn permits(method: Method, caller_role: CallerRole) -> bool {
-    use CallerRole::{Anonymous, LocalOperator, Manager, User, Worker};
-    use Method::*;
-    use UserRole::{Admin, Deployer, Operator, Viewer};
-    if caller_role == User(Deployer) {
-        return permits_deployer(method);
+    use Roles::{Admins, Hosts, Nodes, Operators, Remote, Viewers};
+    let rule = method.rule();
+    match caller_role {
+        CallerRole::Manager => true,
+        CallerRole::Worker => matches!(rule.roles, Nodes | Hosts | Remote),
+        CallerRole::Anonymous => matches!(rule.roles, Hosts | Remote),
+        CallerRole::LocalOperator => matches!(rule.roles, Admins | Operators | Viewers),
+        CallerRole::User(UserRole::Admin) => matches!(rule.roles, Admins | Operators | Viewers | Remote),
+        CallerRole::User(UserRole::Operator) => matches!(rule.roles, Operators | Viewers | Remote),
+        CallerRole::User(UserRole::Viewer) => matches!(rule.roles, Viewers | Remote),
+        CallerRole::User(UserRole::Deployer) => rule.deployer == DeployerAccess::Scoped,
     }
-    match method {
-        GetRootCa => match caller_role {
-            Manager | Worker | Anonymous | User(_) => true,
-            LocalOperator => false,
-        },
-        // These calls carry their own proof: a join token, or a signature by a known key.
-        Issue | RenewExpired => match caller_role {
-            Manager | Worker | Anonymous => true,
-            LocalOperator | User(_) => false,
-        },
-        Renew | Session | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | LabelEndpoint
-        | OfferNetworks | FollowPackets | FetchFile | ReadCatalog | AttachStream | AwaitStreamEnd
-        | Survey => match caller_role {
-            Manager | Worker => true,
-            LocalOperator | Anonymous | User(_) => false,
-        },
-        GetCluster | ListNodes | GetNode | ListNetworks | GetNetwork | ListEndpoints | ListPolicies
-        | TestPolicy | ListJoinTokens | ListUsers | ListVolumes | ListServices | ListTasks | ReadStats
-        | GetDrain | Examine | AskNode | WatchEvents | OpenStream => match caller_role {
-            LocalOperator | Manager | User(Viewer | Operator | Admin) => true,
-            Worker | Anonymous | User(_) => false,
-        },
-        // Operators may change everything about a node except its role: see `permits_role`.
-        UpdateNode | CreateNetwork | UpdateNetwork | RemoveNetwork | PruneNetworks => match caller_role {
-            LocalOperator | Manager | User(Operator | Admin) => true,
-            Worker | Anonymous | User(_) => false,
-        },
-        // Configs often contain passwords. Viewers get only a part of services and tasks: see `permits_details`.
-        ListFiles => match caller_role {
-            LocalOperator | Manager | User(Operator | Admin) => true,
-            Worker | Anonymous | User(_) => false,
-        },
-        // A caller that can start any container is root on the nodes that take tasks.
-        // `CheckChanges` confirms a guess of a secret's data, and `ResolveImage` uses the registry logins of services.
-        CreateService | UpdateService | RemoveService | RunJob | StopJob | RebalanceService | CreateFile
-        | UpdateFile | RemoveFile | CheckChanges | ResolveImage => match caller_role {
-            LocalOperator | Manager | User(Admin) => true,
-            Worker | Anonymous | User(_) => false,
-        },
-        GetJoinToken | RotateJoinToken | CreateJoinToken | RevokeJoinToken | CreateUser | RemoveUser
-        | RemoveNode | Backup | SetLock | GetUnlockKey | UpdateCluster | RotateRoot | AdoptVolumes
-        | ForgetVolume => match caller_role {
-            LocalOperator | Manager | User(Admin) => true,
-            Worker | Anonymous | User(_) => false,
-        },
-        JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh | Propose | Greet | PassQuestion
-        | CollectFindings | AwaitProgrammed | Append | Vote | PreVote | InstallSnapshot | TransferLeader => {
-            match caller_role {
-                Manager => true,
-                LocalOperator | Worker | Anonymous | User(_) => false,
-            }
-        }
-    }
-}
-
-/// The handler of each of these methods limits what it reads to [`Authorized::scope`]. The leader checks the commands.
-fn permits_deployer(method: Method) -> bool {
-    use Method::*;
-    matches!(
-        method,
-        GetRootCa
-            | GetCluster
-            | ListNodes
-            | ListNetworks
-            | GetNetwork
-            | CreateNetwork
-            | RemoveNetwork
-            | ListServices
-            | ListTasks
-            | CreateService
-            | UpdateService
-            | RemoveService
-            | RunJob
-            | StopJob
-            | RebalanceService
-            | ListFiles
-            | CreateFile
-            | UpdateFile
-            | RemoveFile
-            | CheckChanges
-            | ResolveImage
-            | ListVolumes
-            | ReadStats
-            | OpenStream
-    )
 }
 
 /// Whether this kind of caller may promote and demote nodes.
@@ -289,25 +211,8 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
     }
 }
 
-/// True for methods that need only a certificate while this manager has no state yet: Raft's messages, which bring the
-/// state, and those with which managers find each other.
 fn needs_certificate_only(method: Method) -> bool {
-    use Method::*;
-    match method {
-        Append | Vote | PreVote | InstallSnapshot | TransferLeader | Survey | Greet => true,
-        GetRootCa | Issue | Renew | RenewExpired | UpdateCluster | RotateRoot | GetCluster | GetJoinToken
-        | RotateJoinToken | ListNodes | GetNode | UpdateNode | RemoveNode | CreateNetwork | ListNetworks
-        | GetNetwork | UpdateNetwork | RemoveNetwork | PruneNetworks | ListEndpoints | ListPolicies
-        | TestPolicy | CreateService | UpdateService | RemoveService | RunJob | StopJob
-        | RebalanceService | ListServices | ListTasks | ResolveImage | CheckChanges | CreateFile
-        | UpdateFile | RemoveFile | ListFiles | ListVolumes | AdoptVolumes | ForgetVolume | Backup
-        | SetLock | GetUnlockKey | CreateJoinToken | ListJoinTokens | RevokeJoinToken | CreateUser
-        | ListUsers | RemoveUser | ReadStats | GetDrain | Examine | AskNode | WatchEvents | Session
-        | Leave | CreateEndpoints | ReleaseEndpoints | NameEndpoint | LabelEndpoint | OfferNetworks
-        | FollowPackets | FetchFile | ReadCatalog | JoinRaft | LeaveRaft | ReadIndex | Heard | Weigh
-        | Propose | PassQuestion | CollectFindings | AwaitProgrammed | OpenStream | AttachStream
-        | AwaitStreamEnd => false,
-    }
+    method.rule().proof == Proof::Certificate
 }
 
 /// The record of a node that has left is kept so that people can see it, but the node may do nothing more.

@@ -1,4 +1,4 @@
-//! Decides who may call what. May import no other module, so that the rules can be read and tested alone.
+//! Decides who may call what. May import only the table `control_rpcs`, so that the rules can be read and tested alone.
 
 mod authorize;
 #[cfg(test)]

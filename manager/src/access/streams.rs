@@ -13,13 +13,12 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
             permits(Method::CreateService, caller_role)
         }
         Operation::ServiceLogs(_) => permits_details(caller_role),
-        Operation::ContainerCall(_) => permits_host_access(caller_role),
-        Operation::Volume(_) => permits(Method::ForgetVolume, caller_role),
+        Operation::ContainerCall(_) | Operation::Volume(_) => permits_host_access(caller_role),
         Operation::NodeVolume(_) | Operation::AttachOneOff(_) => false,
     }
 }
 
-/// Whether this kind of caller may reach a host through a container on it.
+/// Whether this kind of caller may reach a host through a container or a volume on it.
 pub fn permits_host_access(caller_role: CallerRole) -> bool {
     matches!(caller_role, CallerRole::LocalOperator | CallerRole::Manager | CallerRole::User(UserRole::Admin))
 }

@@ -13,11 +13,13 @@ mod local;
 mod pending_record;
 mod record;
 mod refusal_limiter;
+mod rule;
 mod summary;
 mod writer;
 
 pub use local::{LocalAudit, LocalCaller};
 pub use pending_record::{AuditObject, PendingRecord};
+pub use rule::AuditRule;
 pub use summary::AuditSummary;
 
 use crate::access::{ApiListener, Method};
@@ -99,8 +101,19 @@ impl Audit {
         method: Method,
         request: &Request<R>,
     ) -> PendingRecord {
+        self.open_with(listener, method, request, AuditRule::always(request.get_ref()))
+    }
+
+    /// Begins the record of a call. `rule` decides whether a line is written.
+    pub fn open_with<R>(
+        &self,
+        listener: ApiListener,
+        method: Method,
+        request: &Request<R>,
+        rule: AuditRule,
+    ) -> PendingRecord {
         let who = record::CallerInfo::of(listener, request, &self.replica);
-        PendingRecord::new(self.clone(), who, method.name(), request.get_ref().audit_summary())
+        PendingRecord::new(self.clone(), who, method.name(), rule.what).only(rule.recorded)
     }
 
     fn note(&self, record: Record) {

@@ -8,7 +8,7 @@ pub trait AuditSummary {
 }
 
 /// Maximum number of objects of one request that are listed by name. For the others, only their number is given.
-const MAX_NAMED: usize = 5;
+pub const MAX_NAMED: usize = 5;
 
 /// `a, b, c, d, e and 2 more`.
 fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
@@ -168,7 +168,6 @@ impl AuditSummary for v1::UpdateNodeRequest {
     }
 }
 
-/// Only traces are recorded.
 impl AuditSummary for v1::AskNodeRequest {
     fn audit_summary(&self) -> String {
         match self.question.as_ref().and_then(|question| question.kind.as_ref()) {
@@ -281,6 +280,35 @@ impl AuditSummary for v1::UpdateServiceRequest {
 impl AuditSummary for v1::RemoveServiceRequest {
     fn audit_summary(&self) -> String {
         format!("service {}", self.reference)
+    }
+}
+
+impl AuditSummary for v1::ResolveImageRequest {
+    fn audit_summary(&self) -> String {
+        format!("image {}", self.image)
+    }
+}
+
+/// The changes have not arrived yet. The handler names those that it rejects.
+impl AuditSummary for tonic::Streaming<v1::PlannedChange> {
+    fn audit_summary(&self) -> String {
+        "planned changes".to_owned()
+    }
+}
+
+impl AuditSummary for v1::PlannedChange {
+    fn audit_summary(&self) -> String {
+        use v1::planned_change::Request;
+        let (verb, object) = match &self.request {
+            Some(Request::CreateNetwork(request)) => ("create", request.audit_summary()),
+            Some(Request::CreateFile(request)) => ("create", request.audit_summary()),
+            Some(Request::UpdateFile(request)) => ("update", request.audit_summary()),
+            Some(Request::CreateService(request)) => ("create", request.audit_summary()),
+            Some(Request::UpdateService(request)) => ("update", request.audit_summary()),
+            Some(Request::RemoveService(request)) => ("remove", request.audit_summary()),
+            None => return "an unknown change".to_owned(),
+        };
+        format!("{verb} {object}")
     }
 }
 

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use proptest::prelude::*;
 use std::path::Path;
 use swarm_proto::v1;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 fn read(dir: &Path) -> Vec<serde_json::Value> {
     lines(dir, OPERATORS)
@@ -55,6 +55,27 @@ async fn every_call_is_recorded_even_if_the_caller_disconnects() {
         (&lines[1]["said"], &lines[0]["method"]),
         (&"not you".into(), &"Control/RemoveNetwork".into())
     );
+}
+
+#[tokio::test]
+async fn reads_and_checks_are_recorded_only_if_they_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let audit = Audit::start(dir.path().join("audit"), Arc::default());
+    let request = Request::new(v1::ResolveImageRequest::default());
+    let open = |rule| audit.open_with(ApiListener::Local, Method::ResolveImage, &request, rule);
+    let rules: [fn(&v1::ResolveImageRequest) -> AuditRule; 2] = [AuditRule::denials, AuditRule::rejections];
+    for (name, rule) in ["read", "check"].into_iter().zip(rules) {
+        open(rule(request.get_ref())).close(async { Ok(()) }).await.unwrap();
+        drop(open(rule(request.get_ref())));
+        for code in [Code::Unavailable, Code::NotFound, Code::PermissionDenied] {
+            let error = Err::<(), _>(Status::new(code, format!("{name} {code:?}")));
+            open(rule(request.get_ref())).close(std::future::ready(error)).await.unwrap_err();
+        }
+    }
+    audit.flush().await;
+    let lines = read(&dir.path().join("audit"));
+    let said: Vec<_> = lines.iter().map(|line| line["said"].as_str().unwrap()).collect();
+    assert_eq!(said, ["read PermissionDenied", "check NotFound", "check PermissionDenied"]);
 }
 
 #[tokio::test]

@@ -92,7 +92,7 @@ enum CallerKind {
     Manager,
 }
 
-/// The expected permissions, written independently of the table in `authorize`.
+/// The expected permissions, written independently of the table in `control_rpcs.rs`.
 fn may(who: CallerKind, method: &str) -> bool {
     let starts_with_any = |services: &[&str]| services.iter().any(|service| method.starts_with(service));
     let is_for_joining = ["Ca/GetRootCa", "Ca/Issue", "Ca/RenewExpired"].contains(&method);
@@ -243,6 +243,25 @@ async fn shown_secrets_are_not_in_the_audit_log() {
     let line = text.lines().find(|line| line.contains("node w2")).unwrap();
     assert!(line.contains("\"refused\"") && line.contains("used up") && line.contains("127.0.0.1"), "{line}");
     assert!(Path::new(&host.dir().join("audit")).is_dir());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_check_and_denied_read_are_in_the_audit_log() {
+    let host = Host::first().await;
+    let deployer = user(&mut host.control().await, "ci", v1::UserRole::Deployer).await;
+    let mut control = ControlClient::new(deployer.channel(&host.addr.to_string()).await.unwrap());
+    let remove = v1::RemoveServiceRequest { reference: "wiki_db".to_owned(), ..Default::default() };
+    let request = Some(v1::planned_change::Request::RemoveService(remove));
+    let change = v1::PlannedChange { request, ..Default::default() };
+    control.check_changes(tokio_stream::iter([change])).await.unwrap();
+    control.list_users(v1::ListUsersRequest::default()).await.unwrap_err();
+    let text = until("the denied read is in the audit log", async || {
+        let text = std::fs::read_to_string(host.dir().join("audit/others.log")).ok()?;
+        text.contains("may not list users").then_some(text)
+    })
+    .await;
+    let line = text.lines().find(|line| line.contains("remove service wiki_db")).unwrap();
+    assert!(line.contains("\"user ci ") && line.contains("\"refused\""), "{line}");
 }
 
 /// Checks every message that a worker receives while another node attaches endpoints to a network that the worker is

@@ -1,11 +1,13 @@
 //! Takes a backup of the state while the cluster runs, and sends it in parts.
 
+use super::freshness::barrier;
+use crate::access::Authorized;
 use crate::backup::{BackupError, Contents, Cost, Passphrase, Sealer, summary};
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use std::time::Duration;
 use swarm_codec::BackupHeader;
-use swarm_proto::v1::{BackupPart, BackupSummary, backup_part::Part};
+use swarm_proto::v1::{BackupPart, BackupRequest, BackupSummary, backup_part::Part};
 use swarm_state::{Snapshot, State};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -22,7 +24,11 @@ const PART_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Starts a backup. There is one at a time, because each holds the whole state in memory and deriving the key takes
 /// 64 MiB more.
-pub async fn backup(ctx: &ManagerContext, passphrase: Passphrase) -> Result<BackupStream, Status> {
+pub async fn backup(ctx: &ManagerContext, permit: Authorized<BackupRequest>) -> Result<BackupStream, Status> {
+    let (_, request) = permit.split();
+    let passphrase =
+        Passphrase::new(request.passphrase).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    barrier(ctx).await?;
     let slot = ctx.backups.clone().try_acquire_owned().map_err(|_| {
         Status::resource_exhausted(
             "another backup of this manager is in progress; try again when it has finished",

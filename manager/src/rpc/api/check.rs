@@ -6,6 +6,8 @@
 use super::service_warnings::cluster_warnings;
 use super::volume::VolumeSearch;
 use super::{network, secrets_and_configs, service};
+use crate::access::Authorized;
+use crate::audit::{AuditObject, AuditSummary};
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -18,7 +20,7 @@ use swarm_state::{Command, Entry, Reply, ServiceChange, State, apply};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 /// Each check holds a copy of the state's indices, so only a few run at once, and none for long.
 static RUNNING_CHECKS: Semaphore = Semaphore::const_new(4);
@@ -31,9 +33,11 @@ const MAX_CHANGES: usize = 50_000;
 /// The caller must have passed the read barrier, so that the copy includes everything committed before the request.
 pub async fn check_changes(
     ctx: &ManagerContext,
-    scope: &StackScope,
-    mut changes: Streaming<v1::PlannedChange>,
+    permit: Authorized<Streaming<v1::PlannedChange>>,
+    object: &AuditObject,
 ) -> Result<v1::CheckChangesResponse, Status> {
+    let (permit, mut changes) = permit.split();
+    let scope = permit.scope();
     let check = async {
         let _running = limit_for(scope).acquire().await;
         let mut copy = StateCopy::new(ctx, scope).await?;
@@ -44,7 +48,12 @@ pub async fn check_changes(
                     "at most {MAX_CHANGES} changes can be checked"
                 )));
             }
-            results.push(copy.check(ctx, change).await);
+            let what = change.audit_summary();
+            let result = copy.check(ctx, change).await;
+            if result.code != i32::from(Code::Ok) {
+                object.reject(&what, &result.error);
+            }
+            results.push(result);
             tokio::task::yield_now().await;
         }
         Ok(v1::CheckChangesResponse { results, warnings: cluster_warnings(&copy.state) })

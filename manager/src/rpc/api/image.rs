@@ -1,5 +1,6 @@
 //! Resolves an image's tag for a client, through the engine of a node. So the result is the same wherever the client runs.
 
+use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::{AskFailed, ask};
 use swarm_deployer::StackScope;
@@ -16,12 +17,11 @@ const MAX_OTHER_NODES: usize = 3;
 
 pub async fn resolve(
     ctx: &ManagerContext,
-    scope: &StackScope,
-    request: v1::ResolveImageRequest,
+    permit: Authorized<v1::ResolveImageRequest>,
 ) -> Result<v1::ImageResolution, Status> {
-    let v1::ResolveImageRequest { image, registry_login, service } = request;
+    let (permit, v1::ResolveImageRequest { image, registry_login, service }) = permit.split();
     let login = if registry_login.is_empty() {
-        ctx.replica.read(|state| stored_login(state, scope, &service, &image))
+        ctx.replica.read(|state| stored_login(state, permit.scope(), &service, &image))
     } else {
         Some(RegistryLogin(registry_login))
     };

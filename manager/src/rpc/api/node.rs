@@ -4,17 +4,22 @@ use crate::access::{Authorized, Denied, permits_role};
 use crate::audit::AuditObject;
 use crate::consensus::ProposeFailed;
 use crate::peers::{ManagerReachability, epochs, reachabilities, reachability_without_survey, survey};
+use crate::rpc::api::freshness::barrier;
 use crate::rpc::api::health;
 use crate::rpc::api::liveness::LivenessView;
 use crate::rpc::api::root::tls_status;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
+use swarm_deployer::StackScope;
 use swarm_model::{Endpoint, Node, NodeId, NodeUpdate, Purpose, Role};
 use swarm_proto::v1;
 use swarm_state::{Command, Refusal, Reply, State, UpdateNode};
 use tonic::Status;
 
-pub async fn list(ctx: &ManagerContext) -> v1::ListNodesResponse {
+pub async fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListNodesResponse {
+    if scope.grants().is_some() {
+        return ctx.replica.read(list_for_deployer);
+    }
     let reachable = reachabilities(&ctx.peers).await;
     let epoch_warnings = ctx.peers.other_epochs.warnings(&epochs::lineage(&ctx.peers));
     let liveness = LivenessView::new(ctx, &reachable);
@@ -41,7 +46,7 @@ pub async fn list_records(ctx: &ManagerContext, id: Option<NodeId>) -> Vec<v1::N
 }
 
 /// Only what a client needs to show where tasks run, and to wait for them.
-pub fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
+fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
     let outline = |node: v1::Node| v1::Node {
         id: node.id,
         hostname: node.hostname,
@@ -79,6 +84,9 @@ pub async fn update(
     object: &AuditObject,
 ) -> Result<v1::UpdateNodeResponse, Status> {
     let params = permit.request();
+    if needs_barrier(ctx, params) {
+        barrier(ctx).await?;
+    }
     let request = request_id(&params.request_id)?;
     let (node, _) = resolve_to_change(ctx, &params.reference, object)?;
     let (update, if_revision) = (NodeUpdate::try_from(params)?, params.if_revision);
@@ -115,7 +123,7 @@ fn must_be_moved_by_operator(state: &State, endpoint: &Endpoint) -> bool {
 
 /// Whether a change must wait for current records: it changes the role, or the node is not found. Otherwise the records
 /// are used only to find the node, and `apply` rejects the change if that node has been removed since.
-pub fn needs_barrier(ctx: &ManagerContext, params: &v1::UpdateNodeRequest) -> bool {
+fn needs_barrier(ctx: &ManagerContext, params: &v1::UpdateNodeRequest) -> bool {
     params.role() != v1::Role::Unspecified || resolve(ctx, &params.reference, Purpose::Change).is_err()
 }
 

@@ -1,13 +1,27 @@
 //! Lists the records of local volumes with their status.
 
 use super::holders::{Holder, holders};
+use crate::access::Authorized;
+use crate::rpc::ManagerContext;
+use crate::rpc::streams::add_sizes;
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_model::{MissingData, NodeId, NodeState, Task};
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_state::State;
 
-pub fn list(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
+pub async fn list(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::ListVolumesRequest>,
+) -> v1::ListVolumesResponse {
+    let mut response = ctx.replica.read(|state| list_records(state, permit.scope()));
+    if permit.request().with_sizes {
+        add_sizes(ctx, &mut response.volumes).await;
+    }
+    response
+}
+
+fn list_records(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
     let mut holders = holders(state);
     holders
         .iter_mut()

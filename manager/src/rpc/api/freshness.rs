@@ -1,0 +1,92 @@
+//! Waits until this manager's records are current enough for a call, and marks a response from stale records.
+
+use crate::consensus::{NotFresh, ProposeFailed};
+use crate::rpc::ManagerContext;
+use std::time::Duration;
+use swarm_model::Role;
+use swarm_proto::STALE;
+use tonic::metadata::MetadataValue;
+use tonic::{Response, Status};
+
+/// How long to wait for a leader when there has been no quorum for a while. A leader that has just come back responds
+/// within this time.
+const NO_QUORUM_WAIT: Duration = Duration::from_millis(150);
+
+/// How current the records must be before a handler runs.
+#[derive(Debug, Clone, Copy)]
+pub enum Freshness {
+    /// The handler runs at once, even without a leader.
+    Any,
+    /// The records include everything that was committed before the call.
+    Current,
+    /// Like `Current`, but a caller on the local socket may accept a stale response (`ACCEPT_STALE`). It gets one if there
+    /// is no quorum, or if this manager is behind the leader, for example because its disk is full.
+    CurrentOrStale,
+}
+
+/// Whether a call gets stale records instead of the current ones that it has asked for.
+#[derive(Debug, Clone, Copy)]
+pub enum Staleness {
+    AsRequested,
+    Stale,
+}
+
+impl Freshness {
+    pub async fn wait(self, ctx: &ManagerContext, accepts_stale: bool) -> Result<Staleness, Status> {
+        match self {
+            Self::Any => Ok(Staleness::AsRequested),
+            Self::CurrentOrStale if accepts_stale => barrier_or_stale(ctx).await,
+            Self::Current | Self::CurrentOrStale => barrier(ctx).await.map(|()| Staleness::AsRequested),
+        }
+    }
+}
+
+impl Staleness {
+    /// Marks a stale response in its metadata. An error says so in its message, because a missing object may exist by now.
+    pub fn respond<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
+        match (self, result.map(Response::new)) {
+            (Self::AsRequested, result) => result,
+            (Self::Stale, Ok(mut response)) => {
+                response.metadata_mut().insert(STALE, MetadataValue::from_static("1"));
+                Ok(response)
+            }
+            (Self::Stale, Err(status)) => Err(Status::unavailable(format!(
+                "the data may be out of date, because the managers have no quorum or this manager is behind: {}",
+                status.message()
+            ))),
+        }
+    }
+}
+
+/// Waits until this manager has applied everything that was committed before the call.
+pub async fn barrier(ctx: &ManagerContext) -> Result<(), Status> {
+    match ctx.linearizer.barrier().await {
+        Ok(()) => Ok(()),
+        // This message also names the managers that do not respond.
+        Err(NotFresh::NoLeader) => Err(ctx.proposer.no_leader().await.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn barrier_or_stale(ctx: &ManagerContext) -> Result<Staleness, Status> {
+    let has_no_quorum = ctx.peers.other_epochs.lacks_quorum();
+    let leader_wait = if has_no_quorum { NO_QUORUM_WAIT } else { ctx.raft.timing().longest_election() };
+    match ctx.linearizer.barrier_if_led(leader_wait).await {
+        Ok(()) => Ok(Staleness::AsRequested),
+        Err(NotFresh::NoLeader | NotFresh::Behind) => check_not_demoted(ctx).await.map(|()| Staleness::Stale),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Fails if this manager is being demoted while the others continue without it.
+async fn check_not_demoted(ctx: &ManagerContext) -> Result<(), Status> {
+    let me = ctx.me().node;
+    if !ctx.replica.read(|state| state.node(&me).is_some_and(|node| node.role == Role::Worker)) {
+        return Ok(());
+    }
+    // `no_leader` asks the other managers whether they continue without this one.
+    match ctx.proposer.no_leader().await {
+        demoted @ ProposeFailed::Demoted(_) => Err(demoted.into()),
+        _ => Ok(()),
+    }
+}
