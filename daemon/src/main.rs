@@ -107,7 +107,7 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let calls = local_api::calls(&daemon);
     let server = tokio::spawn(local_api::serve(listener, calls.clone(), stop.clone()));
-    let docker_api = docker_api.map(|api| api.start(calls.clone(), stop.clone()));
+    let docker_api = docker_api.map(|api| api.start(daemon.clone(), calls.clone(), stop.clone()));
     let read_only_api = tokio::spawn(read_only_api);
     let metrics_server = metrics_addr.map(|addr| tokio::spawn(metrics::serve(addr, daemon.clone())));
     let watchdog = tokio::spawn(systemd::feed_watchdog());

@@ -7,7 +7,7 @@ use crate::error::ApiError;
 use crate::handlers::Api;
 use crate::head::{Head, Opening, read};
 use crate::relay::relay;
-use crate::remote::{ExecTable, RemoteRequest};
+use crate::remote::{ExecTable, RemoteRequest, TaskAudit, describe_own_task_access};
 use crate::response::raw_error;
 use crate::route::{Route, route};
 use hyper::server::conn::http1;
@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, join};
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::transport::server::Connected;
 
 /// The maximum number of relayed connections. Each foreground container holds one. The rest are reserved for cluster requests.
 const MAX_RELAYED: usize = MAX_CONNECTIONS - 512;
@@ -34,10 +35,16 @@ pub struct Connections {
     plugin: PathBuf,
     relayed: Semaphore,
     execs: Arc<ExecTable>,
+    audit: Option<TaskAudit>,
 }
 
 impl Connections {
-    pub fn new(calls: LocalCalls, engine: Arc<HostEngine>, plugin: PathBuf) -> Self {
+    pub fn new(
+        calls: LocalCalls,
+        engine: Arc<HostEngine>,
+        plugin: PathBuf,
+        audit: Option<TaskAudit>,
+    ) -> Self {
         Self {
             arrivals: Arc::default(),
             calls,
@@ -45,6 +52,7 @@ impl Connections {
             plugin,
             relayed: Semaphore::new(MAX_RELAYED),
             execs: Arc::default(),
+            audit,
         }
     }
 
@@ -75,6 +83,7 @@ impl Connections {
         if !matches!(route, Route::Ours(_)) {
             arrival.complete();
         }
+        let _audit_record = Box::pin(self.audit_own_task(&api, &client, &head)).await;
         let upstream = match route {
             Route::Engine => self.engine.connect().await.ok(),
             // Only root may open the plugin's own socket.
@@ -87,6 +96,13 @@ impl Connections {
             }
             None => Self::answer(api, client, head, arrival).await.map_err(io::Error::other),
         }
+    }
+
+    async fn audit_own_task(&self, api: &Api, client: &UnixStream, head: &Head) -> Option<Box<dyn Send>> {
+        let audit = self.audit.as_ref()?;
+        let mut request = tonic::Request::new(describe_own_task_access(api, head).await?);
+        request.extensions_mut().insert(client.connect_info());
+        audit(&request)
     }
 
     async fn relay(

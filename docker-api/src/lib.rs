@@ -46,6 +46,7 @@ pub use calls::LocalCalls;
 pub use catalog::Catalog;
 pub use engine::is_same_file;
 pub use read_only::serve_read_only;
+pub use remote::TaskAudit;
 
 use accept::accept;
 use arrivals::MAX_CONNECTIONS;
@@ -74,10 +75,11 @@ pub async fn serve(
     listener: UnixListener,
     config: DockerApiConfig,
     calls: LocalCalls,
+    audit: TaskAudit,
     stop: CancellationToken,
 ) {
     let engine = Arc::new(HostEngine::new(config.engine, config.socket));
-    let connections = Arc::new(Connections::new(calls, engine, config.plugin));
+    let connections = Arc::new(Connections::new(calls, engine, config.plugin, Some(audit)));
     let (slots, tasks) = (Arc::new(Semaphore::new(MAX_CONNECTIONS)), TaskTracker::new());
     while let Some(client) = stop.run_until_cancelled(accept(&listener)).await {
         let has_room = slots.available_permits() > 0 || connections.arrivals.evict_oldest();

@@ -110,7 +110,7 @@ impl Served {
         std::fs::write(&own, "").unwrap();
         let engine = Arc::new(HostEngine::new(Some(engine(dir.path())), own));
         let plugin = dir.path().join("docker-plugin.sock");
-        Self { dir, connections: Connections::new(cluster.calls(), engine, plugin) }
+        Self { dir, connections: Connections::new(cluster.calls(), engine, plugin, None) }
     }
 
     pub fn without_engine(cluster: &MockCluster) -> Self {

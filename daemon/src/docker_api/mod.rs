@@ -4,12 +4,16 @@ pub mod read_only;
 mod socket;
 
 use crate::args::Config;
+use crate::daemon::Daemon;
 use crate::local_api::{CallTasks, socket::retry};
-use swarm_docker_api::{DockerApiConfig, LocalCalls, serve};
+use std::sync::Arc;
+use swarm_docker_api::{DockerApiConfig, LocalCalls, TaskAudit, serve};
+use swarm_proto::v1::StreamOpen;
 use swarm_worker::{PLUGIN_SOCKET, move_plugin_link};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::Request;
 
 pub struct DockerApi {
     /// `None` if the socket could not be opened yet.
@@ -31,7 +35,9 @@ impl DockerApi {
         Some(Self { listener, config: DockerApiConfig { socket, engine, plugin } })
     }
 
-    pub fn start(self, calls: CallTasks, stop: CancellationToken) -> ServedApi {
+    pub fn start(self, daemon: Arc<Daemon>, calls: CallTasks, stop: CancellationToken) -> ServedApi {
+        let audit: TaskAudit =
+            Arc::new(move |request: &Request<StreamOpen>| audit_own_task(&daemon, request));
         let path = self.config.socket.clone();
         let serving = tokio::spawn(async move {
             let opened = async {
@@ -44,10 +50,15 @@ impl DockerApi {
             tracing::info!(socket = %path.display(), "serving the Docker API");
             // Nothing waits for this, because a container's file system may hang.
             tokio::task::spawn_blocking(move || socket::remount(&[path]));
-            serve(listener, self.config, LocalCalls::new(calls), stop).await;
+            serve(listener, self.config, LocalCalls::new(calls), audit, stop).await;
         });
         ServedApi { serving }
     }
+}
+
+fn audit_own_task(daemon: &Daemon, request: &Request<StreamOpen>) -> Option<Box<dyn Send>> {
+    let server = daemon.running().ok()?.manager_server()?;
+    Some(server.manager.audit_own_task(request))
 }
 
 pub struct ServedApi {

@@ -7,9 +7,11 @@ mod call;
 mod exec;
 mod exec_table;
 mod lookup;
+mod own_task;
 mod route;
 
 pub use exec_table::ExecTable;
+pub use own_task::{TaskAudit, describe_own_task_access};
 
 use crate::arrivals::Arrival;
 use crate::error::ApiError;

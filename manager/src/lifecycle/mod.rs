@@ -11,7 +11,7 @@ mod other_manager;
 pub use figures::Figures;
 pub use other_manager::as_local_operator;
 
-use crate::access::ApiListener;
+use crate::access::{ApiListener, Method};
 use crate::audit::Audit;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
@@ -42,6 +42,7 @@ use std::time::Duration;
 use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
 use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
 use swarm_proto::MAX_MESSAGE_BYTES;
+use swarm_proto::v1::StreamOpen;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
 use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
@@ -221,6 +222,14 @@ impl Manager {
     /// Streams for the local socket.
     pub fn local_streams(&self) -> StreamsService {
         self.streams(ApiListener::Local)
+    }
+
+    /// Records a request about a task on this host that the Docker API socket relays to the engine. Dropping the result records its end.
+    pub fn audit_own_task(&self, request: &tonic::Request<StreamOpen>) -> Box<dyn Send> {
+        let record = self.ctx.audit.open(ApiListener::Local, Method::OpenStream, request);
+        let me = self.ctx.me().node;
+        record.object().set(&self.ctx.replica.read(|state| state.hostname(me)), &request.get_ref().task);
+        Box::new(record.pass_on())
     }
 
     fn streams(&self, listener: ApiListener) -> StreamsService {

@@ -4,9 +4,10 @@ use super::requests::Requests;
 use crate::client::{Client, call_if_known, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::{print_error, say};
+use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_proto::v1;
+use swarm_proto::v1::{self, planned_change::Request};
 use swarm_stack::plan::{Action, Plan, Step};
 use swarm_stack::{Problem, Stack};
 use tonic::Code;
@@ -67,6 +68,23 @@ pub async fn validate(
         warnings.extend(result.warnings.iter().cloned());
     }
     Ok(warnings)
+}
+
+/// Lets the manager reject a stack that is outside the deployer's scope, so that its audit log has the attempt. There is no plan for such a
+/// stack, and the client's own error says more than the manager's.
+pub async fn submit_for_audit(client: &Client, stack: &Stack, cluster: &Cluster) {
+    let mut requests = Vec::new();
+    for network in stack.networks.iter().filter(|network| !cluster.networks.contains_key(&network.name)) {
+        let Some(spec) = &network.spec else { continue };
+        let create = v1::CreateNetworkRequest { spec: Some(spec.into()), ..Default::default() };
+        requests.push(Request::CreateNetwork(create));
+    }
+    for service in &stack.services {
+        let document = service.spec.to_json().to_string();
+        requests.push(Request::CreateService(v1::CreateServiceRequest { document, ..Default::default() }));
+    }
+    let change = |request| v1::PlannedChange { request: Some(request), ..Default::default() };
+    let _ = check_changes(client, requests.into_iter().map(change).collect()).await;
 }
 
 fn is_service(step: &Step) -> bool {

@@ -32,10 +32,12 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let mut stack = read(&args.files, &args.stack, is_remote)?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
-    let is_deployer = scope::check_stack(&client, &args.stack).await?;
     let cluster = Cluster::read(&client).await?;
-    if is_deployer {
-        scope::check_externals(&args.stack, &stack, &cluster)?;
+    if let Err(error) = check_scope(&client, &args.stack, &stack, &cluster).await {
+        if error.exit_code() == exit::NOT_PERMITTED {
+            check::submit_for_audit(&client, &stack, &cluster).await;
+        }
+        return Err(error);
     }
     let lookups = image_lookups(&stack, &cluster, &logins, args.resolve_image);
     let images = Images::look_up(&client, lookups, "--resolve-image never").await?;
@@ -73,6 +75,11 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let execution = execute::Execution::new(&client, &cluster, &plan, requests(), warnings).await?;
     execution.run(args.detach).await?;
     if args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
+}
+
+async fn check_scope(client: &Client, name: &str, stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
+    let is_deployer = scope::check_stack(client, name).await?;
+    if is_deployer { scope::check_externals(name, stack, cluster) } else { Ok(()) }
 }
 
 fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
