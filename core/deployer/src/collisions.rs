@@ -3,19 +3,19 @@
 //! The deployer of `shop` can create the secret `shop_a_key`. A later deploy of the stack `shop_a` would find it under the name of its
 //! own secret `key`, and write to it.
 
-use crate::aliases::names_on;
-use crate::names::short_name;
 use crate::volumes::{NamePattern, known_uses};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use swarm_model::{Service, ServiceSpec, stack_name};
+use swarm_model::{ServiceSpec, TENANT_LEVEL, short_name, stack_name};
 use swarm_spec::SecretOrConfigDocument;
-use swarm_state::{Command, Refusal, ServiceChange, State};
+use swarm_state::{Command, CreateService, NameChange, Refusal, ServiceChange, State};
 
 pub fn check(state: &State, command: &Command) -> Result<(), Refusal> {
     match command {
         Command::CreateService(create) => {
-            Rivals::of(state, stack_name(&create.spec.labels)).check_service(&create.spec, None)
+            let rivals = Rivals::of(state, stack_name(&create.spec.labels));
+            rivals.check_service(&create.spec, None)?;
+            rivals.check_full_name(create)
         }
         Command::UpdateService(update) => match (&update.change, state.service(&update.service)) {
             (ServiceChange::To(spec), Some(before)) => {
@@ -88,23 +88,18 @@ impl<'s> Rivals<'s> {
                     .try_for_each(|(_, owner)| self.check_owner("volume", source, owner))?;
             }
         }
-        self.check_dns_name(spec, before)
+        Ok(())
     }
 
-    /// The service `shop_wiki_web` has the alias `wiki_web`, and would share the virtual IP of a later service of that name.
-    fn check_dns_name(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Refusal> {
-        let name = spec.name.key();
-        let is_rival =
-            |other: &&Service| other.stack.as_deref().is_some_and(|stack| self.stacks.contains(stack));
-        for attachment in
-            spec.networks.iter().filter(|new| before.is_none_or(|before| !before.networks.contains(new)))
-        {
-            for other in self.state.services_on(&attachment.network).filter(is_rival) {
-                if names_on(&other.spec, attachment.network).contains(&name) {
-                    self.check_owner("DNS name", &name, other.stack.as_deref())?;
-                }
-            }
+    /// The service `shop_wiki_web` has the alias `wiki_web`, and would share the virtual IP of a later service of that name. From
+    /// `TENANT_LEVEL` on, `apply` makes that alias private instead.
+    fn check_full_name(&self, create: &CreateService) -> Result<(), Refusal> {
+        if self.state.feature_level() >= TENANT_LEVEL {
+            return Ok(());
         }
-        Ok(())
+        let conflicts = self.state.new_name_conflicts(NameChange::Spec(create.id, &create.spec));
+        let name = create.spec.name.key();
+        let mut owners = conflicts.iter().filter(|conflict| conflict.name == name);
+        owners.try_for_each(|conflict| self.check_owner("DNS name", &name, Some(&conflict.stack)))
     }
 }

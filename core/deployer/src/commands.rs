@@ -1,13 +1,12 @@
 //! Decides which commands a deployer may propose. A command that is not listed here is rejected.
 
-use crate::names::short_name;
 use crate::violation::{Violation, excerpt};
 use crate::{aliases, allow_list, volumes};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
     DEPLOYER_LEVEL, FailureAction, Grants, SecretOrConfig, SecretOrConfigId, Service, ServiceId, ServiceSpec,
-    is_one_off,
+    is_one_off, short_name,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -53,7 +52,7 @@ impl CommandCheck<'_> {
             spec.name.as_str(),
             self.state.service_named(&spec.name).map(|other| &other.stack),
         )?;
-        self.check_next_spec(spec, None)?;
+        self.check_next_spec(create.id, spec)?;
         spec.checked_volumes = volumes::checked_by_nodes(self.grants, spec, None);
         Ok(())
     }
@@ -72,7 +71,7 @@ impl CommandCheck<'_> {
                 None => return Ok(()),
             },
         };
-        self.check_next_spec(spec, before)?;
+        self.check_next_spec(service.id, spec)?;
         self.check_automatic_rollback(service, spec)
     }
 
@@ -89,13 +88,13 @@ impl CommandCheck<'_> {
         }
     }
 
-    fn check_next_spec(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Violation> {
+    fn check_next_spec(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Violation> {
         let Self { state, grants } = *self;
         allow_list::check_service(state, grants, spec)?;
         if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {
             return Err(Violation::outside(missing.kind.as_str(), missing.file));
         }
-        aliases::check(state, grants, spec, before)?;
+        aliases::check(state, grants, id, spec)?;
         // An older node mounts any volume, and publishes the ports that an image's label names.
         match state.nodes().find(|node| node.engine.is_some() && node.features < DEPLOYER_LEVEL) {
             Some(node) => Err(Violation::OldNode(node.hostname.clone())),

@@ -12,7 +12,6 @@ mod aliases;
 mod allow_list;
 mod collisions;
 mod commands;
-mod names;
 mod read_socket;
 mod scope;
 #[cfg(test)]

@@ -10,7 +10,6 @@ use swarm_state::State;
 
 pub struct SocketView<'s> {
     state: &'s State,
-    /// The stacks that have a deployer, even an expired one, or a service that had one.
     deployer_stacks: BTreeSet<&'s str>,
     /// The networks of each task that may be the client. Never empty.
     clients: Vec<BTreeSet<NetworkId>>,
@@ -41,12 +40,7 @@ impl<'s> SocketView<'s> {
     }
 
     pub(crate) fn of_clients(state: &'s State, clients: Vec<BTreeSet<NetworkId>>) -> Self {
-        let of_users = state.users().filter_map(|user| Some(user.grants.as_ref()?.stack.as_str()));
-        let of_services = state
-            .services()
-            .filter(|service| service.had_deployer)
-            .filter_map(|service| service.stack.as_deref());
-        Self { state, deployer_stacks: of_users.chain(of_services).collect(), clients }
+        Self { state, deployer_stacks: state.deployer_stacks(), clients }
     }
 
     /// Covers the labels of the service and its containers. False if the service no longer exists.

@@ -1,7 +1,6 @@
 //! The part of the cluster that a caller can see and change.
 
 use crate::commands::CommandCheck;
-use crate::names::short_name;
 use crate::violation::{Violation, excerpt};
 use crate::{allow_list, collisions};
 use alloc::boxed::Box;
@@ -9,7 +8,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
     Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId, Task, User,
-    UserId, UserRole, Volume,
+    UserId, UserRole, Volume, short_name,
 };
 use swarm_state::{Command, Confined, Refusal, State};
 
@@ -57,6 +56,9 @@ impl StackScope {
                 if !is_own(service) =>
             {
                 Refusal::InUse(format!("port {port}"))
+            }
+            Refusal::NameWithDots { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
+                Refusal::InUse(format!("the name {name:?}"))
             }
             Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
             Refusal::NetworkOfService { network, service } if !is_own(service) => {

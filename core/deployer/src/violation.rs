@@ -43,9 +43,13 @@ pub enum Violation {
     #[error("a deployer may not let the engine choose a host port; specify the published port")]
     AnyHostPort,
     #[error(
-        "a deployer may not use the alias or hostname {name:?} on a shared network; use a name that begins with \"{stack}_\" and has no dots"
+        "a deployer may not use the alias or hostname {name:?} on a shared network; use a name that begins with \"{stack}_\", has no dots, and has placeholders only for the service, task or node"
     )]
     Alias { name: String, stack: String },
+    #[error(
+        "a deployer's service has an alias or hostname with dots on a network that stacks would share; ask an admin"
+    )]
+    NetworkWithDots,
     #[error(
         "you may not run commands in containers or connect to them; ask an admin for an identity with `--allow-exec`"
     )]

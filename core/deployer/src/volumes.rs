@@ -2,12 +2,13 @@
 //!
 //! Managers do not know every volume of every engine. So the node checks each of [`checked_by_nodes`] again, under its expanded name.
 
-use crate::names::short_name;
 use crate::violation::{Violation, excerpt};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Grants, STACK_LABEL, Service, ServiceSpec, Volume, is_plain_volume_name};
+use swarm_model::{
+    DnsName, Grants, STACK_LABEL, Service, ServiceSpec, Volume, is_plain_volume_name, short_name,
+};
 use swarm_services::is_same_container;
 use swarm_spec::{Mount, MountType};
 use swarm_state::State;

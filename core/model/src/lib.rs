@@ -141,7 +141,7 @@ pub use service::{
 pub use settings_change::SettingsChange;
 pub use silence::Silence;
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
-pub use stack::{STACK_LABEL, StackService, stack_name};
+pub use stack::{STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{
     AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,

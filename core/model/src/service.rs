@@ -10,7 +10,7 @@ use crate::{
     Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
 };
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -301,6 +301,9 @@ pub struct Service {
     /// True if a deployer of its stack has been removed, so the spec may be that user's. Since `TENANT_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub had_deployer: bool,
+    /// The aliases that resolve only within its stack, because another stack has used them. Since `TENANT_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub private_aliases: BTreeSet<(NetworkId, DnsName)>,
 }
 
 impl Service {
@@ -386,6 +389,12 @@ impl Service {
             true => &self.spec.rollback,
             false => &self.spec.update,
         }
+    }
+
+    pub fn is_private_alias(&self, network: NetworkId, name: &str) -> bool {
+        self.private_aliases
+            .iter()
+            .any(|(on, alias)| *on == network && alias.as_str().eq_ignore_ascii_case(name))
     }
 
     pub fn is_scheduled(&self) -> bool {

@@ -15,6 +15,12 @@ pub fn stack_name(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str).filter(|name| (1..=MAX_STACK_NAME).contains(&name.len()))
 }
 
+/// `web` for `shop_web` in the stack `shop`. `None` without that prefix, which never proves that the stack owns an object.
+pub fn short_name<'n>(stack: &str, name: &'n str) -> Option<&'n str> {
+    let (prefix, rest) = name.split_at_checked(stack.len())?;
+    rest.strip_prefix('_').filter(|_| prefix.eq_ignore_ascii_case(stack))
+}
+
 /// A service of a stack on one network. Nodes get it even while the service has no endpoint, so that its aliases do not resolve to another
 /// stack then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -163,3 +163,12 @@ fn shared_alias_keeps_its_virtual_ip_unless_another_stack_has_it() {
     run(&mut shared, 3, "blog_db", Discovery::VirtualAddress);
     assert_eq!(ask("shop", &[&shared], "db"), "10.0.0.101 10.0.0.102");
 }
+
+#[test]
+fn private_alias_resolves_only_in_its_stack_and_is_not_forwarded() {
+    let mut proxy = zone("proxy", &[(1, "shop_db")], Discovery::VirtualAddress);
+    proxy.put_service(&StackService { aliases: vec![name("cache")], ..service(1, "shop_db") });
+    assert_eq!(ask("shop", &[&proxy], "cache"), "10.0.0.101");
+    assert_eq!([ask("blog", &[&proxy], "cache"), ask("blog", &[&proxy], "cache.proxy")], ["Empty", "Empty"]);
+    assert_eq!(ask("blog", &[&proxy], "mail"), "Unknown");
+}

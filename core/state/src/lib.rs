@@ -16,6 +16,7 @@ mod invariants;
 mod legacy;
 mod limits;
 pub mod losses;
+mod name_conflicts;
 mod network_labels;
 mod pairs;
 mod pool;
@@ -59,6 +60,7 @@ pub use limits::{
     MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS,
     MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
+pub use name_conflicts::{ConflictCause, Hostname, NameChange, NameConflict, NameKind};
 pub use pool::routes_to_avoid;
 pub use query::address_usage::AddressUsage;
 pub use query::services::endpoints_of_task;

@@ -338,6 +338,16 @@ pub enum Refusal {
     SpecsTooLarge { name: DnsName, total: usize, limit: usize },
     #[error("port {port} cannot be published on every node: service {service} binds it to an address")]
     PortBound { port: HostPort, service: DnsName },
+    #[error(
+        "service \"{service}\" belongs to a deployer, and its name {name:?} would capture the lookups of other stacks on network \
+         \"{network}\"; remove the dots from that alias or hostname, or connect the stacks through another network"
+    )]
+    NameWithDots { name: String, service: DnsName, network: String },
+    #[error(
+        "the name {name:?} would resolve both to \"{other}\" and, on network \"{network}\", to service \"{service}\", which belongs \
+         to a deployer; change the alias or hostname of one of them"
+    )]
+    NameOfTwoStacks { name: String, service: DnsName, network: String, other: DnsName },
     #[error("port {port} is already published by service \"{service}\" in mode host; choose another port")]
     PortInHostMode { port: HostPort, service: DnsName },
     #[error(
@@ -443,6 +453,8 @@ impl Refusal {
             | Self::PortOfService { .. }
             | Self::PortBound { .. }
             | Self::PortInHostMode { .. }
+            | Self::NameWithDots { .. }
+            | Self::NameOfTwoStacks { .. }
             | Self::BoundPortUnreachable(_)
             | Self::FileSize(_)
             | Self::FileInUse { .. }

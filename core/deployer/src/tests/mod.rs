@@ -57,6 +57,8 @@ fn violations() -> Vec<(Value, &'static str)> {
         (on_network("proxy", &["auth"]), "on a shared network"),
         (on_network("proxy", &["SHOP_a_web"]), "not available"),
         (container("Hostname", json!("shop_{{`a`}}_web")), "on a shared network"),
+        (container("hostname", json!("web-{{.Task.Slot}}")), "\"web-{{.Task.Slot}}\" on a shared network"),
+        (container("Hostname", json!("{{.Task.ID}}.example.com")), "on a shared network"),
         (with_secret("shop_a_key"), "not in your stack"),
         (with_port(443, "ingress"), "--allow-port 443"),
         (with_port(8082, "host"), "--allow-port 8082"),
@@ -97,6 +99,9 @@ fn deployer_takes_over_a_stack_from_before_the_upgrade() {
         with_volume("shop", "media"),
         on_network("shop_back", &["db.example.com"]),
         on_network("none", &[]),
+        container("Hostname", json!("shop_web-{{.Task.Slot}}")),
+        container("Hostname", json!("{{ .Service.Name }}-{{.Node.Hostname}}")),
+        container("Hostname", json!("{{.Task.ID}}")),
         on_network("proxy", &["web", "shop_www"]),
     ] {
         assert_eq!(cluster.deployer(cluster.update_web(&changes)), Ok(()), "{changes}");
@@ -339,6 +344,14 @@ fn own_volume_does_not_excuse_a_template_that_also_matches_a_foreign_one() {
         cluster.update_web(&with_volume("shop", "shop_a_data{{.Task.Slot}}")),
         "--allow-volume",
     );
+}
+
+#[test]
+fn short_name_cannot_be_a_full_name_on_another_network() {
+    let mut cluster = TestCluster::new();
+    cluster.admin(create(&service("wiki", "db", &on_network("shop_a_back", &["db"]))));
+    cluster.assert_denied(create(&service("shop", "wiki_db", &json!({}))), "not available");
+    cluster.deployer(create(&service("shop", "wiki_db", &on_network("shop_back", &["wiki_db"])))).unwrap();
 }
 
 #[test]

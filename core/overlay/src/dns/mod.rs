@@ -309,7 +309,9 @@ fn find<'a, 'n>(
     if is_name_of_stack {
         return Some(Vec::new());
     }
-    names.find_map(|(zone, name)| zone.lookup(name, is_doubted))
+    // An unknown name would be forwarded to the container engine, which knows the private aliases of its own containers.
+    let found = names.clone().find_map(|(zone, name)| zone.lookup(name, is_doubted));
+    found.or_else(|| names.any(|(zone, name)| zone.has_private_alias(name)).then(Vec::new))
 }
 
 /// Answers a name to which a resolver may have appended a search domain, so that endpoints come before other

@@ -7,11 +7,11 @@
 //! The two join tokens that every cluster has, one for each role, are stored in clear, because `join-token worker` must be able
 //! to show them. For every other token only a digest is stored.
 
-use super::{Step, eviction, node};
+use super::{Step, eviction, name_owners, node};
 use crate::entry::access::{AdmitByToken, CreateToken, CreateUser};
 use crate::limits::{ENDED_TOKEN_MS, MAX_TOKENS, MAX_USERS};
 use crate::size;
-use crate::{Refusal, Reply};
+use crate::{NameChange, Refusal, Reply};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use swarm_model::{
@@ -150,6 +150,9 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
             Some(eviction::user_to_evict(step.state, now_ms).ok_or_else(limit)?)
         }
     };
+    if let Some(grants) = &create.grants {
+        name_owners::check(step, NameChange::Deployer(&grants.stack))?;
+    }
     // During a rotation, the new root issues the user's certificate. `mark_outdated` needs to know that.
     let cluster = step.state.cluster().filter(|cluster| cluster.feature_level >= OUTDATED_LEVEL);
     let rotation = cluster.and_then(|cluster| cluster.rotation.as_ref()).map(|rotation| rotation.number);
@@ -167,6 +170,9 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
         grants: create.grants.clone(),
     });
     step.state.tables.users.insert(create.user, Arc::clone(&user));
+    if user.grants.is_some() {
+        name_owners::settle(step);
+    }
     Ok(Reply::User(user))
 }
 

@@ -1,6 +1,6 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, global_volume, network, node, ownership, slot, volume};
+use super::{Step, global_volume, name_owners, network, node, ownership, slot, volume};
 use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Cluster, DATA_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
-    POLICY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
+    POLICY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing, TENANT_LEVEL,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -111,6 +111,9 @@ pub fn set_feature_level(
         for id in step.state.services().map(|service| service.id).collect::<Vec<_>>() {
             step.state.label_tasks(id, &mut step.events);
         }
+    }
+    if newly_reached.contains(&TENANT_LEVEL) {
+        name_owners::settle(step);
     }
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer data path checks.
     if newly_reached.contains(&DATA_PATH_LEVEL) {

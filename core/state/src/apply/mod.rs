@@ -16,6 +16,7 @@ mod hand_over;
 mod job;
 mod key_generations;
 mod lock;
+mod name_owners;
 mod names;
 mod network;
 mod node;

@@ -5,12 +5,9 @@
 use super::{Step, ownership, ports};
 use crate::{Refusal, State};
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{
-    HostBinding, HostPort, NodeState, PublishMode, Revision, Service, ServiceSpec, TENANT_LEVEL, Task,
-};
+use swarm_model::{HostBinding, HostPort, PublishMode, Service, ServiceSpec, TENANT_LEVEL};
 
 /// A port with the mode in which it is published.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,7 +129,7 @@ fn find_holders<'s>(
         let mut claims = current_claims(service);
         if !is_of_same_stack {
             claims.extend(running_claims(state, service));
-            claims.extend(returning_claims(state, service));
+            claims.extend(state.returning_specs(service).flat_map(numbered_claims));
         }
         for claim in claims {
             holders.entry(claim.port()).or_default().push(Holder { service, claim, is_of_same_stack });
@@ -152,7 +149,7 @@ fn running_claims(state: &State, service: &Service) -> BTreeSet<Claim> {
     if service.versions().all(|(_, spec)| spec.ports.is_empty()) {
         return claims;
     }
-    for task in state.tasks_of(&service.id).filter(|task| may_be_running(state, task)) {
+    for task in state.tasks_of(&service.id).filter(|task| state.may_be_running(task)) {
         let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
         let on_mesh = endpoints.flat_map(|endpoint| &endpoint.ports);
         claims.extend(on_mesh.map(|port| Claim::Mesh(port.host_port())));
@@ -161,45 +158,9 @@ fn running_claims(state: &State, service: &Service) -> BTreeSet<Claim> {
     claims
 }
 
-/// A node that is down never reports the exit of a task.
-fn may_be_running(state: &State, task: &Task) -> bool {
-    let is_node_up = state.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
-    task.is_live() || (task.is_stopping() && is_node_up)
-}
-
-/// The ports of the earlier versions that can get new tasks without a request: the target of an automatic rollback, the slots that an
-/// unfinished rollout has not reached, and the open run of a job.
-fn returning_claims(state: &State, service: &Service) -> BTreeSet<Claim> {
-    let mut versions: BTreeSet<Revision> = service.runs.open().map(|run| run.version).into_iter().collect();
-    if service.is_in_update() || service.is_paused() {
-        versions.extend(state.recorded_slots(service.id).map(|slot| slot.version));
-    }
-    let stable = service.previous.as_ref().filter(|_| service.stable_version().is_some());
-    let specs = versions.iter().filter_map(|version| service.earlier.get(version));
-    specs.chain(stable.map(|stable| &stable.spec)).flat_map(|spec| numbered_claims(spec)).collect()
-}
-
 fn numbered_claims(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
     let on_mesh = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
     let on_mesh =
         on_mesh.filter_map(|port| Some(HostPort { protocol: port.protocol, port: port.published? }));
     on_mesh.map(Claim::Mesh).chain(spec.fixed_host_ports().map(Claim::Host))
-}
-
-/// A failed automatic rollback stores its error in the service, where the stack's deployer reads it.
-pub fn without_other_stacks(state: &State, own: &Service, refusal: Refusal) -> Refusal {
-    if state.feature_level() < TENANT_LEVEL || own.stack.is_none() {
-        return refusal;
-    }
-    match &refusal {
-        Refusal::PortOfService { port, service, .. }
-        | Refusal::PortBound { port, service }
-        | Refusal::PortInHostMode { port, service }
-            if state.service_named(service).is_none_or(|holder| holder.stack != own.stack) =>
-        {
-            Refusal::InUse(format!("port {port}"))
-        }
-        Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
-        _ => refusal,
-    }
 }

@@ -1,15 +1,14 @@
 //! Records how a rollout ends: it completes, pauses, or turns into a rollback.
 
 use super::Step;
-use super::port_modes::without_other_stacks;
 use super::service::existing;
 use super::version::{put, roll_back};
 use crate::limits::MAX_OBJECT_BYTES;
 use crate::size;
-use crate::{JudgeVersion, Refusal, Reply, Verdict};
+use crate::{JudgeVersion, Refusal, Reply, State, Verdict};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{COMPLETION_LEVEL, RolloutCause, Service, UpdatePhase};
+use swarm_model::{COMPLETION_LEVEL, RolloutCause, Service, TENANT_LEVEL, UpdatePhase};
 
 pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply, Refusal> {
     let before = existing(step, judge.service)?;
@@ -45,6 +44,27 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
     }
     put(step, &before, service);
     Ok(Reply::Done)
+}
+
+/// A failed automatic rollback stores its error in the service, where the stack's deployer reads it.
+fn without_other_stacks(state: &State, own: &Service, refusal: Refusal) -> Refusal {
+    if state.feature_level() < TENANT_LEVEL || own.stack.is_none() {
+        return refusal;
+    }
+    match &refusal {
+        Refusal::PortOfService { port, service, .. }
+        | Refusal::PortBound { port, service }
+        | Refusal::PortInHostMode { port, service }
+            if state.service_named(service).is_none_or(|holder| holder.stack != own.stack) =>
+        {
+            Refusal::InUse(format!("port {port}"))
+        }
+        Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
+        Refusal::NameWithDots { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
+            Refusal::InUse(format!("the name {name:?}"))
+        }
+        _ => refusal,
+    }
 }
 
 /// The failures that the status of a completed rollout mentions.

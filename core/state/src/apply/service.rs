@@ -1,12 +1,12 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
 use super::port_modes::PortCheck;
-use super::{Step, capacity, job, ownership, ports, quota, secrets_and_configs, slot, task};
+use super::{Step, capacity, job, name_owners, ownership, ports, quota, secrets_and_configs, slot, task};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::publishes_on_ingress;
 use crate::size;
-use crate::{CreateService, Refusal, Reply, endpoints_of_task};
-use alloc::collections::BTreeMap;
+use crate::{CreateService, NameChange, Refusal, Reply, endpoints_of_task};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -50,11 +50,13 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         containers: BTreeMap::new(),
         runs: JobRuns::default(),
         had_deployer: false,
+        private_aliases: BTreeSet::new(),
     };
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
     quota::check_service(step, &service, None)?;
-    step.state.put_service(service, &mut step.events);
+    name_owners::check(step, NameChange::Spec(*id, &service.spec))?;
+    name_owners::put_service(step, None, service);
     Ok(Reply::Service { service: *id, revision: step.index })
 }
 

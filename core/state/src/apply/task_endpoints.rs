@@ -61,7 +61,11 @@ impl State {
         let on_ingress = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
         // The numbers do not affect the size.
         let ports = on_ingress.map(|port| PublishedPort { protocol: port.protocol, published: 0, target: 0 });
-        let from_service = FromService { labels: Some(Arc::new(labels)), ports: ports.collect() };
+        let from_service = FromService {
+            labels: Some(Arc::new(labels)),
+            ports: ports.collect(),
+            private_aliases: &BTreeSet::new(),
+        };
         endpoints_for(self, spec, &sample_task(spec), &from_service).iter().try_for_each(check_size)
     }
 }
@@ -91,15 +95,20 @@ fn sample_task(spec: &ServiceSpec) -> NewTask {
 }
 
 /// A task's endpoints get these values from the current service, whichever version the task has.
-struct FromService {
+struct FromService<'s> {
     labels: Option<Arc<NetworkLabels>>,
     /// For the endpoint on `ingress`.
     ports: Vec<PublishedPort>,
+    private_aliases: &'s BTreeSet<(NetworkId, DnsName)>,
 }
 
-impl FromService {
-    fn new(state: &State, service: &Service, spec: &ServiceSpec) -> Self {
-        Self { labels: state.labels_of_tasks(service).map(Arc::new), ports: ingress_ports(service, spec) }
+impl<'s> FromService<'s> {
+    fn new(state: &State, service: &'s Service, spec: &ServiceSpec) -> Self {
+        Self {
+            labels: state.labels_of_tasks(service).map(Arc::new),
+            ports: ingress_ports(service, spec),
+            private_aliases: &service.private_aliases,
+        }
     }
 }
 
@@ -123,7 +132,7 @@ fn endpoints_for(
     state: &State,
     spec: &ServiceSpec,
     new: &NewTask,
-    FromService { labels, ports }: &FromService,
+    FromService { labels, ports, private_aliases }: &FromService<'_>,
 ) -> Vec<NewEndpoint> {
     let endpoint = |id: EndpointId, network: NetworkId, aliases: &[DnsName]| NewEndpoint {
         id,
@@ -143,7 +152,9 @@ fn endpoints_for(
     };
     let mut endpoints = Vec::new();
     for (id, attachment) in new.endpoints.iter().zip(spec.overlays()) {
-        endpoints.push(endpoint(*id, attachment.network, attachment.aliases.as_slice()));
+        let mut aliases = attachment.aliases.clone();
+        aliases.retain(|alias| !private_aliases.contains(&(attachment.network, alias.clone())));
+        endpoints.push(endpoint(*id, attachment.network, &aliases));
     }
     if publishes_on_ingress(spec)
         && let Some(ingress) = state.indices.predefined.first()

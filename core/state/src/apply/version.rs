@@ -1,8 +1,8 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, job, ownership, quota, rebalance, secrets_and_configs, slot};
-use crate::{Event, Refusal, Reply, ServiceChange, UpdateService};
+use super::{Step, capacity, job, name_owners, ownership, quota, rebalance, secrets_and_configs, slot};
+use crate::{Event, NameChange, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -67,6 +67,7 @@ fn change_to(
     let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
+    name_owners::check(step, NameChange::Spec(before.id, &spec))?;
     let keeps_pause = step.state.has_data_rules()
         && before.is_paused()
         && !update.is_redeploy
@@ -201,6 +202,7 @@ pub fn roll_back(
     })?;
     secrets_and_configs::check_versions(step, &spec)?;
     check_spec(step, &spec)?;
+    name_owners::check(step, NameChange::Spec(before.id, &spec))?;
     let ports = choose_ports(step, &spec, Some(before))?;
     let mut service = Service { ports, updated_ms: step.wall_ms, revision: step.index, ..before.clone() };
     choose_version(step, &mut service, &spec, Some(before.container_of(version)));
@@ -232,7 +234,7 @@ pub fn put(step: &mut Step<'_>, before: &Service, mut service: Service) {
     if is_new_rollout || (has_changed && !service.is_scheduled()) {
         slot::forgive_failures(step, &service, is_new_rollout);
     }
-    step.state.put_service(service, &mut step.events);
+    name_owners::put_service(step, Some(before), service);
     forget_unused(step, id);
 }
 

@@ -7,7 +7,8 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
     AssignedTask, DnsName, Endpoint, EndpointId, HostBinding, HostPort, NetworkId, NodeId, NodeState,
-    Purpose, Readiness, SecretOrConfigRef, Service, ServiceId, ServiceSpec, Task, TaskId, TaskState,
+    Purpose, Readiness, Revision, SecretOrConfigRef, Service, ServiceId, ServiceSpec, Task, TaskId,
+    TaskState,
 };
 
 use super::only_prefix_match;
@@ -133,6 +134,48 @@ impl State {
             runs && other.id != task.id && node.is_some_and(|node| node.status.state == NodeState::Ready)
         };
         self.service(&task.service).is_some() && self.tasks_of(&task.service).any(can_serve)
+    }
+
+    /// A node that is down never reports the exit of a task.
+    pub(crate) fn may_be_running(&self, task: &Task) -> bool {
+        let is_node_up = self.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
+        task.is_live() || (task.is_stopping() && is_node_up)
+    }
+
+    /// The earlier specs that can get new tasks without a request: the target of an automatic rollback, those of the slots that an
+    /// unfinished rollout has not reached, and that of the open run of a job.
+    pub(crate) fn returning_specs<'s>(
+        &self,
+        service: &'s Service,
+    ) -> impl Iterator<Item = &'s ServiceSpec> + use<'s> {
+        let mut versions: BTreeSet<Revision> =
+            service.runs.open().map(|run| run.version).into_iter().collect();
+        if service.is_in_update() || service.is_paused() {
+            versions.extend(self.recorded_slots(service.id).map(|slot| slot.version));
+        }
+        let stable = service.previous.as_ref().filter(|_| service.stable_version().is_some());
+        let specs = versions.into_iter().filter_map(|version| service.earlier.get(&version));
+        specs.chain(stable.map(|stable| &stable.spec)).map(|spec| &**spec)
+    }
+
+    /// The current spec, and the earlier ones that have tasks or can get new ones. May repeat a spec.
+    pub(crate) fn specs_in_use<'s>(
+        &self,
+        service: &'s Service,
+    ) -> impl Iterator<Item = &'s ServiceSpec> + use<'s> {
+        let tasks = self
+            .tasks_of(&service.id)
+            .filter(|task| task.version != service.version && self.may_be_running(task));
+        let versions: BTreeSet<Revision> = tasks.map(|task| task.version).collect();
+        let running = versions.into_iter().filter_map(|version| service.earlier.get(&version));
+        [&service.spec].into_iter().chain(running).map(|spec| &**spec).chain(self.returning_specs(service))
+    }
+
+    /// The stacks that have a deployer, even an expired one, or a service that a removed deployer may have written.
+    pub fn deployer_stacks(&self) -> BTreeSet<&str> {
+        let of_users = self.users().filter_map(|user| Some(user.grants.as_ref()?.stack.as_str()));
+        let marked = self.services().filter(|service| service.had_deployer);
+        of_users.chain(marked.filter_map(|service| service.stack.as_deref())).collect()
     }
 
     /// The services that are attached to a network.

@@ -14,6 +14,7 @@ mod growth;
 mod hand_overs;
 mod key_generations;
 mod losses;
+mod name_owners;
 mod network_labels;
 mod networks;
 mod nodes;

@@ -3,7 +3,7 @@
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::service_warnings::{
-    anonymous_volume_warning, cluster_warnings, older_nodes_warning, spec_warnings,
+    anonymous_volume_warning, cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings,
 };
 use super::volume::record_existing;
 use crate::access::Authorized;
@@ -53,6 +53,7 @@ pub fn create_command(
     let AcceptedService { spec, mut warnings } =
         read_spec(records, scope, (&params.document, &params.registry_login), &default_name, None)?;
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
+    warnings.extend(records.read(|state| private_alias_warnings(state, scope, id, &spec)));
     Ok((CreateService { id, spec }, warnings))
 }
 
@@ -151,6 +152,7 @@ pub fn update_command(
     warnings.extend(records.read(|state| anonymous_volume_warning(state, before, &spec)));
     warnings.extend(records.read(|state| unenforced_in_service(state, &before.id, &spec)));
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
+    warnings.extend(records.read(|state| private_alias_warnings(state, scope, before.id, &spec)));
     let same_container = before
         .versions()
         .filter(|(_, known)| is_same_container(known, &spec))

@@ -1,12 +1,14 @@
 //! The warnings for a service that was created or updated.
 
+use std::collections::BTreeSet;
+use swarm_deployer::StackScope;
 use swarm_model::{
     ALLOW_FROM_LABEL, AnonymousVolume, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
-    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceMode, ServiceSpec, UpdateOrder,
-    volume_name,
+    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, ServiceMode, ServiceSpec,
+    TENANT_LEVEL, UpdateOrder, volume_name,
 };
 use swarm_services::{TaskTemplate, is_same_container};
-use swarm_state::State;
+use swarm_state::{NameChange, NameConflict, State};
 
 /// Reasons why the cluster starts no tasks.
 pub fn cluster_warnings(state: &State) -> Vec<String> {
@@ -54,6 +56,28 @@ pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &ServiceS
     let (AnonymousVolume { name, target }, host) = (volume, state.hostname(task.node));
     Some(format!(
         "{target} has files in the anonymous volume {name} on {host}; {fate}; to keep such data, mount a named volume at that path"
+    ))
+}
+
+/// A warning for each alias that the change makes private.
+pub fn private_alias_warnings(
+    state: &State,
+    scope: &StackScope,
+    id: ServiceId,
+    spec: &ServiceSpec,
+) -> BTreeSet<String> {
+    let mut conflicts = state.new_name_conflicts(NameChange::Spec(id, spec));
+    conflicts.retain(|conflict| conflict.can_become_private() && state.feature_level() >= TENANT_LEVEL);
+    conflicts.retain(|conflict| scope.grants().is_none_or(|grants| grants.stack == conflict.stack));
+    conflicts.iter().filter_map(|conflict| private_alias_warning(state, conflict)).collect()
+}
+
+fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<String> {
+    let NameConflict { name, service_name, stack, network, .. } = conflict;
+    let network = state.network(network)?.name();
+    Some(format!(
+        "on network \"{network}\", \"{name}\" resolves to service \"{service_name}\" only within stack \"{stack}\", because the name \
+         is also used outside that stack; other clients must use \"{service_name}\""
     ))
 }
 
