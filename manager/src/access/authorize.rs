@@ -4,6 +4,7 @@
 
 use super::method::{DeployerAccess, Proof, Roles};
 use crate::access::{Caller, CallingNode, Method};
+use std::time::{Duration, UNIX_EPOCH};
 use swarm_deployer::StackScope;
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
 use swarm_proto::v1::question;
@@ -160,6 +161,10 @@ pub enum Denied {
         "the user of this identity ({user}) was removed from the cluster; ask an admin for a new identity (`swarmctl user create`)"
     )]
     NotAUser { user: UserId },
+    #[error("this identity has expired; ask an admin for a new one")]
+    Expired,
+    #[error("this identity was issued by a root CA that has been replaced; ask an admin for a new one")]
+    OldRoot,
 }
 
 /// Whether this kind of caller may call this method.
@@ -275,6 +280,13 @@ fn role_and_scope(
         Caller::User(identity) => {
             check_cluster(identity.cluster, records)?;
             let user = records.user(identity.user).ok_or(Denied::NotAUser { user: identity.user })?;
+            // TLS checks the certificate only when a connection is opened.
+            if user.outdated_ms.is_some() {
+                return Err(Denied::OldRoot);
+            }
+            if UNIX_EPOCH.elapsed().is_ok_and(|now| now >= Duration::from_millis(user.expires_ms)) {
+                return Err(Denied::Expired);
+            }
             Ok((CallerRole::User(user.role), StackScope::of(user)))
         }
     }

@@ -191,6 +191,26 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
 }
 
 #[test]
+fn expired_user_and_user_of_old_root_are_rejected_with_the_reason() {
+    let (id, mut record) = (UserId::from_random([7; 16]), on_record(Role::Manager, NodeState::Ready));
+    for (expires_ms, outdated_ms, rotation, expected) in [
+        (u64::MAX, None, Some(9), Ok(())),
+        (u64::MAX, Some(1), None, Err(Denied::OldRoot)),
+        (1, None, None, Err(Denied::Expired)),
+    ] {
+        let (name, role) = ("anna".to_owned(), UserRole::Admin);
+        record.1 =
+            Some(User { id, name, role, created_ms: 0, expires_ms, outdated_ms, rotation, grants: None });
+        for method in [Method::ListNodes, Method::WatchEvents, Method::OpenStream] {
+            assert_eq!(
+                ask(Caller::User(CallingUser { user: id, cluster: cluster(1) }), method, &record),
+                expected
+            );
+        }
+    }
+}
+
+#[test]
 fn user_without_a_record_may_do_nothing() {
     let id = UserId::from_random([7; 16]);
     let mut record = on_record(Role::Manager, NodeState::Ready);
@@ -203,7 +223,7 @@ fn user_without_a_record_may_do_nothing() {
         name: "anna".to_owned(),
         role,
         created_ms: 0,
-        expires_ms: 1,
+        expires_ms: u64::MAX,
         outdated_ms: None,
         rotation: None,
         grants: None,

@@ -102,9 +102,9 @@ impl AccessControl {
         Ok(self.authorise_now(&caller, method).map(drop)?)
     }
 
-    /// Whether a long-running call that was admitted before would still be admitted now.
-    pub fn still_permits<R>(&self, permit: &Authorized<R>) -> bool {
-        self.authorise_now(permit.caller(), permit.method()).is_ok()
+    /// Fails if a long-running call that was admitted before would not be admitted now.
+    pub fn recheck<R>(&self, permit: &Authorized<R>) -> Result<(), Denied> {
+        self.authorise_now(permit.caller(), permit.method()).map(drop)
     }
 
     fn authorise_now(&self, caller: &Caller, method: Method) -> Result<Authorized<()>, Denied> {

@@ -61,7 +61,7 @@ impl From<Denied> for Status {
     fn from(denied: Denied) -> Self {
         let text = denied.to_string();
         match denied {
-            Denied::NoCertificate { .. } => Self::unauthenticated(text),
+            Denied::NoCertificate { .. } | Denied::Expired | Denied::OldRoot => Self::unauthenticated(text),
             Denied::NotMember { .. } => ErrorReason::NotAMember.attach(Self::permission_denied(text)),
             Denied::NotPermitted { method: Method::Propose, .. } => {
                 ErrorReason::NotAManager.attach(Self::permission_denied(text))

@@ -88,6 +88,18 @@ impl Forwarder {
             Some(_) => self.client.clone(),
             None => Client::connect(&self.target).await?,
         };
-        Ok(client.open_stream(open).await?.1)
+        match client.open_stream(open).await {
+            Ok((_, stream)) => Ok(stream),
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
+    /// A channel that reconnects hides why the manager rejects the identity. A new connection reports it.
+    async fn explain(&self, error: CliError) -> CliError {
+        if self.client.manager().is_none() || error.exit_code() != exit::UNAVAILABLE {
+            return error;
+        }
+        let rejection = Client::connect(&self.target).await.err();
+        rejection.filter(|rejection| rejection.exit_code() == exit::NOT_PERMITTED).unwrap_or(error)
     }
 }

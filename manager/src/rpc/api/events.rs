@@ -89,10 +89,7 @@ impl WatchTask {
     }
 
     fn check_permission(&self) -> Result<(), Status> {
-        if self.ctx.access.still_permits(&self.permit) {
-            return Ok(());
-        }
-        Err(Status::permission_denied("you are no longer allowed to watch the cluster's events"))
+        Ok(self.ctx.access.recheck(&self.permit)?)
     }
 
     async fn send_item(&self, item: Result<FeedItem, RecvError>) -> Result<(), Status> {
