@@ -14,6 +14,7 @@ mod pending_record;
 mod record;
 mod refusal_limiter;
 mod rule;
+mod stream_quota;
 mod summary;
 mod writer;
 

@@ -189,7 +189,7 @@ fn json(line: &impl Serialize) -> String {
 }
 
 /// The longest prefix of `text` that takes at most `MAX_FIELD_BYTES` in a JSON line.
-fn cut(text: &str) -> &str {
+pub fn cut(text: &str) -> &str {
     let mut bytes = 0;
     for (offset, c) in text.char_indices() {
         bytes += json_len(c);

@@ -2,6 +2,7 @@
 
 use super::file::{Files, Limits};
 use super::record::missing;
+use super::stream_quota::StreamQuota;
 use super::{LineCounters, Message, OTHERS};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,12 +16,16 @@ const GATHER: Duration = Duration::from_millis(3);
 const MAX_BATCH_LINES: usize = 64;
 /// How often the log says how many rejections were not written.
 const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const STREAMS: &str = "streams.log";
 
 pub struct Writer {
     /// The calls of operators and users.
     operators: LogFile,
     /// The calls of nodes, and rate-limited rejections.
     others: LogFile,
+    /// The records that `stream_quota` keeps out of `operators`.
+    streams: LogFile,
+    stream_quota: StreamQuota,
     counters: Arc<LineCounters>,
     /// When the log last said how many rejections were not written.
     refusals_reported_at: Option<Instant>,
@@ -38,20 +43,24 @@ struct LogFile {
 struct Batch {
     operators: Vec<String>,
     others: Vec<String>,
+    streams: Vec<String>,
     flush_waiters: Vec<oneshot::Sender<()>>,
 }
 
 impl Batch {
-    fn add(&mut self, message: Message) {
+    fn add(&mut self, message: Message, quota: &mut StreamQuota) {
         match message {
             Message::Record(record) if record.belongs_to_others_file() => self.others.push(record.line()),
+            Message::Record(record) if !quota.admits(&record, Instant::now()) => {
+                self.streams.push(record.line())
+            }
             Message::Record(record) => self.operators.push(record.line()),
             Message::Flush(done) => self.flush_waiters.push(done),
         }
     }
 
     fn lines(&self) -> usize {
-        self.operators.len() + self.others.len()
+        self.operators.len() + self.others.len() + self.streams.len()
     }
 }
 
@@ -61,18 +70,25 @@ impl Writer {
             files: Files::new(dir.to_owned(), name, Limits::default()),
             has_last_write_failed: false,
         };
-        Self { operators: file(name), others: file(OTHERS), counters, refusals_reported_at: None }
+        Self {
+            operators: file(name),
+            others: file(OTHERS),
+            streams: file(STREAMS),
+            stream_quota: StreamQuota::default(),
+            counters,
+            refusals_reported_at: None,
+        }
     }
 
     /// Runs until the last sender is gone. Writes waiting lines together.
     pub fn run(mut self, mut messages: mpsc::Receiver<Message>) {
         while let Some(first) = messages.blocking_recv() {
             let mut batch = Batch::default();
-            batch.add(first);
+            batch.add(first, &mut self.stream_quota);
             while batch.lines() < MAX_BATCH_LINES
                 && let Ok(message) = messages.try_recv()
             {
-                batch.add(message);
+                batch.add(message, &mut self.stream_quota);
             }
             let lines = batch.lines();
             self.write_batch(batch);
@@ -88,7 +104,11 @@ impl Writer {
         let is_flush = !batch.flush_waiters.is_empty();
         self.write_refusal_counts(is_flush);
         let counters = &self.counters;
-        for (file, lines) in [(&mut self.operators, &batch.operators), (&mut self.others, &batch.others)] {
+        for (file, lines) in [
+            (&mut self.operators, &batch.operators),
+            (&mut self.others, &batch.others),
+            (&mut self.streams, &batch.streams),
+        ] {
             let count = lines.len() as u64;
             let is_written = file.append(lines);
             if is_written {
