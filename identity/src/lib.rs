@@ -39,10 +39,11 @@ pub use given_file::{FileError, GivenFile, read_bounded, read_text, typed_path};
 pub use issue::{CaError, RootCa, Subject, UserSubject, hash_with_request_key};
 pub use key::{KeyError, NodeKey, new_key_and_csr};
 pub use listen::{
-    Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
+    BULK_WINDOW, Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, OpenCounts, PendingConnection,
-    PendingConnections, ReceiveRate, ServeError, Served, UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS,
-    bind_port, bind_port_when_possible, client_endpoint, counted_address, local_server, pause_after, serve,
+    PendingConnections, ReceiveRate, STREAM_WINDOW, ServeError, Served, UNAUTHENTICATED_BYTES,
+    UNAUTHENTICATED_STREAMS, bind_port, bind_port_when_possible, client_endpoint, counted_address,
+    local_server, pause_after, serve,
 };
 pub use lock::{UnlockKey, UnlockKeyError};
 pub use names::{MANAGER_NAME, node_name};

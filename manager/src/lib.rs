@@ -40,7 +40,7 @@ pub use recovery::{
     running_former_managers,
 };
 pub use rpc::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
-pub use rpc::streams::StreamsService;
+pub use rpc::streams::{MeteredStreams, StreamsService};
 pub use swarm_raft::{StoreKey, Timing, check_space_for_manager};
 
 /// Pure functions that decide about managers. The simulation in `tests/sim` uses them too.

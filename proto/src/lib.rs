@@ -20,6 +20,7 @@ mod pair;
 mod port;
 mod rollout;
 mod secret;
+pub mod shares;
 pub mod stream;
 mod task;
 pub mod v1;

@@ -5,8 +5,10 @@
 
 use crate::v1::streams_client::StreamsClient;
 use crate::v1::{StreamEnd, StreamEof, StreamFrame, StreamOpen, StreamOpened};
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::{BoxStream, Peekable, StreamExt};
 use prost::bytes::{BufMut, BytesMut};
+use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Once;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -20,7 +22,10 @@ pub use prost::bytes::Bytes;
 
 /// The size limit of a frame of bulk data.
 pub const CHUNK_BYTES: usize = 256 * 1024;
-const QUEUED_FRAMES: usize = 2;
+/// The size of the frames of a TCP connection that is not a bulk stream. A stalled stream holds several frames at each hop.
+pub const SMALL_CHUNK_BYTES: usize = 64 * 1024;
+/// The number of frames that a sender can queue.
+pub const QUEUED_FRAMES: usize = 2;
 
 /// The frames that a server sends.
 pub type ResponseFrames = BoxStream<'static, Result<StreamFrame, Status>>;
@@ -62,18 +67,24 @@ impl Stream {
     }
 
     /// The server's end of a call, and the call's response.
-    pub fn accept(incoming: Streaming<StreamFrame>) -> (Self, ResponseFrames) {
+    pub fn accept(incoming: ResponseFrames) -> (Self, ResponseFrames) {
         let (tx, outgoing) = queue();
-        (Self::new(tx, incoming.boxed()), outgoing.map(Ok).boxed())
+        (Self::new(tx, incoming), outgoing.map(Ok).boxed())
     }
 
     /// Both ends of a stream inside one process.
     pub fn pair() -> (Self, Self) {
+        Self::pair_through(|frames| frames)
+    }
+
+    /// Like [`Self::pair`]. The frames that the first end receives pass through `adapt`.
+    pub fn pair_through(adapt: impl FnOnce(ResponseFrames) -> ResponseFrames) -> (Self, Self) {
         let ((left, from_left), (right, from_right)) = (queue(), queue());
-        (Self::new(left, from_right.map(Ok).boxed()), Self::new(right, from_left.map(Ok).boxed()))
+        (Self::new(left, adapt(from_right.map(Ok).boxed())), Self::new(right, from_left.map(Ok).boxed()))
     }
 
     fn new(tx: StreamSender, frames: ResponseFrames) -> Self {
+        let frames = Box::pin(frames.peekable());
         Self { rx: StreamReceiver { frames, held: vec![Box::new(tx.clone())], is_broken: false }, tx }
     }
 
@@ -120,7 +131,8 @@ impl Stream {
             tx.end(result).await;
             std::future::pending::<()>().await;
         };
-        tokio::select! { () = discard => {}, () = send => {} }
+        // The result is queued even if the input has already failed.
+        tokio::select! { biased; () = send => {}, () = discard => {} }
     }
 }
 
@@ -136,16 +148,25 @@ fn prepare_allocator_for(data: &Bytes) {
 
 fn queue() -> (StreamSender, RequestFrames) {
     let (sender, receiver) = mpsc::channel(QUEUED_FRAMES);
-    (StreamSender(sender), ReceiverStream::new(receiver))
+    (StreamSender { queue: sender, read_bytes: CHUNK_BYTES }, ReceiverStream::new(receiver))
 }
 
 /// Sending fails once the peer has gone. The receiving half then has the reason.
 #[derive(Clone)]
-pub struct StreamSender(mpsc::Sender<StreamFrame>);
+pub struct StreamSender {
+    queue: mpsc::Sender<StreamFrame>,
+    /// The most that [`Self::copy_from`] reads at once.
+    read_bytes: usize,
+}
 
 impl StreamSender {
+    /// Makes [`Self::copy_from`] send frames of at most [`SMALL_CHUNK_BYTES`].
+    pub fn use_small_chunks(&mut self) {
+        self.read_bytes = SMALL_CHUNK_BYTES;
+    }
+
     pub async fn send(&self, frame: Frame) -> Result<(), Status> {
-        self.0.send(StreamFrame { kind: Some(frame) }).await.map_err(|_| broken())
+        self.queue.send(StreamFrame { kind: Some(frame) }).await.map_err(|_| broken())
     }
 
     /// Sends data of any length, in frames of at most [`CHUNK_BYTES`].
@@ -170,10 +191,10 @@ impl StreamSender {
     pub async fn copy_from(&self, mut source: impl AsyncRead + Unpin) -> Result<(), Status> {
         let mut buffer = BytesMut::new();
         loop {
-            if buffer.capacity() < CHUNK_BYTES / 4 {
-                buffer.reserve(CHUNK_BYTES);
+            if buffer.capacity() < self.read_bytes / 4 {
+                buffer.reserve(self.read_bytes);
             }
-            match source.read_buf(&mut (&mut buffer).limit(CHUNK_BYTES)).await {
+            match source.read_buf(&mut (&mut buffer).limit(self.read_bytes)).await {
                 Ok(0) => return self.eof().await,
                 Ok(_) => {}
                 Err(e) => return Err(Status::aborted(e.to_string())),
@@ -192,15 +213,20 @@ impl StreamSender {
         let _ = self.send(Frame::End(end)).await;
     }
 
+    /// Returns when no frame is queued, or the peer has gone.
+    pub async fn drained(&self) {
+        drop(self.queue.reserve_many(QUEUED_FRAMES).await);
+    }
+
     /// Returns when the peer has gone.
     pub async fn closed(&self) {
-        self.0.closed().await;
+        self.queue.closed().await;
     }
 }
 
 /// Canceling a wait for the next frame loses nothing.
 pub struct StreamReceiver {
-    frames: ResponseFrames,
+    frames: Pin<Box<Peekable<ResponseFrames>>>,
     /// Includes a sender, so that the call stays open for a client that only reads.
     held: Vec<Box<dyn Send>>,
     is_broken: bool,
@@ -225,6 +251,12 @@ impl StreamReceiver {
                 Err(broken())
             }
         }
+    }
+
+    /// Receives one frame, and keeps it for [`Self::next`].
+    pub async fn read_ahead(&mut self) -> Infallible {
+        let _ = self.frames.as_mut().peek().await;
+        std::future::pending().await
     }
 
     /// True if [`Self::next`] has failed because the peer is gone, and not with an error that the peer sent.

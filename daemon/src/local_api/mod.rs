@@ -16,7 +16,6 @@ pub use call_tasks::{CallTasks, STOP_DEADLINE};
 use std::sync::Arc;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::local_server::LocalServer;
-use swarm_proto::v1::streams_server::StreamsServer;
 use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
@@ -32,7 +31,8 @@ pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_WHOLE_BYTES);
     let forwarder = forwarder::ControlForwarder { daemon: daemon.clone(), local: control };
-    let streams = StreamsServer::new(streams::LocalStreams(daemon.clone()));
+    let streams =
+        swarm_manager::MeteredStreams::new(streams::LocalStreams(daemon.clone()), MAX_MESSAGE_BYTES);
     CallTasks::new(Routes::new(local).add_service(forwarder).add_service(streams))
 }
 

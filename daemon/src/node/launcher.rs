@@ -12,15 +12,14 @@ use crate::process::log::recent_lines;
 use crate::state_dir::StateDir;
 use crate::state_dir::node_json::Membership;
 use anyhow::{Context, bail};
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use swarm_identity::{Credentials, Dialler, Limits, ListenError, Listener};
 use swarm_manager::{ManagerConfig, NewCluster, check_space_for_manager, followed};
 use swarm_model::{LineageRelation, ManagerPeer, Role};
-use swarm_worker::{Dial, Worker, WorkerConfig, WorkerHandle};
+use swarm_worker::{Worker, WorkerConfig, WorkerHandle};
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// Logged if the port of a manager cannot be bound when the daemon starts.
 const OTHER_ADDRESS: &str = "other nodes cannot reach this manager yet; if its address has changed permanently, run \
@@ -209,8 +208,7 @@ impl Launcher {
     ) -> Result<WorkerHandle, Status> {
         let member = &start.member;
         let config = self.worker_config(member, start.data_path_port);
-        let worker =
-            Worker::start(config, Arc::new(MemberDial(Dialler::new(start.credentials.clone())))).await?;
+        let worker = Worker::start(config, Arc::new(Dialler::new(start.credentials.clone()))).await?;
         worker.set_own_manager(
             server.and_then(|server| server.address_for_worker(member)).map(|addr| addr.to_string()),
         );
@@ -333,13 +331,4 @@ impl Launcher {
 
 fn to_error(status: Status) -> anyhow::Error {
     anyhow::anyhow!(status.message().to_owned())
-}
-
-/// Connects the worker to managers with this node's certificate.
-struct MemberDial(Dialler);
-
-impl Dial for MemberDial {
-    fn manager<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, Result<Channel, String>> {
-        async move { self.0.to_manager(addr).await.map_err(|e| e.to_string()) }.boxed()
-    }
 }

@@ -17,7 +17,7 @@ pub use connect::{CONNECT_DEADLINE, probe};
 pub use error::{DialError, DialErrorKind};
 
 use crate::credentials::Credentials;
-use crate::listen::client_endpoint;
+use crate::listen::{BULK_WINDOW, STREAM_WINDOW, client_endpoint};
 use crate::tls;
 use crate::user::UserIdentity;
 use connect::{ClientMode, ExpectedPeer, open};
@@ -47,6 +47,12 @@ impl Dialler {
     /// at most.
     pub async fn to_manager(&self, addr: &str) -> Result<Channel, DialError> {
         self.channel(addr.parse()?, ExpectedPeer::Manager).await
+    }
+
+    /// Like [`Self::to_manager`], with the small receive window that suits many streams.
+    pub async fn to_manager_for_streams(&self, addr: &str) -> Result<Channel, DialError> {
+        let mode = ClientMode::Member(self.credentials.clone());
+        channel_with_window(addr.parse()?, mode, ExpectedPeer::Manager, STREAM_WINDOW).await
     }
 
     /// Connects to the manager `node` and no other. Takes 5 s at most.
@@ -83,6 +89,15 @@ async fn channel(
     mode: ClientMode,
     expected_peer: ExpectedPeer,
 ) -> Result<Channel, DialError> {
+    channel_with_window(address, mode, expected_peer, BULK_WINDOW).await
+}
+
+async fn channel_with_window(
+    address: Address,
+    mode: ClientMode,
+    expected_peer: ExpectedPeer,
+    window: u32,
+) -> Result<Channel, DialError> {
     let target = Arc::new((address, mode, expected_peer));
     let connector = {
         let target = target.clone();
@@ -96,6 +111,7 @@ async fn channel(
     };
     // The connector knows the real address and the expected server.
     let endpoint = client_endpoint("http://manager.swarm")
+        .initial_stream_window_size(window)
         .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);

@@ -22,6 +22,9 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+/// A user's connection outlives the certificate by this time, in which the manager rejects its calls and says why.
+const EXPIRED_USER_NOTICE: Duration = Duration::from_secs(5);
+
 /// The state that all handshakes share.
 pub(super) struct Handshaker {
     credentials: Credentials,
@@ -37,6 +40,7 @@ pub(super) struct Handshaker {
 #[derive(Clone)]
 pub(super) struct Queues {
     pub(super) members: mpsc::Sender<Conn>,
+    pub(super) bulk: mpsc::Sender<Conn>,
     pub(super) unauthenticated: mpsc::Sender<Conn>,
 }
 
@@ -117,7 +121,11 @@ impl Handshaker {
     /// How long a connection may stay open: until the client's certificate expires, or a fixed time if it has none.
     fn remaining_lifetime(&self, holder: Option<&CertificateHolder>) -> Duration {
         let Some(holder) = holder else { return self.unauthenticated_lifetime };
-        let until = UNIX_EPOCH + Duration::from_millis(holder.expires_ms());
+        let notice = match holder {
+            CertificateHolder::User(_) => EXPIRED_USER_NOTICE,
+            CertificateHolder::Node(_) => Duration::ZERO,
+        };
+        let until = UNIX_EPOCH + Duration::from_millis(holder.expires_ms()) + notice;
         until.duration_since(SystemTime::now()).unwrap_or(Duration::ZERO)
     }
 
@@ -144,8 +152,13 @@ impl Handshaker {
         queues: &Queues,
     ) -> Result<(), AcceptError> {
         let conn = self.handshake(accepted, is_spared).await?;
-        let queue =
-            if conn.caller().is_unauthenticated() { &queues.unauthenticated } else { &queues.members };
+        let queue = if conn.caller().is_unauthenticated() {
+            &queues.unauthenticated
+        } else if conn.is_bulk() {
+            &queues.bulk
+        } else {
+            &queues.members
+        };
         match timeout(self.deadline, queue.send(conn)).await {
             Err(_) => Err(AcceptError::Full),
             Ok(Err(_)) => Err(AcceptError::Closed),

@@ -4,6 +4,7 @@ use super::deadline::ConnectionDeadline;
 use super::limits::ConnectionPermit;
 use super::receive_limiter::ReceiveLimiter;
 use super::registry::RegisteredConnection;
+use crate::names::MANAGER_NAME;
 use crate::peer::{Peer, UserPeer};
 use std::io;
 use std::net::SocketAddr;
@@ -63,6 +64,13 @@ impl Conn {
 
     pub fn caller(&self) -> &ConnectedPeer {
         &self.caller
+    }
+
+    /// True if a node has dialed this manager by its node ID, as it does for Raft and for bulk streams. Such a connection gets a
+    /// larger flow control window. HTTP/2 fixes the window before the first request, so only the handshake can select it.
+    pub(super) fn is_bulk(&self) -> bool {
+        let (_, session) = self.io.get_ref();
+        self.caller.peer.is_some() && session.server_name().is_some_and(|name| name != MANAGER_NAME)
     }
 
     /// Ready when more bytes may be read. While nothing is read, TCP makes the caller wait.

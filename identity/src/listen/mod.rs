@@ -29,8 +29,8 @@ pub use receive_limiter::ReceiveRate;
 pub use registry::{Connections, OpenCounts};
 pub use serve::{ServeError, Served, serve};
 pub use server::{
-    MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, UNAUTHENTICATED_BYTES,
-    UNAUTHENTICATED_STREAMS, client_endpoint, local_server,
+    BULK_WINDOW, MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, STREAM_WINDOW,
+    UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS, client_endpoint, local_server,
 };
 
 use crate::credentials::Credentials;
@@ -117,7 +117,8 @@ impl Listener {
     pub(super) fn incoming(self) -> Incoming {
         let (to_members, members) = mpsc::channel(WAITING_CONNECTIONS);
         let (to_unauthenticated, unauthenticated) = mpsc::channel(WAITING_CONNECTIONS);
-        let queues = Queues { members: to_members, unauthenticated: to_unauthenticated };
+        let (to_bulk, bulk) = mpsc::channel(WAITING_CONNECTIONS);
+        let queues = Queues { members: to_members, bulk: to_bulk, unauthenticated: to_unauthenticated };
         let (bound, addr) = (self.tcp, self.local);
         let accepting = async move {
             let tcp = match bound {
@@ -129,6 +130,7 @@ impl Listener {
         let task = AbortOnDropHandle::new(tokio::spawn(accepting));
         Incoming {
             members: ConnectionQueue { received: members, _accepting: Some(task) },
+            bulk: ConnectionQueue { received: bulk, _accepting: None },
             unauthenticated: ConnectionQueue { received: unauthenticated, _accepting: None },
         }
     }
@@ -137,6 +139,7 @@ impl Listener {
 /// Connections that finished their handshake.
 pub(super) struct Incoming {
     pub(super) members: ConnectionQueue,
+    pub(super) bulk: ConnectionQueue,
     pub(super) unauthenticated: ConnectionQueue,
 }
 

@@ -13,10 +13,12 @@ pub const MAX_RESETS: usize = MAX_STREAMS as usize;
 pub const MAX_BROKEN_STREAMS: usize = 128;
 /// Size of a request's headers: the method's path and some metadata.
 pub const MAX_HEADER_BYTES: u32 = 16 * 1_024;
-/// Bytes that a peer can send on one stream before they are read.
-const STREAM_WINDOW: u32 = 1 << 20;
+/// Bytes that a client can send on one stream before the server reads them.
+pub const STREAM_WINDOW: u32 = 256 * 1_024;
+/// The same for responses, and for requests on a bulk connection.
+pub const BULK_WINDOW: u32 = 1 << 20;
 /// Holds the windows of all streams, so that those that nobody reads cannot stall the others.
-const CONNECTION_WINDOW: u32 = STREAM_WINDOW * MAX_STREAMS;
+const CONNECTION_WINDOW: u32 = BULK_WINDOW * MAX_STREAMS;
 /// Large frames save system calls on bulk data.
 const MAX_FRAME_BYTES: u32 = 512 * 1_024;
 /// Open streams of an unauthenticated client, which needs only a few requests to get a certificate.
@@ -35,7 +37,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client with the flow control of our servers. `uri` only sets the header `:authority`.
 pub fn client_endpoint(uri: &'static str) -> Endpoint {
     Endpoint::from_static(uri)
-        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_stream_window_size(BULK_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(MAX_FRAME_BYTES)
 }
@@ -58,6 +60,11 @@ pub fn server() -> Server {
     local_server()
         .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+}
+
+/// A server for the connections that [`super::Conn::is_bulk`] selects.
+pub fn bulk_server() -> Server {
+    server().initial_stream_window_size(BULK_WINDOW)
 }
 
 /// A server for unauthenticated clients.

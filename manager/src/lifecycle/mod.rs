@@ -33,7 +33,7 @@ use crate::rpc::health::watch_cluster;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
-use crate::rpc::streams::{ServeStream, StreamsService, remove_abandoned_one_offs};
+use crate::rpc::streams::{MeteredStreams, ServeStream, StreamsService, remove_abandoned_one_offs};
 use crate::rpc::survey::RecoveryService;
 use figures::figures;
 use std::net::SocketAddr;
@@ -48,7 +48,6 @@ use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::membership_server::MembershipServer;
 use swarm_proto::v1::recovery_server::RecoveryServer;
-use swarm_proto::v1::streams_server::StreamsServer;
 use swarm_raft::{RaftConfig, RaftNode, StartError, StoreKey};
 use swarm_state::State;
 use tokio::sync::watch;
@@ -202,9 +201,7 @@ impl Manager {
         Routes::new(ControlServer::new(control).max_decoding_message_size(max_bytes))
             .add_service(CaServer::new(self.ca.clone()).max_decoding_message_size(max_bytes))
             .add_service(dispatcher)
-            .add_service(
-                StreamsServer::new(self.streams(ApiListener::Tls)).max_decoding_message_size(max_bytes),
-            )
+            .add_service(MeteredStreams::new(self.streams(ApiListener::Tls), max_bytes))
             .add_service(attachments.max_decoding_message_size(max_bytes))
             .add_service(membership.max_decoding_message_size(max_bytes))
             .add_service(

@@ -666,6 +666,12 @@ pub struct DialBack {
     /// its advertised address
     #[prost(string, tag = "3")]
     pub addr: ::prost::alloc::string::String,
+    /// the node uses large frames, and dials the manager by its ID to get large flow control windows
+    #[prost(bool, tag = "4")]
+    pub is_bulk: bool,
+    /// whose share of the node's streams this takes; empty for admins and managers
+    #[prost(string, tag = "5")]
+    pub user: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DialedBack {}

@@ -1,8 +1,11 @@
 //! Finds the target of a client's stream, and checks that the client may open it and keep it open.
 
+use super::budget::Holder;
 use super::operations::{Scope, scope};
-use crate::access::{Authorized, Caller, Denied, authorize, permits_host_access, permits_stream};
-use crate::clock::now_ms;
+use crate::access::{
+    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, permits_host_access,
+    permits_stream,
+};
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
@@ -12,7 +15,7 @@ use swarm_proto::stream::Operation;
 use swarm_proto::v1;
 use swarm_state::State;
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Request, Status};
 
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// Without a quorum, this manager's own records decide after this time.
@@ -30,6 +33,20 @@ pub struct Target {
     pub node: Option<NodeId>,
     pub task: Option<TaskId>,
     pub service: Option<ServiceId>,
+}
+
+/// Who pays for the stream of this request. It is needed before the first frame is read.
+pub fn holder(ctx: &ManagerContext, listener: ApiListener, request: &Request<()>) -> Holder {
+    let caller = match listener {
+        ApiListener::Local => Caller::LocalOperator,
+        ApiListener::Tls => CallOrigin::connection(request).0,
+    };
+    let user = if let Caller::User(caller) = &caller { Some(caller.user) } else { None };
+    match (ctx.replica.read(|state| authorize(caller, Method::OpenStream, (), state)), user) {
+        (Ok(permit), _) if permits_host_access(permit.caller_role()) => Holder::Admin(user),
+        (Ok(_), Some(user)) => Holder::User(user),
+        _ => Holder::Other,
+    }
 }
 
 pub async fn admit(
@@ -86,11 +103,6 @@ fn check(
     target: Option<&Target>,
 ) -> Result<(), Status> {
     let caller_role = authorize(permit.caller().clone(), permit.method(), (), state)?.caller_role();
-    if let Caller::User(caller) = permit.caller()
-        && state.user(&caller.user).is_some_and(|user| user.expires_ms <= now_ms())
-    {
-        return Err(Status::unauthenticated("this identity has expired; ask an admin for a new one"));
-    }
     if !permits_stream(operation, caller_role) {
         return Err(Denied::QuestionNotPermitted { caller_role }.into());
     }

@@ -1,24 +1,25 @@
 //! Opens a stream to a node: inside the process to this manager's own host, and with a ticket to any other.
 
+use super::budget::{Account, Budget, Meter, charged};
 use super::limits::KeyedLimit;
 use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_identity::{BULK_WINDOW, STREAM_WINDOW};
 use swarm_model::{NodeId, STREAMS_LEVEL, UserId};
-use swarm_proto::stream::{Frame, Stream, broken};
+use swarm_proto::stream::{CHUNK_BYTES, Frame, QUEUED_FRAMES, Stream, broken};
 use swarm_proto::v1::{self, question};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 /// Below the limit of HTTP/2 streams on a connection, at which a client would wait without an error.
 pub(super) const MAX_PER_CALLER: usize = 1000;
-/// Each takes two HTTP/2 streams on the node's connection.
-const MAX_PER_NODE: usize = 500;
 /// Leaves room for other requests on the node's session.
 const MAX_DIALING: usize = 8;
 /// Longer than a node tries to connect, so that its own error arrives.
@@ -37,7 +38,7 @@ pub struct NodeStreams {
     pub(super) one_offs: LiveOneOffs,
     /// `None` stands for all callers that are not users. The flag counts logs apart, so that following many cannot lock out `exec`.
     pub(super) by_caller: KeyedLimit<(Option<UserId>, bool), MAX_PER_CALLER>,
-    by_node: KeyedLimit<NodeId, MAX_PER_NODE>,
+    pub(super) budget: Budget,
     dialing: KeyedLimit<NodeId, MAX_DIALING>,
     own_host: RwLock<Option<ServeStream>>,
 }
@@ -48,11 +49,20 @@ impl NodeStreams {
     }
 }
 
+/// On whose behalf a stream to a node is opened.
+#[derive(Clone)]
+pub struct Opener {
+    pub account: Account,
+    /// A bulk stream has a larger window, so it is faster at a long round trip and costs more when it stalls.
+    pub is_bulk: bool,
+}
+
 /// Starts an operation on a node, without authorizing or auditing it. `open.task` must be an ID.
 pub fn open_to_node(
     ctx: &ManagerContext,
     node: NodeId,
     open: v1::StreamOpen,
+    opener: Opener,
 ) -> BoxFuture<'_, Result<Stream, Status>> {
     Box::pin(async move {
         let host = ctx.replica.read(|state| match state.node(&node) {
@@ -62,19 +72,17 @@ pub fn open_to_node(
             ))),
             _ => Ok(state.hostname(node)),
         })?;
-        let counted = ctx.streams.by_node.of(node).try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted(format!("{host} has reached its limit of {MAX_PER_NODE} open streams"))
-        })?;
+        let counted = opener.account.count_stream(node, &host)?;
         let mut stream = if node == ctx.me().node {
             let serve = ctx.streams.own_host.read().clone();
             let serve =
                 serve.ok_or_else(|| Status::unavailable(format!("{host} is still starting; try again")))?;
-            let (ours, theirs) = Stream::pair();
+            let (ours, theirs) = own_host_pair(opener)?;
             ours.tx.send(Frame::Open(open)).await?;
             serve(theirs);
             ours
         } else {
-            let dialing = timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open)));
+            let dialing = timeout(OPEN_DEADLINE, Box::pin(request_dial_back(ctx, node, open, opener)));
             let dialed = dialing.await.map_err(|_| {
                 let seconds = OPEN_DEADLINE.as_secs();
                 Status::deadline_exceeded(format!("{host} did not open a stream within {seconds} s"))
@@ -92,10 +100,33 @@ pub fn open_to_node(
     })
 }
 
+/// The worker shares this process, so its read buffer and its queue are charged too.
+fn own_host_pair(Opener { account, is_bulk }: Opener) -> Result<(Stream, Stream), Status> {
+    let (read_buffer, meter) = (account.charge(CHUNK_BYTES)?, Meter::default());
+    meter.start(account, QUEUED_FRAMES * CHUNK_BYTES);
+    let (mut ours, mut theirs) = Stream::pair_through(|frames| {
+        meter.watch_window(frames).map(move |frame| charge_frame(&meter, frame?)).boxed()
+    });
+    ours.hold(read_buffer);
+    if !is_bulk {
+        theirs.tx.use_small_chunks();
+    }
+    Ok((ours, theirs))
+}
+
+fn charge_frame(meter: &Meter, mut frame: v1::StreamFrame) -> Result<v1::StreamFrame, Status> {
+    if let Some(Frame::Data(data) | Frame::Stderr(data)) = &mut frame.kind {
+        let charge = meter.charge(data.len())?;
+        *data = charged(std::mem::take(data), charge);
+    }
+    Ok(frame)
+}
+
 async fn request_dial_back(
     ctx: &ManagerContext,
     node: NodeId,
     open: v1::StreamOpen,
+    opener: Opener,
 ) -> Result<Stream, Status> {
     let _turn = ctx.streams.dialing.of(node).acquire_owned().await;
     let (lease, attached) = ctx.streams.tickets.issue(node);
@@ -103,6 +134,8 @@ async fn request_dial_back(
         ticket: Some(lease.ticket()),
         manager: ctx.me().node.to_string(),
         addr: ctx.peers.addresses.own().addr.to_string(),
+        is_bulk: opener.is_bulk,
+        user: opener.account.holder.name_on_node(),
     };
     let question =
         v1::Question { number: 0, deadline_ms: DIAL_MS, kind: Some(question::Kind::DialBack(request)) };
@@ -116,7 +149,9 @@ async fn request_dial_back(
     };
     // The operation starts a round trip before the node's response arrives.
     let starting = async {
-        let stream = attached.await.map_err(|_| broken())?;
+        let (stream, meter) = attached.await.map_err(|_| broken())?;
+        let window = if opener.is_bulk { BULK_WINDOW } else { STREAM_WINDOW };
+        meter.start(opener.account.clone(), window as usize);
         stream.tx.send(Frame::Open(open)).await?;
         Ok::<_, Status>(stream)
     };

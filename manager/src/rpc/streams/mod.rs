@@ -5,27 +5,34 @@
 //! survive the loss of the quorum, and end with their manager.
 
 mod admission;
+mod budget;
 mod dial_back;
 mod limits;
 mod one_off;
 mod one_off_cleanup;
 mod operations;
 mod relay;
+mod server;
 mod tickets;
 mod volumes;
 
-pub use dial_back::{NodeStreams, ServeStream, open_to_node};
+pub use dial_back::{NodeStreams, ServeStream};
 pub use one_off_cleanup::remove_abandoned_one_offs;
+pub use server::MeteredStreams;
 pub use volumes::{NodeVolume, add_sizes};
 
 use crate::access::{ApiListener, Method};
 use crate::rpc::{ManagerContext, calling_node};
+use dial_back::{Opener, open_to_node};
+use futures::StreamExt;
+use server::take_stream;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_identity::STREAM_WINDOW;
 use swarm_proto::stream::{Frame, ResponseFrames, Stream, unexpected_frame};
 use swarm_proto::v1::{self, streams_server::Streams};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 const FIRST_FRAME_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -45,29 +52,32 @@ impl Streams for StreamsService {
         &self,
         request: Request<Streaming<v1::StreamFrame>>,
     ) -> Result<Response<ResponseFrames>, Status> {
-        let (metadata, extensions, incoming) = request.into_parts();
-        let (mut client, response) = Stream::accept(incoming);
+        let request = request.map(drop);
+        let (mut client, meter) = take_stream(request.extensions())?;
+        let account = self.ctx.streams.budget.account(admission::holder(&self.ctx, self.listener, &request));
+        meter.start(account.clone(), STREAM_WINDOW as usize);
         // Admission rejects a missing operation, but checks the caller first.
         let open = match first_frame(&mut client).await {
-            Some(Frame::Open(open)) => open,
+            Some(Ok(Frame::Open(open))) => open,
+            Some(Err(status)) if status.code() == Code::ResourceExhausted => return Err(status),
             _ => v1::StreamOpen::default(),
         };
-        relay::start(self, Request::from_parts(metadata, extensions, open), client).await?;
-        Ok(Response::new(response))
+        relay::start(self, request.map(|()| open), client, account).await?;
+        Ok(accepted())
     }
 
     async fn attach_stream(
         &self,
         request: Request<Streaming<v1::StreamFrame>>,
     ) -> Result<Response<ResponseFrames>, Status> {
-        let admitted = self.ctx.access.admit(self.listener, Method::AttachStream, request).await?;
-        let (permit, incoming) = admitted.permit.split();
-        let (mut stream, response) = Stream::accept(incoming);
-        let Some(Frame::Ticket(ticket)) = first_frame(&mut stream).await else {
+        let request = request.map(drop);
+        let (mut stream, meter) = take_stream(request.extensions())?;
+        let permit = self.ctx.access.admit(self.listener, Method::AttachStream, request).await?.permit;
+        let Some(Ok(Frame::Ticket(ticket))) = first_frame(&mut stream).await else {
             return Err(unexpected_frame());
         };
-        self.ctx.streams.tickets.redeem(calling_node(&permit)?, &ticket, stream)?;
-        Ok(Response::new(response))
+        self.ctx.streams.tickets.redeem(calling_node(&permit)?, &ticket, (stream, meter))?;
+        Ok(accepted())
     }
 
     async fn await_stream_end(
@@ -80,6 +90,11 @@ impl Streams for StreamsService {
     }
 }
 
-async fn first_frame(stream: &mut Stream) -> Option<Frame> {
-    tokio::time::timeout(FIRST_FRAME_DEADLINE, stream.rx.next()).await.ok()?.ok()
+/// [`MeteredStreams`] replaces this response with the stream's frames.
+fn accepted() -> Response<ResponseFrames> {
+    Response::new(futures::stream::empty().boxed())
+}
+
+async fn first_frame(stream: &mut Stream) -> Option<Result<Frame, Status>> {
+    tokio::time::timeout(FIRST_FRAME_DEADLINE, stream.rx.next()).await.ok()
 }

@@ -2,8 +2,8 @@
 //!
 //! The node starts the container only once a stream is attached, so no output is lost, and a rescheduled task cannot run the command twice.
 
-use super::open_to_node;
 use super::relay::relay;
+use super::{Opener, open_to_node};
 use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -30,6 +30,7 @@ pub async fn run(
     scope: &StackScope,
     request: v1::RunOneOff,
     client: &mut Stream,
+    opener: Opener,
 ) -> Result<v1::StreamEnd, Status> {
     let (id, manager): (ServiceId, _) = (random::new_id(), ctx.me().node);
     let v1::Exec { stdin, tty, size, .. } = request.process.clone().unwrap_or_default();
@@ -43,7 +44,7 @@ pub async fn run(
     let _lease = ctx.streams.one_offs.lease(id);
     let created = ctx.propose_own(Command::CreateService(Box::new(CreateService { id, spec }))).await?;
     ctx.linearizer.applied_here(created.index).await?;
-    let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client).await;
+    let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client, opener).await;
     let _ = timeout(REMOVAL_WAIT, ctx.write_own(Command::RemoveService { service: id })).await;
     result
 }
@@ -108,19 +109,20 @@ async fn attach(
     job: ServiceId,
     request: v1::AttachOneOff,
     client: &mut Stream,
+    opener: Opener,
 ) -> Result<v1::StreamEnd, Status> {
     let scheduled = timeout(SCHEDULING_DEADLINE, scheduled_task(ctx, job)).await;
     let (task, node) = scheduled.map_err(|_| ctx.replica.read(|state| not_scheduled(state, job)))?;
     let operation = Some(Operation::AttachOneOff(request));
     let open = v1::StreamOpen { task: task.to_string(), node: node.to_string(), operation };
-    let stream = open_to_node(ctx, node, open).await?;
+    let stream = open_to_node(ctx, node, open, opener).await?;
     let hostname = ctx.replica.read(|state| state.hostname(node));
     let gone = async {
         while ctx.replica.read(|state| state.task(&task).is_some()) {
             sleep(CHECK_EVERY).await;
         }
     };
-    tokio::select! { result = relay(client, stream, &hostname) => result, () = gone => Err(removed()) }
+    tokio::select! { result = relay(client, stream, &hostname, usize::MAX) => result, () = gone => Err(removed()) }
 }
 
 async fn scheduled_task(ctx: &ManagerContext, job: ServiceId) -> (TaskId, NodeId) {

@@ -1,5 +1,6 @@
 //! Says for each operation where it runs, and what the audit log records about it.
 
+use super::Opener;
 use crate::access::Authorized;
 use crate::audit::AuditSummary;
 use crate::rpc::ManagerContext;
@@ -50,9 +51,12 @@ pub async fn serve_here(
     permit: &Authorized<()>,
     operation: Operation,
     client: &mut Stream,
+    opener: Opener,
 ) -> Result<v1::StreamEnd, Status> {
     match operation {
-        Operation::RunOneOff(request) => super::one_off::run(ctx, permit.scope(), request, client).await,
+        Operation::RunOneOff(request) => {
+            super::one_off::run(ctx, permit.scope(), request, client, opener).await
+        }
         Operation::Volume(request) => super::volumes::serve(ctx, permit, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
     }

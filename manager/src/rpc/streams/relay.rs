@@ -1,24 +1,32 @@
 //! Runs a client's stream from its admission to its end, and writes an audit record for both.
 
 use super::admission::{AdmittedStream, admit};
+use super::budget::Account;
 use super::dial_back::MAX_PER_CALLER;
 use super::operations::{audit_text, serve_here};
-use super::{StreamsService, open_to_node};
+use super::{Opener, StreamsService, open_to_node};
 use crate::access::{Caller, Method};
 use crate::audit::{AuditObject, PendingRecord};
 use crate::rpc::ManagerContext;
 use futures::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_proto::stream::{Frame, Operation, Stream, broken, unexpected_frame};
+use swarm_proto::stream::{
+    Frame, Operation, SMALL_CHUNK_BYTES, Stream, StreamSender, broken, unexpected_frame,
+};
 use swarm_proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status};
 
 /// How long a client has to read why its stream was interrupted.
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(200);
+/// The tasks and the HTTP/2 state of an idle stream.
+const IDLE_BYTES: usize = 32 * 1024;
+/// A caller's first streams are bulk streams.
+const MAX_BULK_PER_CALLER: usize = 4;
 
 struct ClientStream {
+    opener: Opener,
     admitted: AdmittedStream,
     client: Stream,
     /// `None` if the manager serves the stream.
@@ -31,12 +39,13 @@ pub async fn start(
     service: &StreamsService,
     request: Request<v1::StreamOpen>,
     client: Stream,
+    account: Account,
 ) -> Result<(), Status> {
     let ctx = &service.ctx;
     let is_audited = request.get_ref().operation.as_ref().and_then(audit_text).is_some();
     let record = is_audited.then(|| ctx.audit.open(service.listener, Method::OpenStream, &request));
     let object = record.as_ref().map(PendingRecord::object).unwrap_or_default();
-    let connecting = connect(service, request, client, object).boxed();
+    let connecting = connect(service, request, client, account, object).boxed();
     let (stream, end_record) = match record {
         Some(record) => {
             record.close_and_continue(connecting).await.map(|(stream, end)| (stream, Some(end)))?
@@ -51,15 +60,20 @@ async fn connect(
     service: &StreamsService,
     request: Request<v1::StreamOpen>,
     mut client: Stream,
+    account: Account,
     object: AuditObject,
 ) -> Result<ClientStream, Status> {
     let ctx = &service.ctx;
     let permit = ctx.access.admit(service.listener, Method::OpenStream, request).await?.permit;
     let user = if let Caller::User(caller) = permit.caller() { Some(caller.user) } else { None };
     let is_logs = matches!(permit.request().operation, Some(Operation::ServiceLogs(_)));
-    client.hold(ctx.streams.by_caller.of((user, is_logs)).try_acquire_owned().map_err(|_| {
+    let streams = ctx.streams.by_caller.of((user, is_logs));
+    let is_bulk = streams.available_permits() > MAX_PER_CALLER - MAX_BULK_PER_CALLER;
+    client.hold(streams.try_acquire_owned().map_err(|_| {
         Status::resource_exhausted(format!("you have reached the limit of {MAX_PER_CALLER} open streams"))
     })?);
+    client.hold(account.charge(IDLE_BYTES)?);
+    let opener = Opener { account, is_bulk };
     let admitted = admit(ctx, permit).await?;
     let (mut opened, mut node) = (v1::StreamOpened::default(), None);
     if let Some(id) = admitted.target.node {
@@ -68,11 +82,15 @@ async fn connect(
         object.set(&hostname, if task.is_empty() { id.as_str() } else { &task });
         opened = v1::StreamOpened { node: id.to_string(), hostname, task: task.clone() };
         let open = v1::StreamOpen { task, node: id.to_string(), operation: Some(admitted.operation.clone()) };
-        node = Some(open_to_node(ctx, id, open).await?);
+        // Reading frees the charge for the client's window while the stream waits for its turn.
+        node = Some(tokio::select! {
+            stream = open_to_node(ctx, id, open, opener.clone()) => stream?,
+            never = client.rx.read_ahead() => match never {},
+        });
     }
     let hostname = opened.hostname.clone();
     client.tx.send(Frame::Opened(opened)).await?;
-    Ok(ClientStream { admitted, client, node, hostname })
+    Ok(ClientStream { opener, admitted, client, node, hostname })
 }
 
 async fn run(
@@ -81,17 +99,21 @@ async fn run(
     record: Option<PendingRecord>,
     stop: CancellationToken,
 ) {
-    let ClientStream { admitted, mut client, node, hostname } = stream;
+    let ClientStream { opener, admitted, mut client, node, hostname } = stream;
     let interrupted = || async {
         let revoked = stop.run_until_cancelled(admitted.revoked(&ctx)).await;
         revoked.unwrap_or_else(|| Status::unavailable("the manager that carries this stream is stopping"))
     };
     let to_client = client.tx.clone();
+    // Other operations send messages, which must keep their boundaries.
+    let splits = matches!(admitted.operation, Operation::PortForward(_)) && !opener.is_bulk;
+    let max_data_bytes = if splits { SMALL_CHUNK_BYTES } else { usize::MAX };
     let serving = async {
         match node {
-            Some(node) => relay(&mut client, node, &hostname).await,
+            Some(node) => relay(&mut client, node, &hostname, max_data_bytes).await,
             None => {
-                Box::pin(serve_here(&ctx, &admitted.permit, admitted.operation.clone(), &mut client)).await
+                let operation = admitted.operation.clone();
+                Box::pin(serve_here(&ctx, &admitted.permit, operation, &mut client, opener)).await
             }
         }
     };
@@ -113,16 +135,22 @@ async fn run(
     tokio::select! { () = client.finish(result) => {}, () = too_late => {} }
 }
 
-/// Passes frames on in both directions, and returns the node's result.
-pub async fn relay(client: &mut Stream, mut node: Stream, hostname: &str) -> Result<v1::StreamEnd, Status> {
+/// Passes frames on in both directions, and returns the node's result. It splits `data` frames at `max_data_bytes`.
+pub async fn relay(
+    client: &mut Stream,
+    mut node: Stream,
+    hostname: &str,
+    max_data_bytes: usize,
+) -> Result<v1::StreamEnd, Status> {
     let input = async {
         loop {
             match client.rx.next().await {
                 // If the node has gone, its output says why.
                 Ok(frame @ (Frame::Data(_) | Frame::Eof(_) | Frame::Resize(_))) => {
-                    drop(node.tx.send(frame).await)
+                    drop(pass_on(&node.tx, frame, max_data_bytes).await)
                 }
                 Ok(_) => return unexpected_frame(),
+                Err(status) if status.code() == Code::ResourceExhausted => return status,
                 Err(_) => return canceled(),
             }
         }
@@ -131,7 +159,7 @@ pub async fn relay(client: &mut Stream, mut node: Stream, hostname: &str) -> Res
         loop {
             match node.rx.next().await {
                 Ok(Frame::End(end)) => return Ok(end),
-                Ok(frame) => client.tx.send(frame).await.map_err(|_| canceled())?,
+                Ok(frame) => pass_on(&client.tx, frame, max_data_bytes).await.map_err(|_| canceled())?,
                 Err(_) if node.rx.is_broken() => {
                     let what = broken();
                     return Err(Status::unavailable(format!(
@@ -144,6 +172,19 @@ pub async fn relay(client: &mut Stream, mut node: Stream, hostname: &str) -> Res
         }
     };
     tokio::select! { status = input => Err(status), result = output => result }
+}
+
+/// Queues one frame at a time. A stalled stream then holds less, and its queue has room for the reason why it ends.
+async fn pass_on(to: &StreamSender, mut frame: Frame, max_data_bytes: usize) -> Result<(), Status> {
+    while let Frame::Data(data) = &mut frame
+        && data.len() > max_data_bytes
+    {
+        to.send(Frame::Data(data.split_to(max_data_bytes))).await?;
+        to.drained().await;
+    }
+    to.send(frame).await?;
+    to.drained().await;
+    Ok(())
 }
 
 fn canceled() -> Status {

@@ -1,5 +1,6 @@
 //! The tickets with which nodes attach to streams. A ticket works once, for one node, and only while its issuer waits.
 
+use super::budget::Meter;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,13 +13,15 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 type Key = (NodeId, Vec<u8>);
+/// A node's stream, whose meter the issuer starts.
+type Attached = (Stream, Meter);
 
 #[derive(Clone, Default)]
 pub struct Tickets(Arc<Mutex<HashMap<Key, Entry>>>);
 
 struct Entry {
     /// `None` once the ticket is used.
-    issuer: Option<oneshot::Sender<Stream>>,
+    issuer: Option<oneshot::Sender<Attached>>,
     released: CancellationToken,
 }
 
@@ -29,7 +32,7 @@ pub struct TicketLease {
 }
 
 impl Tickets {
-    pub fn issue(&self, node: NodeId) -> (TicketLease, oneshot::Receiver<Stream>) {
+    pub fn issue(&self, node: NodeId) -> (TicketLease, oneshot::Receiver<Attached>) {
         let key = (node, random::bytes::<32>().to_vec());
         let (issuer, attached) = oneshot::channel();
         self.0.lock().insert(key.clone(), Entry { issuer: Some(issuer), released: CancellationToken::new() });
@@ -37,7 +40,7 @@ impl Tickets {
     }
 
     /// Hands the stream to the ticket's issuer.
-    pub fn redeem(&self, node: NodeId, ticket: &StreamTicket, stream: Stream) -> Result<(), Status> {
+    pub fn redeem(&self, node: NodeId, ticket: &StreamTicket, stream: Attached) -> Result<(), Status> {
         let key = (node, ticket.secret.clone());
         let issuer = self.0.lock().get_mut(&key).and_then(|entry| entry.issuer.take());
         let handed = issuer.and_then(|issuer| issuer.send(stream).ok());
@@ -76,7 +79,9 @@ mod tests {
     fn ticket_works_once_for_its_node_while_its_issuer_waits() {
         let tickets = Tickets::default();
         let [node, other] = [1, 2].map(|byte| NodeId::from_random([byte; 16]));
-        let works = |node, ticket: &StreamTicket| tickets.redeem(node, ticket, Stream::pair().0).is_ok();
+        let works = |node, ticket: &StreamTicket| {
+            tickets.redeem(node, ticket, (Stream::pair().0, Meter::default())).is_ok()
+        };
         let (lease, mut attached) = tickets.issue(node);
         let ticket = lease.ticket();
         assert!(!works(other, &ticket) && !works(node, &StreamTicket::default()));

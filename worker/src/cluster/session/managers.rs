@@ -132,6 +132,15 @@ impl Managers {
         self.dial.manager(addr).await
     }
 
+    /// Dials a bulk connection if `bulk_to` has the manager's ID.
+    pub(crate) async fn dial_for_streams(
+        &self,
+        addr: &str,
+        bulk_to: Option<NodeId>,
+    ) -> Result<Channel, String> {
+        self.dial.streams(addr, bulk_to).await
+    }
+
     pub(crate) fn set_own_manager(&self, addr: Option<String>) {
         self.own_manager.send_if_modified(|own| {
             let changed = *own != addr;

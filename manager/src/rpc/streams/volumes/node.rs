@@ -1,7 +1,8 @@
 //! The manager's side of the requests to a node about one volume (`volumes.proto`).
 
 use crate::rpc::ManagerContext;
-use crate::rpc::streams::open_to_node;
+use crate::rpc::streams::budget::Holder;
+use crate::rpc::streams::{Opener, open_to_node};
 use std::time::Duration;
 use swarm_model::{NodeId, Role};
 use swarm_proto::stream::{Operation, Stream, StreamReceiver, broken, unexpected_frame};
@@ -38,6 +39,12 @@ pub(super) enum Presence {
 
 impl NodeVolume<'_> {
     pub(super) async fn open(self, action: Action) -> Result<Stream, Status> {
+        self.open_as(Holder::Manager, action).await
+    }
+
+    pub(super) async fn open_as(self, holder: Holder, action: Action) -> Result<Stream, Status> {
+        let is_bulk = matches!(action, Action::Pack(_) | Action::Unpack(_));
+        let opener = Opener { account: self.ctx.streams.budget.account(holder), is_bulk };
         let is_manager = self
             .ctx
             .replica
@@ -49,7 +56,7 @@ impl NodeVolume<'_> {
             v1::NodeVolumeRequest { name: self.name.to_owned(), action: Some(action), reserve_bytes };
         let open =
             v1::StreamOpen { operation: Some(Operation::NodeVolume(request)), ..v1::StreamOpen::default() };
-        open_to_node(self.ctx, self.node, open).await
+        open_to_node(self.ctx, self.node, open, opener).await
     }
 
     pub(super) async fn presence(self) -> Result<Presence, Status> {

@@ -2,6 +2,7 @@
 
 use super::node::{NodeVolume, receive};
 use crate::rpc::ManagerContext;
+use crate::rpc::streams::budget::Holder;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,6 +46,7 @@ async fn measure(
     names: BTreeSet<String>,
 ) -> Option<(String, v1::VolumeSizes)> {
     let request = Action::Measure(v1::MeasureVolumes { names: names.into_iter().collect() });
-    let mut stream = NodeVolume { ctx, node: node.parse().ok()?, name: "" }.open(request).await.ok()?;
+    let mut stream =
+        NodeVolume { ctx, node: node.parse().ok()?, name: "" }.open_as(Holder::Other, request).await.ok()?;
     Some((node, receive(&mut stream).await.ok()?))
 }

@@ -1,0 +1,232 @@
+//! Limits the bytes that streams buffer on this manager, and the streams to each node, for each user and in total.
+//!
+//! A stream pays for memory that it occupies, so an idle stream costs little. A frame is charged until its last byte is freed. HTTP/2 does
+//! not reveal how full a receive window is, so the whole window is charged while nobody reads from it. A peer can fill that window
+//! without asking, so waiting would free nothing: a stream that cannot pay ends with an error.
+
+use futures::StreamExt;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use swarm_model::{NodeId, UserId};
+use swarm_proto::shares::{Exceeded, Portion, Share, Shares};
+use swarm_proto::stream::{Bytes, ResponseFrames};
+use tonic::Status;
+
+const MIB: usize = 1 << 20;
+
+/// Who pays for a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holder {
+    /// Callers that are not authorized yet, and the lookups of volume sizes that any user can cause.
+    Other,
+    /// A user who is not an admin.
+    User(UserId),
+    /// `None` stands for the local sockets and for managers as clients.
+    Admin(Option<UserId>),
+    /// This manager's own requests about volumes.
+    Manager,
+}
+
+impl Holder {
+    /// A user's share holds the 256 connections of a forwarded port, all stalled.
+    fn bytes(self) -> Share {
+        match self {
+            Self::Other => Share { own: 32 * MIB, ceiling: 400 * MIB },
+            Self::User(_) => Share { own: 300 * MIB, ceiling: 400 * MIB },
+            Self::Admin(_) => Share { own: 300 * MIB, ceiling: 480 * MIB },
+            Self::Manager => Share { own: 512 * MIB, ceiling: 512 * MIB },
+        }
+    }
+
+    /// Each stream takes two of the 1,024 HTTP/2 streams on the node's connection.
+    fn streams_per_node(self) -> Share {
+        match self {
+            Self::Other => Share { own: 50, ceiling: 450 },
+            Self::User(_) => Share { own: 350, ceiling: 450 },
+            Self::Admin(_) => Share { own: 450, ceiling: 490 },
+            Self::Manager => Share { own: 500, ceiling: 500 },
+        }
+    }
+
+    /// See `DialBack::user`.
+    pub(super) fn name_on_node(self) -> String {
+        match self {
+            Self::Other => "other".to_owned(),
+            Self::User(user) => user.to_string(),
+            Self::Admin(_) | Self::Manager => String::new(),
+        }
+    }
+}
+
+pub type Charge = Portion<(), Holder>;
+
+/// All clones share the counts.
+#[derive(Clone, Default)]
+pub struct Budget {
+    bytes: Shares<(), Holder>,
+    streams: Shares<NodeId, Holder>,
+}
+
+impl Budget {
+    pub fn account(&self, holder: Holder) -> Account {
+        Account { budget: self.clone(), holder }
+    }
+}
+
+/// One holder's access to the budget.
+#[derive(Clone)]
+pub struct Account {
+    budget: Budget,
+    pub(super) holder: Holder,
+}
+
+impl Account {
+    pub fn charge(&self, bytes: usize) -> Result<Charge, Status> {
+        let share = self.holder.bytes();
+        self.budget.bytes.take((), self.holder, share, bytes).map_err(|exceeded| {
+            Status::resource_exhausted(match exceeded {
+                Exceeded::Own => format!(
+                    "your streams have reached the limit of {} MiB of buffers on this manager; close those that are stalled",
+                    share.own / MIB
+                ),
+                Exceeded::Ceiling => "this manager's stream buffers are full; try again, or use another manager".to_owned(),
+            })
+        })
+    }
+
+    /// Counts one stream to `node`, whose hostname is `host`.
+    pub fn count_stream(&self, node: NodeId, host: &str) -> Result<Portion<NodeId, Holder>, Status> {
+        let share = self.holder.streams_per_node();
+        self.budget.streams.take(node, self.holder, share, 1).map_err(|exceeded| {
+            Status::resource_exhausted(match exceeded {
+                Exceeded::Own => {
+                    format!("you have reached the limit of {} open streams to {host}", share.own)
+                }
+                Exceeded::Ceiling => {
+                    format!("{host} has reached its limit of {} open streams", share.ceiling)
+                }
+            })
+        })
+    }
+}
+
+/// Charges the buffers of one call to an account. It charges nothing until [`Self::start`] names the account.
+#[derive(Clone, Default)]
+pub struct Meter(Arc<OnceLock<(Account, usize)>>);
+
+impl Meter {
+    /// The peer can send `window` bytes that nobody has read.
+    pub fn start(&self, account: Account, window: usize) {
+        let _ = self.0.set((account, window));
+    }
+
+    pub fn is_started(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    pub fn charge(&self, bytes: usize) -> Result<Option<Charge>, Status> {
+        self.0.get().map(|(account, _)| account.charge(bytes)).transpose()
+    }
+
+    /// Charges the encoded copy of a frame, even beyond the limit: the copy replaces a frame that was paid for, or says why the stream ends.
+    pub fn charge_copy(&self, copy: Vec<u8>) -> Bytes {
+        let take =
+            |account: &Account| account.budget.bytes.take((), account.holder, Share::UNLIMITED, copy.len());
+        let charge = self.0.get().and_then(|(account, _)| take(account).ok());
+        charged(copy, charge)
+    }
+
+    /// Charges the window from the arrival of a frame until the reader finds no further one. An error is the last item.
+    pub fn watch_window(&self, frames: ResponseFrames) -> ResponseFrames {
+        let mut watched = Some(WatchedWindow { frames, meter: self.clone(), charge: None });
+        futures::stream::poll_fn(move |context| {
+            let Some(window) = &mut watched else { return Poll::Ready(None) };
+            let next = window.frames.poll_next_unpin(context);
+            let next = match next {
+                Poll::Ready(Some(Ok(frame))) => Poll::Ready(Some(window.hold().map(|()| frame))),
+                other => other,
+            };
+            match &next {
+                Poll::Pending => window.charge = None,
+                Poll::Ready(Some(Ok(_))) => {}
+                Poll::Ready(_) => watched = None,
+            }
+            next
+        })
+        .boxed()
+    }
+}
+
+struct WatchedWindow {
+    frames: ResponseFrames,
+    meter: Meter,
+    charge: Option<Charge>,
+}
+
+impl WatchedWindow {
+    fn hold(&mut self) -> Result<(), Status> {
+        if self.charge.is_none()
+            && let Some((account, window)) = self.meter.0.get()
+        {
+            self.charge = Some(account.charge(*window)?);
+        }
+        Ok(())
+    }
+}
+
+struct ChargedBuffer<B> {
+    buffer: B,
+    _charge: Option<Charge>,
+}
+
+impl<B: AsRef<[u8]>> AsRef<[u8]> for ChargedBuffer<B> {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.as_ref()
+    }
+}
+
+/// Keeps `charge` until the last slice of the result is dropped.
+pub fn charged(buffer: impl AsRef<[u8]> + Send + 'static, charge: Option<Charge>) -> Bytes {
+    Bytes::from_owner(ChargedBuffer { buffer, _charge: charge })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use swarm_proto::stream::Stream;
+    use tonic::Code;
+
+    fn user(number: u8) -> Holder {
+        Holder::User(UserId::from_random([number; 16]))
+    }
+
+    #[test]
+    fn users_leave_bytes_and_streams_for_admins_and_volume_moves() {
+        let (budget, node) = (Budget::default(), NodeId::from_random([1; 16]));
+        let (mut bytes, mut streams, mut totals) = (Vec::new(), Vec::new(), Vec::new());
+        for holder in [user(1), user(2), user(3), Holder::Other, Holder::Admin(None), Holder::Manager] {
+            let account = budget.account(holder);
+            bytes.extend(std::iter::from_fn(|| account.charge(MIB).ok()));
+            streams.extend(std::iter::from_fn(|| account.count_stream(node, "host").ok()));
+            totals.push((bytes.len(), streams.len()));
+        }
+        assert_eq!(totals, [(300, 350), (400, 450), (400, 450), (400, 450), (480, 490), (512, 500)]);
+    }
+
+    /// I18
+    #[tokio::test]
+    async fn unread_window_is_charged_and_a_stream_over_budget_fails() {
+        let account = Budget::default().account(user(1));
+        let meter = Meter::default();
+        meter.start(account.clone(), 200 * MIB);
+        let open = || Stream::pair_through(|frames| meter.watch_window(frames));
+        let ((mut stalled, first), (mut late, second)) = (open(), open());
+        first.tx.eof().await.unwrap();
+        second.tx.eof().await.unwrap();
+        stalled.rx.next().await.unwrap();
+        assert_eq!(late.rx.next().await.unwrap_err().code(), Code::ResourceExhausted);
+        assert!(stalled.rx.next().now_or_never().is_none());
+        assert!(account.charge(300 * MIB).is_ok(), "an idle stream pays for no window");
+    }
+}
