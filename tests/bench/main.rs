@@ -39,6 +39,7 @@ mod seed;
 mod service_moves;
 mod services;
 mod stacks;
+mod stalled_streams;
 mod stats;
 mod stopwatch;
 mod streams;
@@ -92,6 +93,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
     ("streams", "exec, logs and a volume move against the local engine and `tar | nc`", streams::rows),
+    ("stalled", "a manager's memory with stalled streams at every limit", stalled_streams::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
     ("tcp", "TCP and round trips against a manual VXLAN overlay", throughput::rows),
     ("fast-path", "TCP and round trips with the fast path on and off", throughput::fast_path),
