@@ -24,6 +24,7 @@ mod limits;
 mod load;
 mod many_sandboxes;
 mod memory;
+mod memory_cap;
 mod names;
 mod networks;
 mod overlay_end;

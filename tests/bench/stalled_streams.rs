@@ -1,9 +1,10 @@
 //! Measures a manager's memory while deployers hold all the streams that they can get, and stall them in both directions.
 
-use crate::memory;
+use crate::memory_cap::MemoryCap;
 use crate::report::Row;
 use crate::rig::{Rig, swarmctl};
 use crate::services::wait_for;
+use crate::{interrupt, memory};
 use anyhow::{Result, ensure};
 use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
@@ -19,7 +20,10 @@ const CAP_MB: f64 = 1074.0;
 const USERS: u16 = 2;
 /// As many as `service port-forward` carries for one port.
 const CONNECTIONS_PER_PORT: usize = 256;
+/// One port cannot reach a user's limit for a node.
+const PORTS_PER_HOST: usize = 2;
 const FIRST_PORT: u16 = 15_000;
+const PORT_PAUSE: Duration = Duration::from_secs(2);
 const STALL_FOR: Duration = Duration::from_secs(30);
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
@@ -29,18 +33,22 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         hosts.iter().map(|host| Engine::start_on(host, rig.world.dir())).collect::<Result<Vec<_>>>()?;
     let mut limit = std::process::Command::new("prlimit");
     ensure!(
-        limit.args(["--nofile=4096:", "--pid", &std::process::id().to_string()]).status()?.success(),
+        limit.args(["--nofile=8192:", "--pid", &std::process::id().to_string()]).status()?.success(),
         "prlimit failed"
     );
     deploy(hosts)?;
-    let ports = start_forwarders(hosts)?;
+    let (first, second) = (start_forwarders(hosts, 0)?, start_forwarders(hosts, 1)?);
     let pid = manager.daemon_pid()?;
     memory::forget_peak(pid)?;
-    let mut clients = Space::in_net(&manager.space.net(), || connect(&ports))?;
+    let _cap = MemoryCap::new(pid, CAP_MB)?;
     let was_reported = |text: &str| -> Result<bool> {
         Ok(manager.sh(&format!("grep -q '{text}' /run/stalled-*.log"))?.code == 0)
     };
-    wait_for("a node's streams are used up", || was_reported("open streams"))?;
+    let mut clients = Space::in_net(&manager.space.net(), || connect(&first))?;
+    wait_for("a user is at its limit for the manager", || was_reported("limit of 1000 open streams"))?;
+    clients.extend(Space::in_net(&manager.space.net(), || connect(&second))?);
+    wait_for("a node's streams are used up", || was_reported("has reached its limit"))?;
+    ensure!(was_reported("open streams to")?, "no user has reached its limit for a node");
     exec_on_each(hosts)?;
     stall(&mut clients);
     // A client that is stalled does not read why its stream has ended.
@@ -76,35 +84,39 @@ fn deploy(hosts: &[Host]) -> Result<()> {
     hosts[0].ctl("stack deploy --resolve-image never -c /run/stalled.yml stalled")?.ok().map(drop)
 }
 
-/// Each user forwards a port to each host. Returns the local ports.
-fn start_forwarders(hosts: &[Host]) -> Result<Vec<u16>> {
+/// Creates a deployer that forwards ports to each host. Returns the local ports.
+fn start_forwarders(hosts: &[Host], user: u16) -> Result<Vec<u16>> {
     let (manager, program, mut ports) = (&hosts[0], binary("swarmctl")?, Vec::new());
-    for user in 0..USERS {
-        let identity = format!("/run/stalled{user}.id");
-        manager
-            .ctl(&format!(
-                "user create stalled{user} --role deployer --stack stalled --allow-exec -o {identity}"
-            ))?
-            .ok()?;
-        for host in hosts {
-            let (port, ip, name) = (FIRST_PORT + ports.len() as u16, &manager.ip, &host.name);
-            let log = format!("/run/stalled-{port}.log");
-            let forward = format!(
-                "{program} -H tcp://{ip}:2377 --identity {identity} service port-forward stalled_{name} {port}:80"
-            );
-            manager.sh(&format!("{forward} >{log} 2>&1 </dev/null & echo $! >>/run/stalled.pids"))?.ok()?;
-            wait_for("the port is forwarded", || {
-                Ok(manager.sh(&format!("grep -q Forwarding {log}"))?.code == 0)
-            })?;
-            ports.push(port);
-        }
+    let (identity, ip) = (format!("/run/stalled{user}.id"), &manager.ip);
+    let create =
+        format!("user create stalled{user} --role deployer --stack stalled --allow-exec -o {identity}");
+    manager.ctl(&create)?.ok()?;
+    let targets = hosts.iter().flat_map(|host| [&host.name; PORTS_PER_HOST]);
+    for (port, name) in (FIRST_PORT + 100 * user..).zip(targets) {
+        let log = format!("/run/stalled-{port}.log");
+        let forward = format!(
+            "{program} -H tcp://{ip}:2377 --identity {identity} service port-forward stalled_{name} {port}:80"
+        );
+        manager.sh(&format!("{forward} >{log} 2>&1 </dev/null & echo $! >>/run/stalled.pids"))?.ok()?;
+        wait_for(
+            "the port is forwarded",
+            || Ok(manager.sh(&format!("grep -q Forwarding {log}"))?.code == 0),
+        )?;
+        ports.push(port);
     }
     Ok(ports)
 }
 
+/// Fills one port after the other, so that a user reaches its limit for a node before that for the manager.
 fn connect(ports: &[u16]) -> Result<Vec<TcpStream>> {
-    let all = ports.iter().cycle().take(ports.len() * CONNECTIONS_PER_PORT);
-    Ok(all.map(|port| TcpStream::connect(("127.0.0.1", *port))).collect::<std::io::Result<Vec<_>>>()?)
+    let mut clients = Vec::new();
+    for port in ports {
+        for _ in 0..CONNECTIONS_PER_PORT {
+            clients.push(TcpStream::connect(("127.0.0.1", *port))?);
+        }
+        interrupt::wait(PORT_PAUSE)?;
+    }
+    Ok(clients)
 }
 
 /// Each client requests the file without reading it, and sends data that the server does not read.

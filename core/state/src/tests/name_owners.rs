@@ -283,6 +283,7 @@ fn assert_captures_nothing(state: &State, task: &Task, endpoint: &Endpoint) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
+    /// I21
     #[test]
     fn no_order_of_commands_lets_a_deployer_answer_for_another_stack(
         deployers in prop::sample::subsequence(Vec::from([0, 1]), 0..=2),

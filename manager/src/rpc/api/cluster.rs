@@ -3,7 +3,7 @@
 use crate::access::Authorized;
 use crate::consensus::ProposeFailed;
 use crate::peers::{epochs, quorum_and_losses};
-use crate::rpc::api::is_being_demoted;
+use crate::rpc::api::freshness::is_being_demoted;
 use crate::rpc::api::root::{exposure, rotation};
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};

@@ -78,10 +78,15 @@ async fn barrier_or_stale(ctx: &ManagerContext) -> Result<Staleness, Status> {
     }
 }
 
+/// Whether this manager is being demoted, as far as it knows.
+pub fn is_being_demoted(ctx: &ManagerContext) -> bool {
+    let me = ctx.me().node;
+    ctx.replica.read(|state| state.node(&me).is_some_and(|node| node.role == Role::Worker))
+}
+
 /// Fails if this manager is being demoted while the others continue without it.
 async fn check_not_demoted(ctx: &ManagerContext) -> Result<(), Status> {
-    let me = ctx.me().node;
-    if !ctx.replica.read(|state| state.node(&me).is_some_and(|node| node.role == Role::Worker)) {
+    if !is_being_demoted(ctx) {
         return Ok(());
     }
     // `no_leader` asks the other managers whether they continue without this one.
