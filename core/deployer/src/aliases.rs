@@ -7,7 +7,6 @@ use crate::violation::{Violation, excerpt};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use swarm_model::{DnsName, Grants, NetworkId, ServiceId, ServiceSpec, short_name};
-use swarm_spec::TaskTemplate;
 use swarm_state::{ConflictCause, Hostname, NameChange, NameConflict, NameKind, State};
 
 /// Checks only the names that the stored service lacks, so a service keeps those that an admin gave it.
@@ -24,8 +23,8 @@ pub fn check(state: &State, grants: &Grants, id: ServiceId, spec: &ServiceSpec) 
     let conflicts = state.new_name_conflicts(NameChange::Spec(id, spec));
     match conflicts.into_iter().find(|conflict| !is_harmless(grants, conflict)) {
         None => Ok(()),
-        Some(NameConflict { cause: ConflictCause::Dots, .. }) => Err(Violation::NetworkWithDots),
-        Some(NameConflict { name, .. }) => Err(Violation::NameTaken(as_written(spec, &name))),
+        Some(NameConflict { cause: ConflictCause::ExternalName, .. }) => Err(Violation::ExternalName),
+        Some(NameConflict { name, .. }) => Err(Violation::NameTaken(excerpt(&name))),
     }
 }
 
@@ -45,17 +44,15 @@ fn names_on(spec: &ServiceSpec, network: NetworkId) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for attachment in spec.networks.iter().filter(|attachment| attachment.network == network) {
         names.extend(attachment.aliases.iter().map(DnsName::key));
-        names.extend(Hostname::of(spec).map(|hostname| hostname.as_str().into()));
+        names.extend(Hostname::of(spec).map(|hostname| hostname.pattern));
     }
     names
 }
 
 /// Restores the placeholders of a hostname for a message.
 fn as_written(spec: &ServiceSpec, name: &str) -> String {
-    match Hostname::of(spec).filter(|hostname| hostname.as_str() == name) {
-        Some(_) => excerpt(&TaskTemplate::parse(&spec.template).unwrap_or_default().container.hostname),
-        None => excerpt(name),
-    }
+    let hostname = Hostname::of(spec).filter(|hostname| hostname.pattern == name);
+    excerpt(hostname.as_ref().map_or(name, |hostname| &hostname.template))
 }
 
 fn is_shared(state: &State, grants: &Grants, network: &NetworkId) -> bool {

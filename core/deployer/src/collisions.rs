@@ -85,6 +85,7 @@ impl<'s> Rivals<'s> {
                 NamePattern::parse(source, &spec.name).filter(|pattern| looks_own(&pattern.start))
             {
                 known_uses(state, &pattern)
+                    .into_iter()
                     .try_for_each(|(_, owner)| self.check_owner("volume", source, owner))?;
             }
         }

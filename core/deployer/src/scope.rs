@@ -57,7 +57,7 @@ impl StackScope {
             {
                 Refusal::InUse(format!("port {port}"))
             }
-            Refusal::NameWithDots { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
+            Refusal::ExternalName { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
                 Refusal::InUse(format!("the name {name:?}"))
             }
             Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),

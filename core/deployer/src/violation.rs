@@ -47,9 +47,9 @@ pub enum Violation {
     )]
     Alias { name: String, stack: String },
     #[error(
-        "a deployer's service has an alias or hostname with dots on a network that stacks would share; ask an admin"
+        "a deployer's service has an alias or hostname that could hide an external host, on a network that stacks would share; ask an admin"
     )]
-    NetworkWithDots,
+    ExternalName,
     #[error(
         "you may not run commands in containers or connect to them; ask an admin for an identity with `--allow-exec`"
     )]

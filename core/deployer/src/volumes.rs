@@ -3,7 +3,7 @@
 //! Managers do not know every volume of every engine. So the node checks each of [`checked_by_nodes`] again, under its expanded name.
 
 use crate::violation::{Violation, excerpt};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
@@ -51,14 +51,14 @@ fn owns_all(state: &State, grants: &Grants, service: &DnsName, pattern: &NamePat
     is_own.values().all(|is_own| *is_own)
 }
 
-/// The volume's name and the owning stack, for each record and service that has a matching volume.
-pub fn known_uses<'s>(
-    state: &'s State,
-    pattern: &NamePattern,
-) -> impl Iterator<Item = (&'s str, Option<&'s str>)> {
+/// The volume's name and the owning stack, for each matching record, and for each mount of a matching volume without a record.
+pub fn known_uses<'s>(state: &'s State, pattern: &NamePattern) -> Vec<(&'s str, Option<&'s str>)> {
     let recorded = records(state).map(|volume| (volume.name.as_str(), volume.stack.as_deref()));
-    let mounted = mounts(state).map(|(name, service)| (name, service.stack.as_deref()));
-    recorded.chain(mounted).filter(move |(name, _)| pattern.matches(name))
+    let mut uses: Vec<_> = recorded.filter(|(name, _)| pattern.matches(name)).collect();
+    let recorded: BTreeSet<&str> = uses.iter().map(|(name, _)| *name).collect();
+    let mounted = mounts(state).filter(|(name, _)| pattern.matches(name) && !recorded.contains(name));
+    uses.extend(mounted.map(|(name, service)| (name, service.stack.as_deref())));
+    uses
 }
 
 fn records(state: &State) -> impl Iterator<Item = &Volume> {

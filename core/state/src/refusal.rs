@@ -339,10 +339,10 @@ pub enum Refusal {
     #[error("port {port} cannot be published on every node: service {service} binds it to an address")]
     PortBound { port: HostPort, service: DnsName },
     #[error(
-        "service \"{service}\" belongs to a deployer, and its name {name:?} would capture the lookups of other stacks on network \
-         \"{network}\"; remove the dots from that alias or hostname, or connect the stacks through another network"
+        "service \"{service}\" belongs to a deployer, and its name {name:?} could hide an external host from other stacks on network \
+         \"{network}\"; change that alias or hostname to a plain name without dots, or connect the stacks through another network"
     )]
-    NameWithDots { name: String, service: DnsName, network: String },
+    ExternalName { name: String, service: DnsName, network: String },
     #[error(
         "the name {name:?} would resolve both to \"{other}\" and, on network \"{network}\", to service \"{service}\", which belongs \
          to a deployer; change the alias or hostname of one of them"
@@ -453,7 +453,7 @@ impl Refusal {
             | Self::PortOfService { .. }
             | Self::PortBound { .. }
             | Self::PortInHostMode { .. }
-            | Self::NameWithDots { .. }
+            | Self::ExternalName { .. }
             | Self::NameOfTwoStacks { .. }
             | Self::BoundPortUnreachable(_)
             | Self::FileSize(_)

@@ -328,6 +328,17 @@ fn admins_mount_does_not_give_a_recorded_volume_to_the_deployer() {
 }
 
 #[test]
+fn mount_in_a_deployers_stack_does_not_block_the_volumes_owner() {
+    let mut cluster = TestCluster::new();
+    let import =
+        swarm_state::NoteImport { name: "wiki_data".into(), node: id("h1"), stack: Some("wiki".into()) };
+    cluster.admin(Command::NoteImport(import));
+    cluster.admin(cluster.update_web(&with_volume("shop", "wiki_data")));
+    let deploy = create(&service("wiki", "db", &with_volume("wiki", "wiki_data")));
+    assert!(StackScope::Cluster.admit(&cluster.state, deploy).is_ok());
+}
+
+#[test]
 fn respelled_placeholder_is_still_checked_by_nodes() {
     let mut cluster = TestCluster::new();
     for source in ["{{.Service.Name}}", "{{ .Service.Name }}", "shop_web"] {

@@ -134,10 +134,12 @@ impl Zone {
         }
     }
 
-    /// True if a running service has the alias, but its endpoints do not.
+    /// True if a running service has the alias, but its endpoints do not. A name with dots may still be an external host's.
     pub(super) fn has_private_alias(&self, alias: &str) -> bool {
         let mut services = self.stacks.by_alias.values().filter_map(|of_stack| of_stack.get(alias)).flatten();
-        !self.names.contains_key(alias) && services.any(|service| self.names.contains_key(service))
+        !alias.contains('.')
+            && !self.names.contains_key(alias)
+            && services.any(|service| self.names.contains_key(service))
     }
 
     /// The addresses that `name` has in the caller's stack. Empty if the stack has the name, but no endpoint for it. `None` if the stack

@@ -18,7 +18,7 @@ pub fn check(step: &Step<'_>, change: NameChange<'_>) -> Result<(), Refusal> {
     let NameConflict { name, service_name: service, network, cause, .. } = conflict;
     let network = step.network_name(network);
     Err(match cause {
-        ConflictCause::Dots => Refusal::NameWithDots { name, service, network },
+        ConflictCause::ExternalName => Refusal::ExternalName { name, service, network },
         ConflictCause::Claimed { by, .. } => Refusal::NameOfTwoStacks { name, service, network, other: by },
     })
 }

@@ -111,8 +111,8 @@ impl<'s> PortCheck<'s> {
             (Claim::Host(own), Claim::Host(other)) => {
                 self.is_by_deployer && !holder.is_of_same_stack && own.overlaps(&other)
             }
-            // `service::check_port` decides this.
-            (Claim::Mesh(_), Claim::Mesh(_)) => false,
+            // `service::check_port` covers the current ports. Only an admin can take one that a rollout is dropping.
+            (Claim::Mesh(_), Claim::Mesh(_)) => self.is_by_deployer && !holder.is_of_same_stack,
         }
     }
 }

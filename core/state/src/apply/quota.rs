@@ -8,12 +8,16 @@ use crate::limits::{
     ADMIN_RESERVE_DIVISOR, MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_NETWORKS, MAX_SECRETS_AND_CONFIGS,
     MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_VOLUMES, STACK_QUOTA_DIVISOR,
 };
+use crate::name_conflicts::count_names;
 use crate::{Refusal, State, endpoints_of_task, size};
 use alloc::sync::Arc;
 use ipnet::IpNet;
 use swarm_model::{
     FailureAction, Network, PortRange, SecretOrConfigId, Service, ServiceMode, ServiceSpec, TENANT_LEVEL,
 };
+
+/// Admins have no such limit. It bounds the time that deployers can add to each search for conflicting names.
+const MAX_NAMES: usize = 40_000;
 
 /// An object's owner, and how much of a limit the object uses.
 type Usage<'s> = (&'s Option<Arc<str>>, usize);
@@ -57,6 +61,14 @@ pub fn check_tasks(step: &Step<'_>, service: &Service, before: Option<&Service>)
         quota.check(what, limit, added, quota.state.services().map(|other| (&other.stack, amount(other))))?;
     }
     quota.check_volumes(service, before, nodes)?;
+    let names = |service: &Service| count_names(quota.state, service);
+    let added = names(service).saturating_sub(before.map_or(0, names));
+    quota.check(
+        "DNS names",
+        MAX_NAMES,
+        added,
+        quota.state.services().map(|other| (&other.stack, names(other))),
+    )?;
     let added = chosen_ports(service).saturating_sub(before.map_or(0, chosen_ports));
     let limit = usize::from(PortRange::CHOSEN.last - PortRange::CHOSEN.first) + 1;
     let usage = quota.state.services().map(|other| (&other.stack, chosen_ports(other)));

@@ -60,7 +60,7 @@ fn without_other_stacks(state: &State, own: &Service, refusal: Refusal) -> Refus
             Refusal::InUse(format!("port {port}"))
         }
         Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
-        Refusal::NameWithDots { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
+        Refusal::ExternalName { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
             Refusal::InUse(format!("the name {name:?}"))
         }
         _ => refusal,

@@ -34,6 +34,8 @@ pub struct Claimant<'s> {
 pub struct Claim<'s> {
     /// In lowercase. A hostname can have the markers of [`Hostname`].
     pub name: String,
+    /// A hostname as the client has written it.
+    pub template: Option<String>,
     pub network: NetworkId,
     pub kind: NameKind,
     pub by: Claimant<'s>,
@@ -51,7 +53,7 @@ impl<'s> Claimant<'s> {
     }
 
     fn claim(self, name: String, network: NetworkId, kind: NameKind) -> Claim<'s> {
-        Claim { name, network, kind, by: self }
+        Claim { name, template: None, network, kind, by: self }
     }
 
     fn kind_of(self, alias: &DnsName) -> NameKind {
@@ -79,9 +81,13 @@ pub fn of_spec<'s>(by: Claimant<'s>, spec: &ServiceSpec) -> Vec<Claim<'s>> {
             };
             claims.push(by.claim(name.key(), attachment.network, kind));
         }
-        let hostname = hostname.as_ref().map(Hostname::as_str);
-        if let Some(hostname) = hostname.filter(|hostname| names().all(|name| name.key() != *hostname)) {
-            claims.push(by.claim(hostname.into(), attachment.network, NameKind::Fixed));
+        if let Some(Hostname { template, pattern }) = hostname.clone()
+            && names().all(|name| name.key() != pattern)
+        {
+            claims.push(Claim {
+                template: Some(template),
+                ..by.claim(pattern, attachment.network, NameKind::Fixed)
+            });
         }
     }
     claims

@@ -17,15 +17,20 @@ const UNIQUE: &str = "{id}";
 /// Stands for any text, such as the value of a label.
 const ANY: &str = "{.}";
 
-/// In lowercase, with the service's name filled in and a marker for each other placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hostname(String);
+pub struct Hostname {
+    /// As the client has written it.
+    pub template: String,
+    /// In lowercase, with the service's name filled in and a marker for each other placeholder. It has a dot if the author of the
+    /// spec can have put one into the hostname.
+    pub pattern: String,
+}
 
 impl Hostname {
     /// `None` if the service has no hostname, or one that no other service can have or look up.
     pub fn of(spec: &ServiceSpec) -> Option<Self> {
-        let source = stored_hostname(&spec.template).filter(|source| !source.is_empty())?;
-        let mut parts = source.split("{{");
+        let template = stored_hostname(&spec.template).filter(|template| !template.is_empty())?;
+        let mut parts = template.split("{{");
         let mut pattern = String::from(parts.next()?);
         for part in parts {
             let (expression, text) = part.split_once("}}").unwrap_or_default();
@@ -39,12 +44,29 @@ impl Hostname {
             };
             pattern.extend([value, text]);
         }
-        (pattern.contains('.') || !pattern.contains(UNIQUE)).then(|| Self(pattern.to_ascii_lowercase()))
+        (pattern.contains('.') || !pattern.contains(UNIQUE))
+            .then(|| Self { template, pattern: pattern.to_ascii_lowercase() })
     }
+}
 
-    /// Has a dot if the author of the spec can have put one into the hostname.
-    pub fn as_str(&self) -> &str {
-        &self.0
+/// True if a name or pattern can be that of a host outside the cluster's networks.
+pub fn can_be_external(name: &str) -> bool {
+    name.contains('.') || name.starts_with(NODE_HOSTNAME)
+}
+
+/// Compares two names or patterns. A number that has a slot in it can equal any number.
+pub fn can_be_equal(one: &str, other: &str) -> bool {
+    let is_in_number = |byte: &u8| byte.is_ascii_digit() || SLOT.as_bytes().contains(byte);
+    let has_slot = |part: &[u8]| part.iter().any(|byte| SLOT.as_bytes().contains(byte));
+    let [mut one, mut other] =
+        [one, other].map(|name| name.as_bytes().chunk_by(|a, b| is_in_number(a) && is_in_number(b)));
+    loop {
+        match (one.next(), other.next()) {
+            (None, None) => return true,
+            (Some(a), Some(b)) if a == b => {}
+            (Some(a), Some(b)) if a.iter().chain(b).all(is_in_number) && (has_slot(a) || has_slot(b)) => {}
+            _ => return false,
+        }
     }
 }
 

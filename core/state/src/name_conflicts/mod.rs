@@ -16,7 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use claims::{Claim, Claimant};
-use hostname::{SLOT, stored_hostname};
+use hostname::{SLOT, can_be_equal, can_be_external, stored_hostname};
 use swarm_model::{DnsName, NetworkId, Service, ServiceId, ServiceSpec, short_name};
 
 /// A name that a deployer's service must give up.
@@ -26,7 +26,7 @@ pub struct NameConflict {
     pub service_name: DnsName,
     pub stack: String,
     pub network: NetworkId,
-    /// In lowercase.
+    /// In lowercase, unless it is a hostname.
     pub name: String,
     pub kind: NameKind,
     pub cause: ConflictCause,
@@ -34,15 +34,15 @@ pub struct NameConflict {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConflictCause {
-    /// The name has dots, so it can hide any host from the other stacks on the network.
-    Dots,
+    /// The name has dots or is that of a node, so it can hide a host from the other stacks on the network.
+    ExternalName,
     /// A service of another stack, or an endpoint, has the name too.
     Claimed { by: DnsName, kind: NameKind },
 }
 
 impl NameConflict {
     pub fn can_become_private(&self) -> bool {
-        can_become_private(self.kind) && self.cause != ConflictCause::Dots
+        can_become_private(self.kind) && self.cause != ConflictCause::ExternalName
     }
 
     fn key(&self) -> (ServiceId, NetworkId, &str, bool) {
@@ -87,10 +87,32 @@ impl State {
 
 /// False for most updates, which then need no search.
 pub(crate) fn changes_names(before: &Service, spec: &ServiceSpec) -> bool {
-    before.spec.networks != spec.networks
-        || (before.stack.is_none() && before.spec.labels != spec.labels)
-        || stored_hostname(&before.spec.template) != stored_hostname(&spec.template)
+    !has_same_names(&before.spec, spec) || (before.stack.is_none() && before.spec.labels != spec.labels)
 }
+
+fn has_same_names(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    one.networks == other.networks && stored_hostname(&one.template) == stored_hostname(&other.template)
+}
+
+/// The specs in use, without those that have the names of another one.
+fn specs_with_own_names<'s>(state: &State, service: &'s Service) -> Vec<&'s ServiceSpec> {
+    let mut specs: Vec<&ServiceSpec> = Vec::new();
+    for spec in state.specs_in_use(service) {
+        if !specs.iter().any(|known| has_same_names(known, spec)) {
+            specs.push(spec);
+        }
+    }
+    specs
+}
+
+/// How many names the service adds to each search, for the quota of its stack.
+pub(crate) fn count_names(state: &State, service: &Service) -> usize {
+    let attachments = specs_with_own_names(state, service).into_iter().flat_map(|spec| &spec.networks);
+    attachments.map(|attachment| 1 + attachment.aliases.len()).sum()
+}
+
+/// Lets a search skip a claim's own stack, so that a deployer cannot make the search slow.
+type ByStack<'s, T> = BTreeMap<Option<&'s str>, T>;
 
 /// All names of the cluster. A private alias still counts against other deployers, or one could get it by creating a service again.
 struct Claims<'s> {
@@ -98,10 +120,9 @@ struct Claims<'s> {
     deployer_stacks: BTreeSet<&'s str>,
     /// The service that changes, with its stack after the change.
     changed: Option<Claimant<'s>>,
-    /// By [`without_numbers`], so that `db-1` meets the hostname `db-{{.Task.Slot}}`.
-    claims: BTreeMap<String, Vec<Claim<'s>>>,
-    /// For each network, the stack and all networks of each service on it. These services look up its names.
-    clients: BTreeMap<NetworkId, Vec<(Option<&'s str>, &'s ServiceSpec)>>,
+    claims: BTreeMap<String, ByStack<'s, Vec<Claim<'s>>>>,
+    /// For each network, the stacks that have services on it, and all networks of those services. They look up names on each.
+    clients: BTreeMap<NetworkId, ByStack<'s, BTreeSet<NetworkId>>>,
 }
 
 impl<'s> Claims<'s> {
@@ -120,7 +141,9 @@ impl<'s> Claims<'s> {
             return all;
         }
         for service in state.services() {
-            state.specs_in_use(service).for_each(|spec| all.add_spec(Claimant::of(service), spec));
+            specs_with_own_names(state, service)
+                .into_iter()
+                .for_each(|spec| all.add_spec(Claimant::of(service), spec));
         }
         changed.into_iter().for_each(|(by, spec)| all.add_spec(by, spec));
         for endpoint in
@@ -131,10 +154,11 @@ impl<'s> Claims<'s> {
         all
     }
 
-    fn add_spec(&mut self, by: Claimant<'s>, spec: &'s ServiceSpec) {
+    fn add_spec(&mut self, by: Claimant<'s>, spec: &ServiceSpec) {
         let by = self.after_change(by);
-        for attachment in &spec.networks {
-            self.clients.entry(attachment.network).or_default().push((by.stack, spec));
+        let networks = || spec.networks.iter().map(|attachment| attachment.network);
+        for network in networks() {
+            self.clients.entry(network).or_default().entry(by.stack).or_default().extend(networks());
         }
         for claim in claims::of_spec(by, spec) {
             if self.deployer_stack(&claim).is_none() {
@@ -146,7 +170,8 @@ impl<'s> Claims<'s> {
 
     fn add(&mut self, claim: Claim<'s>) {
         let by = self.after_change(claim.by);
-        self.claims.entry(without_numbers(&claim.name)).or_default().push(Claim { by, ..claim });
+        let of_name = self.claims.entry(claim.name.clone()).or_default();
+        of_name.entry(by.stack).or_default().push(Claim { by, ..claim });
     }
 
     fn after_change(&self, by: Claimant<'s>) -> Claimant<'s> {
@@ -164,41 +189,62 @@ impl<'s> Claims<'s> {
     }
 
     fn conflicts(&self) -> Vec<NameConflict> {
-        let of_similar = |similar| self.conflicts_among(similar);
-        self.claims.values().map(Vec::as_slice).flat_map(of_similar).collect()
-    }
-
-    fn conflicts_among(&self, similar: &[Claim<'s>]) -> Vec<NameConflict> {
+        let with_slot: Vec<_> = self.claims.iter().filter(|(name, _)| name.contains(SLOT)).collect();
         let mut conflicts = Vec::new();
-        for claim in similar.iter().filter(|claim| claim.kind != NameKind::OfEndpoint) {
-            if let (Some(stack), Some(service)) = (self.deployer_stack(claim), claim.by.service)
-                && let Some(cause) = self.cause_of_conflict(claim, similar)
-            {
-                let Claim { name, network, kind, by } = claim.clone();
-                let (service_name, stack) = (by.name.clone(), stack.into());
-                conflicts.push(NameConflict { service, service_name, stack, network, name, kind, cause });
+        for (name, of_name) in &self.claims {
+            let is_chosen_by_deployer = |claim: &&Claim<'s>| {
+                claim.kind != NameKind::OfEndpoint && self.deployer_stack(claim).is_some()
+            };
+            let claims: Vec<&Claim<'s>> = of_name.values().flatten().filter(is_chosen_by_deployer).collect();
+            if claims.is_empty() {
+                continue;
             }
+            let candidates =
+                if name.contains(SLOT) { self.claims.iter().collect() } else { with_slot.clone() };
+            let others =
+                candidates.into_iter().filter(|(other, _)| *other != name && can_be_equal(name, other));
+            let similar: Vec<_> = others.map(|(_, claims)| claims).chain([of_name]).collect();
+            conflicts.extend(claims.into_iter().filter_map(|claim| self.conflict_of(claim, &similar)));
         }
         conflicts
     }
 
-    fn cause_of_conflict(&self, claim: &Claim<'s>, similar: &[Claim<'s>]) -> Option<ConflictCause> {
-        // On a network outside its stack, only an admin can have given the service a name with dots.
-        if claim.name.contains('.')
+    /// `similar` has the claims of all names that can be equal to this one.
+    fn conflict_of(
+        &self,
+        claim: &Claim<'s>,
+        similar: &[&ByStack<'s, Vec<Claim<'s>>>],
+    ) -> Option<NameConflict> {
+        Some(NameConflict {
+            cause: self.cause_of_conflict(claim, similar)?,
+            service: claim.by.service?,
+            service_name: claim.by.name.clone(),
+            stack: claim.by.stack?.into(),
+            network: claim.network,
+            name: claim.template.as_ref().unwrap_or(&claim.name).clone(),
+            kind: claim.kind,
+        })
+    }
+
+    fn cause_of_conflict(
+        &self,
+        claim: &Claim<'s>,
+        similar: &[&ByStack<'s, Vec<Claim<'s>>>],
+    ) -> Option<ConflictCause> {
+        // On a network outside its stack, only an admin can have given the service such a name.
+        if can_be_external(&claim.name)
             && self.is_on_own_network(claim)
             && self.other_clients(claim).next().is_some()
         {
-            return Some(ConflictCause::Dots);
+            return Some(ConflictCause::ExternalName);
         }
         if self.is_private(claim) {
             return None;
         }
-        let rivals = similar.iter().filter(|other| {
-            other.by.stack != claim.by.stack
-                && (other.name == claim.name || other.name.contains(SLOT) || claim.name.contains(SLOT))
-                && self.gives_way(claim, other)
-                && self.can_capture(claim, other)
-        });
+        let of_others = similar.iter().copied().flatten().filter(|(stack, _)| **stack != claim.by.stack);
+        let rivals = of_others
+            .flat_map(|(_, claims)| claims)
+            .filter(|other| self.can_capture(claim, other) && self.gives_way(claim, other));
         // Sharing a short name is the most harmless cause, so any other one is reported first.
         let rival = rivals.min_by_key(|other| other.kind == NameKind::ShortName)?;
         Some(ConflictCause::Claimed { by: rival.by.name.clone(), kind: rival.kind })
@@ -238,33 +284,20 @@ impl<'s> Claims<'s> {
         let resolves_in_stack = |stack: Option<&str>| {
             can_become_private(other.kind) && stack.is_some() && stack == other.by.stack
         };
-        self.other_clients(claim).any(|(stack, spec)| {
-            !resolves_in_stack(*stack)
-                && spec.networks.iter().any(|attachment| attachment.network == other.network)
-        })
+        self.other_clients(claim)
+            .any(|(stack, networks)| !resolves_in_stack(*stack) && networks.contains(&other.network))
     }
 
-    /// The services of other stacks on the claim's network.
-    fn other_clients(&self, claim: &Claim<'s>) -> impl Iterator<Item = &(Option<&'s str>, &'s ServiceSpec)> {
+    /// The other stacks on the claim's network.
+    fn other_clients(
+        &self,
+        claim: &Claim<'s>,
+    ) -> impl Iterator<Item = (&Option<&'s str>, &BTreeSet<NetworkId>)> {
         let own = claim.by.stack;
-        self.clients.get(&claim.network).into_iter().flatten().filter(move |(stack, _)| *stack != own)
+        self.clients.get(&claim.network).into_iter().flatten().filter(move |(stack, _)| **stack != own)
     }
 
     fn is_on_own_network(&self, claim: &Claim<'s>) -> bool {
         self.state.network(&claim.network).is_some_and(|network| network.stack.as_deref() == claim.by.stack)
     }
-}
-
-/// Replaces each number with the marker of a slot.
-fn without_numbers(name: &str) -> String {
-    let mut result = String::with_capacity(name.len());
-    for c in name.chars() {
-        let is_number = c.is_ascii_digit() || SLOT.contains(c);
-        if !is_number {
-            result.push(c);
-        } else if !result.ends_with(SLOT) {
-            result.push_str(SLOT);
-        }
-    }
-    result
 }

@@ -166,6 +166,7 @@ fn name_that_cannot_become_private_is_rejected_in_any_order() {
             member("wiki_dump", &[SHOP], &["PG-12"], ""),
         ),
         (member("shop_db", &[SHOP], &[], "h1"), member("wiki_dump", &[SHOP], &[], "{{.Node.Hostname}}")),
+        (member("shop_db", &[SHOP], &[], "{{.Node.Hostname}}"), member("wiki_dump", &[SHOP], &[], "")),
         (member("shop_db", &[PROXY], &[], ""), member("wiki_dump", &[PROXY], &["shop_db"], "")),
     ];
     for (own, other) in pairs {
@@ -177,12 +178,19 @@ fn name_that_cannot_become_private_is_rejected_in_any_order() {
                 .for_each(|command| assert!(!matches!(log.ask(command.clone()), Reply::Refused(_))));
             let refusal = log.refused(commands[2].clone());
             assert!(
-                matches!(refusal, Refusal::NameWithDots { .. } | Refusal::NameOfTwoStacks { .. }),
+                matches!(refusal, Refusal::ExternalName { .. } | Refusal::NameOfTwoStacks { .. }),
                 "{refusal}"
             );
             commands.rotate_left(1);
         }
     }
+}
+
+#[test]
+fn hostnames_that_differ_in_a_number_do_not_conflict() {
+    let mut log = cluster(&[SHOP]);
+    deploy(&mut log, 1, member("shop_db", &[SHOP], &[], "pg1-{{.Task.Slot}}"));
+    deploy(&mut log, 2, member("wiki_dump", &[SHOP], &["pg3-1", "pg1-x"], "pg2-{{.Task.Slot}}"));
 }
 
 #[test]

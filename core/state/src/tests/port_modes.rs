@@ -62,16 +62,18 @@ fn service_switches_its_own_port_between_the_modes() {
 
 #[test]
 fn port_stays_taken_until_the_rollout_that_drops_it_has_finished() {
-    let mut log = Log::with_engines();
-    let rival = || service(2, with_ports(2, &[on_every_node(Some(PORT))]));
-    accept(&mut log, service(1, with_ports(1, &[on_host(PORT)])));
-    accept(&mut log, change(1, with_ports(1, &[])));
-    log.refused(rival());
-    log.ask(verdict(&log, 1, Verdict::Good));
-    accept(&mut log, rival());
-    assert!(matches!(log.refused(back(1)), Refusal::PortOfService { .. }));
-    log.ask(verdict(&log, 1, Verdict::RollBack("a failure".into())));
-    assert!(log.state.service(&id(1)).unwrap().spec.ports.is_empty());
+    for port in [on_host(PORT), on_every_node(Some(PORT))] {
+        let mut log = Log::with_engines().with_deployers();
+        let rival = || service(2, with_ports(2, &[on_every_node(Some(PORT))]));
+        accept(&mut log, service(1, with_ports(1, &[port])));
+        accept(&mut log, change(1, with_ports(1, &[])));
+        log.ask_as_deployer(2, rival()).unwrap_err();
+        log.ask(verdict(&log, 1, Verdict::Good));
+        accept(&mut log, rival());
+        assert!(matches!(log.refused(back(1)), Refusal::PortOfService { .. }));
+        log.ask(verdict(&log, 1, Verdict::RollBack("a failure".into())));
+        assert!(log.state.service(&id(1)).unwrap().spec.ports.is_empty());
+    }
 }
 
 #[test]

@@ -115,6 +115,11 @@ fn each_limit_of_the_cluster_has_a_quota() {
     assert_stopped_by("endpoints", |n| {
         service(n, ServiceSpec { networks: networks.clone(), ..in_stack(0, n, 5_000) })
     });
+    assert_stopped_by("DNS names", |n| {
+        let aliases = (0..2_600).map(|alias| name(&format!("a{alias}"))).collect();
+        let networks = vec![ServiceNetwork { network: id(10), aliases, macvlan: None }];
+        service(n, ServiceSpec { networks, ..small(n) })
+    });
     assert_stopped_by("volume records", |n| {
         let local_volumes = (0..30).map(|volume| format!("v{volume}")).collect();
         service(n, ServiceSpec { local_volumes, ..in_stack(0, n, 500) })

@@ -11,12 +11,12 @@ use std::time::Duration;
 use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{
-    NodeId, OneOff, Purpose, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
+    NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
 };
 use swarm_proto::stream::{Frame, Operation, Stream};
 use swarm_proto::v1;
 use swarm_services::{OneOffJob, OneOffOptions, one_off_job};
-use swarm_state::{Command, CreateService, State};
+use swarm_state::{Command, Confined, CreateService, State};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -42,11 +42,22 @@ pub async fn run(
         client.tx.send(Frame::Stderr(note.into())).await?;
     }
     let _lease = ctx.streams.one_offs.lease(id);
-    let created = ctx.propose_own(Command::CreateService(Box::new(CreateService { id, spec }))).await?;
+    let create = Command::CreateService(Box::new(CreateService { id, spec }));
+    let created = ctx.propose_own(within_quota(scope, create)).await?;
     ctx.linearizer.applied_here(created.index).await?;
     let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client, opener).await;
     let _ = timeout(REMOVAL_WAIT, ctx.write_own(Command::RemoveService { service: id })).await;
     result
+}
+
+/// Makes a deployer's job count against its quota. The job is derived from a spec that was checked, so no later change outdates it.
+fn within_quota(scope: &StackScope, command: Command) -> Command {
+    match scope {
+        StackScope::Cluster => command,
+        StackScope::Deployer(user, _) => {
+            Command::Confined(Box::new(Confined { user: *user, checked_at: Revision::MAX, command }))
+        }
+    }
 }
 
 fn derive_job(
