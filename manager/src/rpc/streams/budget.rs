@@ -13,11 +13,13 @@ use swarm_proto::stream::{Bytes, ResponseFrames};
 use tonic::Status;
 
 const MIB: usize = 1 << 20;
+/// A holder's first bytes have a higher ceiling, so that the stalled streams of others do not end its `exec`.
+const FIRST_BYTES: usize = 4 * MIB;
 
 /// Who pays for a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
-    /// Callers that are not authorized yet, and the lookups of volume sizes that any user can cause.
+    /// All callers that may run no operation, until they are rejected.
     Other,
     /// A user who is not an admin.
     User(UserId),
@@ -31,11 +33,17 @@ impl Holder {
     /// A user's share holds the 256 connections of a forwarded port, all stalled.
     fn bytes(self) -> Share {
         match self {
-            Self::Other => Share { own: 32 * MIB, ceiling: 400 * MIB },
+            Self::Other => Share { own: 8 * MIB, ceiling: 400 * MIB },
             Self::User(_) => Share { own: 300 * MIB, ceiling: 400 * MIB },
-            Self::Admin(_) => Share { own: 300 * MIB, ceiling: 480 * MIB },
+            Self::Admin(_) => Share { own: 300 * MIB, ceiling: 450 * MIB },
             Self::Manager => Share { own: 512 * MIB, ceiling: 512 * MIB },
         }
+    }
+
+    /// Applies where the ceiling of [`Self::bytes`] is reached. It has a ceiling too, because a cluster can have 1,000 users.
+    fn first_bytes(self) -> Share {
+        let ceiling = if matches!(self, Self::Admin(_)) { 490 * MIB } else { 470 * MIB };
+        Share { own: FIRST_BYTES, ceiling }
     }
 
     /// Each stream takes two of the 1,024 HTTP/2 streams on the node's connection.
@@ -83,7 +91,9 @@ pub struct Account {
 impl Account {
     pub fn charge(&self, bytes: usize) -> Result<Charge, Status> {
         let share = self.holder.bytes();
-        self.budget.bytes.take((), self.holder, share, bytes).map_err(|exceeded| {
+        let take = |share| self.budget.bytes.take((), self.holder, share, bytes);
+        let taken = take(share).or_else(|exceeded| take(self.holder.first_bytes()).map_err(|_| exceeded));
+        taken.map_err(|exceeded| {
             Status::resource_exhausted(match exceeded {
                 Exceeded::Own => format!(
                     "your streams have reached the limit of {} MiB of buffers on this manager; close those that are stalled",
@@ -211,7 +221,20 @@ mod tests {
             streams.extend(std::iter::from_fn(|| account.count_stream(node, "host").ok()));
             totals.push((bytes.len(), streams.len()));
         }
-        assert_eq!(totals, [(300, 350), (400, 450), (400, 450), (400, 450), (480, 490), (512, 500)]);
+        assert_eq!(totals, [(300, 350), (400, 450), (404, 450), (408, 450), (450, 490), (512, 500)]);
+    }
+
+    #[test]
+    fn first_bytes_pass_a_full_budget_up_to_their_own_ceiling() {
+        let (budget, mut held) = (Budget::default(), Vec::new());
+        let mut fill = |holder| {
+            let account = budget.account(holder);
+            held.extend(std::iter::from_fn(|| account.charge(MIB).ok()));
+            held.len()
+        };
+        assert_eq!([user(1), user(2), Holder::Admin(None), user(3)].map(&mut fill), [300, 400, 450, 454]);
+        assert_eq!((4..=255).map(user).map(&mut fill).max(), Some(470));
+        assert_eq!(fill(Holder::Admin(Some(UserId::from_random([0; 16])))), 474);
     }
 
     /// I18

@@ -198,7 +198,7 @@ fn encode(frame: &StreamFrame) -> Result<Vec<u8>, Status> {
 #[tokio::test]
 async fn frame_is_charged_until_it_is_freed() {
     use super::budget::{Budget, Holder};
-    const SHARE: usize = 32 << 20;
+    const SHARE: usize = 8 << 20;
     let (account, meter) = (Budget::default().account(Holder::Other), Meter::default());
     meter.start(account.clone(), 0);
     let (sender, frames) = Stream::accept(futures::stream::empty().boxed());
