@@ -3,8 +3,8 @@
 use super::budget::Holder;
 use super::operations::{Scope, scope};
 use crate::access::{
-    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, permits_details,
-    permits_host_access, permits_stream,
+    ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, permits_host_access,
+    permits_stream,
 };
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -41,12 +41,10 @@ pub fn holder(ctx: &ManagerContext, listener: ApiListener, request: &Request<()>
         ApiListener::Local => Caller::LocalOperator,
         ApiListener::Tls => CallOrigin::connection(request).0,
     };
-    let user = if let Caller::User(caller) = &caller { Some(caller.user) } else { None };
-    match (ctx.replica.read(|state| authorize(caller, Method::OpenStream, (), state)), user) {
-        (Ok(permit), _) if permits_host_access(permit.caller_role()) => Holder::Admin(user),
-        // Reading logs is the operation that needs the fewest rights.
-        (Ok(permit), Some(user)) if permits_details(permit.caller_role()) => Holder::User(user),
-        _ => Holder::Other,
+    let permit = ctx.replica.read(|state| authorize(caller, Method::OpenStream, (), state));
+    match permit.map(|permit| Holder::of(permit.caller(), permit.caller_role())) {
+        Ok(Holder::Viewer(_)) | Err(_) => Holder::Other,
+        Ok(holder) => holder,
     }
 }
 

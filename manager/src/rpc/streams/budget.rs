@@ -4,6 +4,7 @@
 //! not reveal how full a receive window is, so the whole window is charged while nobody reads from it. A peer can fill that window
 //! without asking, so waiting would free nothing: a stream that cannot pay ends with an error.
 
+use crate::access::{Caller, CallerRole, permits_details, permits_host_access};
 use futures::StreamExt;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
@@ -21,7 +22,9 @@ const FIRST_BYTES: usize = 4 * MIB;
 pub enum Holder {
     /// All callers that may run no operation, until they are rejected.
     Other,
-    /// A user who is not an admin.
+    /// A viewer's lookups of volume sizes.
+    Viewer(UserId),
+    /// An operator or a deployer.
     User(UserId),
     /// `None` stands for the local sockets and for managers as clients.
     Admin(Option<UserId>),
@@ -30,10 +33,22 @@ pub enum Holder {
 }
 
 impl Holder {
+    pub fn of(caller: &Caller, role: CallerRole) -> Self {
+        let user = if let Caller::User(caller) = caller { Some(caller.user) } else { None };
+        match user {
+            _ if permits_host_access(role) => Self::Admin(user),
+            // Reading logs is the operation that needs the fewest rights.
+            Some(user) if permits_details(role) => Self::User(user),
+            Some(user) => Self::Viewer(user),
+            None => Self::Other,
+        }
+    }
+
     /// A user's share holds the 256 connections of a forwarded port, all stalled.
     fn bytes(self) -> Share {
         match self {
             Self::Other => Share { own: 8 * MIB, ceiling: 400 * MIB },
+            Self::Viewer(_) => Share { own: 32 * MIB, ceiling: 400 * MIB },
             Self::User(_) => Share { own: 300 * MIB, ceiling: 400 * MIB },
             Self::Admin(_) => Share { own: 300 * MIB, ceiling: 450 * MIB },
             Self::Manager => Share { own: 512 * MIB, ceiling: 512 * MIB },
@@ -49,7 +64,7 @@ impl Holder {
     /// Each stream takes two of the 1,024 HTTP/2 streams on the node's connection.
     fn streams_per_node(self) -> Share {
         match self {
-            Self::Other => Share { own: 50, ceiling: 450 },
+            Self::Other | Self::Viewer(_) => Share { own: 50, ceiling: 450 },
             Self::User(_) => Share { own: 350, ceiling: 450 },
             Self::Admin(_) => Share { own: 450, ceiling: 490 },
             Self::Manager => Share { own: 500, ceiling: 500 },
@@ -60,7 +75,7 @@ impl Holder {
     pub(super) fn name_on_node(self) -> String {
         match self {
             Self::Other => "other".to_owned(),
-            Self::User(user) => user.to_string(),
+            Self::Viewer(user) | Self::User(user) => user.to_string(),
             Self::Admin(_) | Self::Manager => String::new(),
         }
     }
@@ -209,6 +224,12 @@ mod tests {
 
     fn user(number: u8) -> Holder {
         Holder::User(UserId::from_random([number; 16]))
+    }
+
+    #[test]
+    fn admin_and_unauthorized_caller_have_separate_holders() {
+        assert_eq!(Holder::of(&Caller::LocalOperator, CallerRole::LocalOperator), Holder::Admin(None));
+        assert_eq!(Holder::of(&Caller::Anonymous, CallerRole::Anonymous), Holder::Other);
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub async fn list(
 ) -> v1::ListVolumesResponse {
     let mut response = ctx.replica.read(|state| list_records(state, permit.scope()));
     if permit.request().with_sizes {
-        add_sizes(ctx, &mut response.volumes).await;
+        add_sizes(ctx, permit, &mut response.volumes).await;
     }
     response
 }

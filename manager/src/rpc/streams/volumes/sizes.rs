@@ -1,6 +1,7 @@
 //! Asks nodes for the sizes of the volumes in a list.
 
 use super::node::{NodeVolume, receive};
+use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::streams::budget::Holder;
 use futures::StreamExt;
@@ -14,7 +15,12 @@ const DEADLINE: Duration = Duration::from_secs(4);
 const PARALLEL_NODES: usize = 64;
 
 /// The volumes of a node that does not respond in time get no size.
-pub async fn add_sizes(ctx: &ManagerContext, volumes: &mut [v1::Volume]) {
+pub async fn add_sizes(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::ListVolumesRequest>,
+    volumes: &mut [v1::Volume],
+) {
+    let holder = Holder::of(permit.caller(), permit.caller_role());
     let mut by_node: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for volume in volumes
         .iter()
@@ -23,7 +29,8 @@ pub async fn add_sizes(ctx: &ManagerContext, volumes: &mut [v1::Volume]) {
         by_node.entry(volume.node.clone()).or_default().insert(volume.name.clone());
     }
     let deadline = Instant::now() + DEADLINE;
-    let requests: Vec<_> = by_node.into_iter().map(|(node, names)| measure(ctx, node, names)).collect();
+    let requests: Vec<_> =
+        by_node.into_iter().map(|(node, names)| measure(ctx, holder, node, names)).collect();
     let mut responses = futures::stream::iter(requests).buffer_unordered(PARALLEL_NODES);
     let mut measured: BTreeMap<String, v1::VolumeSizes> = BTreeMap::new();
     while let Ok(Some(response)) = timeout_at(deadline, responses.next()).await {
@@ -42,11 +49,12 @@ pub async fn add_sizes(ctx: &ManagerContext, volumes: &mut [v1::Volume]) {
 
 async fn measure(
     ctx: &ManagerContext,
+    holder: Holder,
     node: String,
     names: BTreeSet<String>,
 ) -> Option<(String, v1::VolumeSizes)> {
     let request = Action::Measure(v1::MeasureVolumes { names: names.into_iter().collect() });
     let mut stream =
-        NodeVolume { ctx, node: node.parse().ok()?, name: "" }.open_as(Holder::Other, request).await.ok()?;
+        NodeVolume { ctx, node: node.parse().ok()?, name: "" }.open_as(holder, request).await.ok()?;
     Some((node, receive(&mut stream).await.ok()?))
 }
