@@ -25,7 +25,8 @@ use crate::access::{ApiListener, Method};
 use crate::rpc::{ManagerContext, calling_node};
 use dial_back::{Opener, open_to_node};
 use futures::StreamExt;
-use server::take_stream;
+use prost::Message;
+use server::{OPEN_GROWTH, take_stream};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::STREAM_WINDOW;
@@ -62,6 +63,8 @@ impl Streams for StreamsService {
             Some(Err(status)) if status.code() == Code::ResourceExhausted => return Err(status),
             _ => v1::StreamOpen::default(),
         };
+        // The operation keeps copies of `open`, also after the client has closed its side.
+        client.hold(account.charge(open.encoded_len() * OPEN_GROWTH)?);
         relay::start(self, request.map(|()| open), client, account).await?;
         Ok(accepted())
     }

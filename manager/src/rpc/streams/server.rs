@@ -26,7 +26,7 @@ const HEADER_BYTES: usize = 5;
 /// The size limit of a frame that no account pays for. A ticket fits.
 const MAX_UNCHARGED_BYTES: usize = 1024;
 /// A decoded `open` frame and its copies take at most this multiple of its size. An empty string grows from 2 bytes to 24.
-const OPEN_GROWTH: usize = 40;
+pub(super) const OPEN_GROWTH: usize = 40;
 
 /// Serves `Streams`. The handlers of `T` get their stream from [`take_stream`], and their own frames are ignored.
 pub struct MeteredStreams<T> {
@@ -94,26 +94,23 @@ fn read_frames(body: Body, meter: &Meter, max_bytes: usize) -> ResponseFrames {
         unread: Bytes::new(),
         meter: meter.clone(),
         max_bytes,
-        unread_charge: None,
-        _open_charge: None,
+        charge_between_frames: None,
     };
     meter.watch_window(futures::stream::try_unfold(reader, FrameReader::next_frame).boxed())
 }
 
 struct FrameReader {
     body: Body,
-    /// Has left the window, so it has a charge of its own between frames.
     unread: Bytes,
-    unread_charge: Option<Charge>,
+    /// Pays for `unread`, which has left the window, and for what decoding has copied out of the last frame.
+    charge_between_frames: Option<Charge>,
     meter: Meter,
     max_bytes: usize,
-    /// Pays for the operation, which the manager keeps while the stream is open.
-    _open_charge: Option<Charge>,
 }
 
 impl FrameReader {
     async fn next_frame(mut self) -> Result<Option<(StreamFrame, Self)>, Status> {
-        drop(self.unread_charge.take());
+        drop(self.charge_between_frames.take());
         let Some(header) = self.read(HEADER_BYTES).await else { return Ok(None) };
         let &[0, a, b, c, d] = header.as_slice() else {
             return Err(Status::unimplemented("a stream's frames cannot be compressed"));
@@ -129,11 +126,14 @@ impl FrameReader {
         let Some(message) = self.read(length).await else { return Ok(None) };
         let frame = StreamFrame::decode(charged(message, charge))
             .map_err(|e| Status::internal(format!("the stream has an invalid frame: {e}")))?;
-        if matches!(frame.kind, Some(Frame::Open(_))) {
-            self._open_charge = self.meter.charge(length * OPEN_GROWTH)?;
-        }
-        if !self.unread.is_empty() {
-            self.unread_charge = self.meter.charge(self.unread.len())?;
+        let copied = match frame.kind {
+            Some(Frame::Data(_) | Frame::Stderr(_)) => 0,
+            Some(Frame::Open(_)) => frame.encoded_len() * OPEN_GROWTH,
+            _ => length,
+        };
+        let held = copied + self.unread.len();
+        if held > 0 {
+            self.charge_between_frames = self.meter.charge(held)?;
         }
         Ok(Some((frame, self)))
     }
@@ -210,5 +210,21 @@ async fn frame_is_charged_until_it_is_freed() {
     assert!(receiver.rx.next().await.is_err() && receiver.rx.is_broken());
     assert!(data == vec![7_u8; 5000] && account.charge(SHARE).is_err());
     drop(data);
+    assert!(account.charge(SHARE).is_ok());
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn copy_of_a_decoded_frame_is_charged() {
+    use super::budget::{Budget, Holder};
+    const SHARE: usize = 8 << 20;
+    let (account, meter) = (Budget::default().account(Holder::Other), Meter::default());
+    meter.start(account.clone(), 0);
+    let (sender, frames) = Stream::accept(futures::stream::empty().boxed());
+    sender.tx.end(Err(Status::aborted("x".repeat(5000)))).await;
+    let body = Body::new(FrameWriter { frames: Some(frames), meter: Meter::default() });
+    let mut received = read_frames(body, &meter, SHARE);
+    assert!(received.next().await.unwrap().is_ok() && account.charge(SHARE).is_err());
+    drop(received);
     assert!(account.charge(SHARE).is_ok());
 }
