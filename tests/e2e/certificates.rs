@@ -150,8 +150,10 @@ fn rotation_reports_the_tokens_and_users_it_invalidates() {
         asks()?.ok()?;
         h1.ctl("join-token create --role worker -q")?.ok()?;
         for rotation in 1..=2 {
-            let rotated = h1.ctl("ca --rotate")?;
-            rotated.clone().ok()?;
+            // The first rotation invalidates the identity that has started it.
+            let remote = format!("-H tcp://10.88.0.1:2377 --identity {elsewhere} ca --rotate");
+            let rotated = if rotation == 1 { h2.ctl(&remote)? } else { h1.ctl("ca --rotate")? };
+            ensure!(rotated.clone().ok()?.contains("BEGIN CERTIFICATE"), "{rotated}");
             for fact in ["no longer work: 1;", "from now on: 1;", "swarmctl join-token"] {
                 ensure!(rotated.stderr.contains(fact), "{rotated}");
             }

@@ -281,15 +281,26 @@ fn role_and_scope(
             check_cluster(identity.cluster, records)?;
             let user = records.user(identity.user).ok_or(Denied::NotAUser { user: identity.user })?;
             // TLS checks the certificate only when a connection is opened.
-            if user.outdated_ms.is_some() {
+            if user.outdated_ms.is_some_and(|outdated_ms| !reports_rotation(method, outdated_ms)) {
                 return Err(Denied::OldRoot);
             }
-            if UNIX_EPOCH.elapsed().is_ok_and(|now| now >= Duration::from_millis(user.expires_ms)) {
+            if has_passed(user.expires_ms) {
                 return Err(Denied::Expired);
             }
             Ok((CallerRole::User(user.role), StackScope::of(user)))
         }
     }
+}
+
+/// Whether this can be one of the calls with which `ca --rotate` reports the rotation that has just outdated its own identity.
+fn reports_rotation(method: Method, outdated_ms: u64) -> bool {
+    const GRACE_MS: u64 = 30_000;
+    matches!(method, Method::GetCluster | Method::ListJoinTokens | Method::ListUsers)
+        && !has_passed(outdated_ms.saturating_add(GRACE_MS))
+}
+
+fn has_passed(time_ms: u64) -> bool {
+    UNIX_EPOCH.elapsed().is_ok_and(|now| now >= Duration::from_millis(time_ms))
 }
 
 fn node_role(

@@ -211,6 +211,30 @@ fn expired_user_and_user_of_old_root_are_rejected_with_the_reason() {
 }
 
 #[test]
+fn user_of_old_root_briefly_reads_only_the_rotations_result() {
+    let (id, mut record) = (UserId::from_random([7; 16]), on_record(Role::Manager, NodeState::Ready));
+    for (at_ms, expected) in
+        [(u64::MAX, &[Method::GetCluster, Method::ListJoinTokens, Method::ListUsers][..]), (1, &[])]
+    {
+        let (name, role, outdated_ms) = ("anna".to_owned(), UserRole::Admin, Some(at_ms));
+        record.1 = Some(User {
+            id,
+            name,
+            role,
+            created_ms: 0,
+            expires_ms: u64::MAX,
+            outdated_ms,
+            rotation: None,
+            grants: None,
+        });
+        for &method in Method::ALL {
+            let caller = Caller::User(CallingUser { user: id, cluster: cluster(1) });
+            assert_eq!(ask(caller, method, &record).is_ok(), expected.contains(&method), "{method}");
+        }
+    }
+}
+
+#[test]
 fn user_without_a_record_may_do_nothing() {
     let id = UserId::from_random([7; 16]);
     let mut record = on_record(Role::Manager, NodeState::Ready);
