@@ -2,6 +2,7 @@
 
 use super::fatal::FatalError;
 use crate::state_dir::node_json::Membership;
+use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use swarm_identity::{Connections, Credentials, Listener};
@@ -17,6 +18,9 @@ const POLL: Duration = Duration::from_millis(20);
 const STOP_DEADLINE: Duration = Duration::from_secs(1);
 /// Time to send the last responses before connections are closed. Streams to other managers do not end by themselves.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// A rejected user's connection stays open for this time, in which the client can read the reason.
+const REJECTED_USER_NOTICE: Duration = Duration::from_secs(10);
+const CHECK_USERS_EVERY: Duration = Duration::from_secs(2);
 
 pub struct ManagerServer {
     pub manager: Manager,
@@ -123,8 +127,21 @@ async fn shut_down(
 }
 
 async fn serve(listener: Listener, manager: Manager, stop: CancellationToken) {
-    if let Err(error) = swarm_identity::serve(listener, manager.tls_routes(), stop).await {
+    let connections = listener.connections();
+    let served = tokio::select! {
+        served = swarm_identity::serve(listener, manager.tls_routes(), stop) => served,
+        never = disconnect_rejected_users(&connections, &manager) => match never {},
+    };
+    if let Err(error) = served {
         tracing::error!(%error, "stopped serving the manager port");
+    }
+}
+
+/// Only closing its connection frees the frames that a stalled client has not read.
+async fn disconnect_rejected_users(connections: &Connections, manager: &Manager) -> Infallible {
+    loop {
+        tokio::time::sleep(CHECK_USERS_EVERY).await;
+        connections.close_rejected_users(REJECTED_USER_NOTICE, |user| manager.rejects_user(user));
     }
 }
 

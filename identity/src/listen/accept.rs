@@ -108,7 +108,10 @@ impl Handshaker {
             Some(CertificateHolder::Node(peer)) => (Some(peer), None),
             Some(CertificateHolder::User(user)) => (None, Some(user)),
         };
-        let registered = self.connections.register(peer.as_ref().map(|p| p.node)).ok_or(AcceptError::Full)?;
+        let registered = self
+            .connections
+            .register(peer.as_ref().map(|p| p.node), user.as_ref().map(|u| u.user))
+            .ok_or(AcceptError::Full)?;
         let state = ConnectionState {
             registered,
             _permit: permit,

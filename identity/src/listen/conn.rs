@@ -58,7 +58,7 @@ pub(super) struct ConnectionState {
 
 impl Conn {
     pub(super) fn new(io: TlsStream<TcpStream>, caller: ConnectedPeer, state: ConnectionState) -> Self {
-        let cut = Box::pin(state.registered.cut.clone().cancelled_owned());
+        let cut = Box::pin(state.registered.cut.child_token().cancelled_owned());
         Self { io, caller, cut, state, pause: None }
     }
 

@@ -1,13 +1,14 @@
-//! Counts the open connections of a listener and closes those of a node.
+//! Counts the open connections of a listener and closes those of a node or a user.
 
 use super::limits::{ConnectionLimiter, Limits};
 use super::pending::PendingConnections;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use swarm_model::NodeId;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use swarm_model::{NodeId, UserId};
 use tokio_util::sync::CancellationToken;
 
 /// The open connections of one port. All clones share them.
@@ -17,6 +18,7 @@ pub struct Connections {
     pub(super) unauthenticated: Arc<ConnectionLimiter>,
     pub(super) members: Arc<ConnectionLimiter>,
     nodes: Arc<Mutex<HashMap<NodeId, NodeConnections>>>,
+    users: Arc<Mutex<Vec<UserConnection>>>,
     /// The parent of every `cut` token, so canceling it closes all connections.
     cut_all: CancellationToken,
     max_per_node: usize,
@@ -33,6 +35,13 @@ struct NodeConnections {
     /// Canceled to close all connections of the node.
     cut: CancellationToken,
     open: usize,
+}
+
+struct UserConnection {
+    user: UserId,
+    /// Dangles once the connection has ended.
+    cut: Weak<CancellationToken>,
+    rejected_since: Option<Instant>,
 }
 
 /// Numbers of open connections, and of finished handshakes.
@@ -53,6 +62,7 @@ impl Connections {
             unauthenticated: ConnectionLimiter::new(limits.unauthenticated),
             members: ConnectionLimiter::new(limits.members),
             nodes: Arc::default(),
+            users: Arc::default(),
             cut_all: CancellationToken::new(),
             max_per_node: limits.per_node,
             handshake_counters: Arc::default(),
@@ -86,6 +96,19 @@ impl Connections {
         }
     }
 
+    /// Closes each connection whose user the repeated calls of this function have found rejected for the time `notice`.
+    pub fn close_rejected_users(&self, notice: Duration, is_rejected: impl Fn(UserId) -> bool) {
+        let now = Instant::now();
+        for connection in self.users.lock().iter_mut() {
+            let Some(cut) = connection.cut.upgrade() else { continue };
+            let since = connection.rejected_since.unwrap_or(now);
+            connection.rejected_since = is_rejected(connection.user).then_some(since);
+            if connection.rejected_since.is_some() && now.saturating_duration_since(since) >= notice {
+                cut.cancel();
+            }
+        }
+    }
+
     /// Closes all open connections and all that are accepted later.
     pub fn close_all(&self) {
         let mut nodes = self.nodes.lock();
@@ -94,13 +117,19 @@ impl Connections {
     }
 
     /// `None` if the node has reached its limit.
-    pub(super) fn register(&self, node: Option<NodeId>) -> Option<RegisteredConnection> {
+    pub(super) fn register(
+        &self,
+        node: Option<NodeId>,
+        user: Option<UserId>,
+    ) -> Option<RegisteredConnection> {
         let Some(node) = node else {
-            return Some(RegisteredConnection {
-                connections: self.clone(),
-                node: None,
-                cut: self.cut_all.child_token(),
-            });
+            let cut = Arc::new(self.cut_all.child_token());
+            if let Some(user) = user {
+                let mut users = self.users.lock();
+                users.retain(|connection| connection.cut.strong_count() > 0);
+                users.push(UserConnection { user, cut: Arc::downgrade(&cut), rejected_since: None });
+            }
+            return Some(RegisteredConnection { connections: self.clone(), node: None, cut });
         };
         let mut nodes = self.nodes.lock();
         let entry =
@@ -109,7 +138,11 @@ impl Connections {
             return None;
         }
         entry.open += 1;
-        Some(RegisteredConnection { connections: self.clone(), node: Some(node), cut: entry.cut.clone() })
+        Some(RegisteredConnection {
+            connections: self.clone(),
+            node: Some(node),
+            cut: Arc::new(entry.cut.clone()),
+        })
     }
 }
 
@@ -118,7 +151,7 @@ pub(super) struct RegisteredConnection {
     connections: Connections,
     node: Option<NodeId>,
     /// Canceled to close the connection.
-    pub(super) cut: CancellationToken,
+    pub(super) cut: Arc<CancellationToken>,
 }
 
 impl Drop for RegisteredConnection {
@@ -136,5 +169,17 @@ impl Drop for RegisteredConnection {
                 nodes.remove(&node);
             }
         }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn rejected_users_connection_is_closed_after_the_notice() {
+    let connections = Connections::new(&Limits::default());
+    let users = [1, 2].map(|number| UserId::from_random([number; 16]));
+    let open = users.map(|user| connections.register(None, Some(user)).unwrap());
+    for (notice, expected) in [(Duration::MAX, [false, false]), (Duration::ZERO, [true, false])] {
+        connections.close_rejected_users(notice, |user| user == users[0]);
+        assert_eq!(open.each_ref().map(|connection| connection.cut.is_cancelled()), expected);
     }
 }

@@ -180,6 +180,11 @@ impl Manager {
         join_leave::leave(self, force).await
     }
 
+    /// True if the user was removed, or has an identity of a replaced root CA.
+    pub fn rejects_user(&self, user: swarm_model::UserId) -> bool {
+        self.ctx.replica.read(|state| state.user(&user).is_none_or(|user| user.outdated_ms.is_some()))
+    }
+
     /// The services on TCP 2377, for members and for callers without a certificate.
     pub fn tls_routes(&self) -> Served {
         Served {
