@@ -21,6 +21,7 @@ mod writer;
 pub use local::{LocalAudit, LocalCaller};
 pub use pending_record::{AuditObject, PendingRecord};
 pub use rule::AuditRule;
+pub use stream_quota::StreamKind;
 pub use summary::AuditSummary;
 
 use crate::access::{ApiListener, Method};
@@ -103,6 +104,7 @@ impl Audit {
         request: &Request<R>,
     ) -> PendingRecord {
         self.open_with(listener, method, request, AuditRule::always(request.get_ref()))
+            .of_stream(request.get_ref().stream_kind())
     }
 
     /// Begins the record of a call. `rule` decides whether a line is written.

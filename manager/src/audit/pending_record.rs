@@ -1,9 +1,9 @@
 //! The audit record of a running call. It is written when the call ends, and also when the caller disconnects.
 
-use super::Audit;
 use super::record::{CallerInfo, Outcome, Record, outcome};
 use super::rule::RecordedCalls;
 use super::summary::MAX_NAMED;
+use super::{Audit, StreamKind};
 use crate::clock::now_ms;
 use parking_lot::Mutex;
 use std::future::Future;
@@ -67,8 +67,17 @@ impl PendingRecord {
     pub(super) fn new(audit: Audit, who: CallerInfo, method: &'static str, what: String) -> Self {
         // `close` replaces this outcome. It remains only if the call is dropped before it completes.
         let outcome = Outcome::GivenUp;
-        let record =
-            Record { at_ms: now_ms(), who, method, what, object: None, outcome, error: None, took_ms: 0 };
+        let record = Record {
+            at_ms: now_ms(),
+            who,
+            method,
+            what,
+            object: None,
+            outcome,
+            error: None,
+            took_ms: 0,
+            stream_kind: None,
+        };
         Self::begin(audit, Some(record), AuditObject::default())
     }
 
@@ -79,6 +88,13 @@ impl PendingRecord {
 
     pub(super) fn only(mut self, recorded: RecordedCalls) -> Self {
         self.recorded = recorded;
+        self
+    }
+
+    pub(super) fn of_stream(mut self, kind: Option<StreamKind>) -> Self {
+        if let Some(record) = &mut self.record {
+            record.stream_kind = kind;
+        }
         self
     }
 

@@ -1,5 +1,6 @@
 //! Describes a call and its caller, and formats them as one line of the audit log.
 
+use super::StreamKind;
 use crate::access::{ApiListener, CallOrigin, Caller};
 use crate::clock::now_ms;
 use crate::replica::StateReplica;
@@ -113,6 +114,8 @@ pub struct Record {
     /// The error message.
     pub error: Option<String>,
     pub took_ms: u64,
+    /// `None` if the call is not a stream.
+    pub stream_kind: Option<StreamKind>,
 }
 
 #[derive(Serialize)]

@@ -2,7 +2,6 @@
 //! away. The others go to `streams.log`.
 
 use super::record::Record;
-use crate::access::Method;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -12,11 +11,22 @@ const MAX_REPEATS: u32 = 10;
 /// Records of one caller and one kind of operation, in one period.
 const MAX_PER_KIND: u32 = 300;
 
+/// The operations that share a quota. The record of a stream's end has the kind of its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum StreamKind {
+    Command,
+    Forward,
+    /// Logs and lists of processes.
+    Read,
+    Copy,
+    Volume,
+}
+
 #[derive(Default)]
 pub struct StreamQuota {
     began: Option<Instant>,
-    /// By caller and the first word of `what`, so that a caller's logs cannot displace its commands.
-    used: HashMap<(String, String), Used>,
+    /// By caller and kind, so that a caller's logs cannot displace its commands.
+    used: HashMap<(String, StreamKind), Used>,
 }
 
 #[derive(Default)]
@@ -29,14 +39,11 @@ struct Used {
 impl StreamQuota {
     /// Counts the record, and returns whether `audit.log` gets it.
     pub fn admits(&mut self, record: &Record, now: Instant) -> bool {
-        if record.method != Method::OpenStream.name() {
-            return true;
-        }
+        let Some(kind) = record.stream_kind else { return true };
         if self.began.is_none_or(|began| now.saturating_duration_since(began) >= PERIOD) {
             *self = Self { began: Some(now), used: HashMap::new() };
         }
-        let kind = record.what.split(' ').next().unwrap_or_default();
-        let used = self.used.entry((record.who.who.clone(), kind.to_owned())).or_default();
+        let used = self.used.entry((record.who.who.clone(), kind)).or_default();
         if used.total >= MAX_PER_KIND {
             return false;
         }
@@ -55,17 +62,33 @@ impl StreamQuota {
 #[test]
 fn repeated_streams_leave_audit_log_to_new_targets_and_callers() {
     use super::record::{CallerInfo, CallerKind, Outcome};
+    use crate::access::Method;
+    use StreamKind::{Command, Forward, Read};
     let (mut quota, start) = (StreamQuota::default(), Instant::now());
-    let mut admits = |who: &str, what: &str, now: Instant| {
+    let mut admits = |who: &str, kind: StreamKind, what: &str, now: Instant| {
         let who = CallerInfo { who: who.into(), from: String::new(), via: None, kind: CallerKind::User };
         let (method, what, outcome) = (Method::OpenStream.name(), what.to_owned(), Outcome::Done);
         quota.admits(
-            &Record { at_ms: 1, who, method, what, object: None, outcome, error: None, took_ms: 0 },
+            &Record {
+                at_ms: 1,
+                who,
+                method,
+                what,
+                object: None,
+                outcome,
+                error: None,
+                took_ms: 0,
+                stream_kind: Some(kind),
+            },
             now,
         )
     };
-    assert_eq!((0..2000).filter(|_| admits("ci", "forward port 80", start)).count(), 10);
-    assert_eq!((0..2000).filter(|number| admits("ci", &format!("exec {number}"), start)).count(), 300);
-    assert!(admits("ci", "forward port 81", start) && admits("anna", "exec sh", start));
-    assert!(admits("ci", "forward port 80", start + PERIOD));
+    assert_eq!((0..2000).filter(|_| admits("ci", Forward, "forward port 80", start)).count(), 10);
+    assert_eq!(
+        (0..2000).filter(|number| admits("ci", Read, &format!("end of: {number}"), start)).count(),
+        300
+    );
+    assert!(admits("ci", Forward, "forward port 81", start) && admits("anna", Read, "end of: 1", start));
+    assert!(admits("ci", Command, "end of: exec sh", start));
+    assert!(admits("ci", Forward, "forward port 80", start + PERIOD));
 }

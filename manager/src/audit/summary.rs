@@ -5,6 +5,11 @@ use swarm_proto::v1;
 
 pub trait AuditSummary {
     fn audit_summary(&self) -> String;
+
+    /// `None` if the request opens no stream.
+    fn stream_kind(&self) -> Option<super::StreamKind> {
+        None
+    }
 }
 
 /// Maximum number of objects of one request that are listed by name. For the others, only their number is given.

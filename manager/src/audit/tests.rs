@@ -28,6 +28,7 @@ fn record(outcome: Outcome, kind: CallerKind) -> Record {
         outcome,
         error: Some("no".into()),
         took_ms: 2,
+        stream_kind: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::Opener;
 use crate::access::Authorized;
-use crate::audit::AuditSummary;
+use crate::audit::{AuditSummary, StreamKind};
 use crate::rpc::ManagerContext;
 use std::sync::Arc;
 use swarm_proto::stream::{Operation, Stream};
@@ -91,6 +91,21 @@ impl AuditSummary for v1::StreamOpen {
             ("", node) => format!("{what} on node {node}"),
             (task, _) => format!("{what} in {task}"),
         }
+    }
+
+    fn stream_kind(&self) -> Option<StreamKind> {
+        use v1::container_call::Kind;
+        Some(match self.operation.as_ref()? {
+            Operation::Exec(_) | Operation::RunOneOff(_) | Operation::AttachOneOff(_) => StreamKind::Command,
+            Operation::PortForward(_) => StreamKind::Forward,
+            Operation::ContainerCall(call)
+                if matches!(call.kind, Some(Kind::ReadArchive(_) | Kind::WriteArchive(_))) =>
+            {
+                StreamKind::Copy
+            }
+            Operation::ServiceLogs(_) | Operation::ContainerCall(_) => StreamKind::Read,
+            Operation::Volume(_) | Operation::NodeVolume(_) => StreamKind::Volume,
+        })
     }
 }
 
