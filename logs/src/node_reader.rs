@@ -6,10 +6,11 @@ use crate::polling::PolledLogs;
 use crate::position::{Position, drop_tail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use swarm_proto::stream::Operation;
 use swarm_proto::v1::{self, LogBatch, LogSource, log_message};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 /// The pause before a stream is opened again. It doubles while the node is unreachable, because each attempt is audited.
@@ -55,6 +56,8 @@ pub(crate) struct NodeReader {
     positions: BTreeMap<String, Position>,
     /// Since a stream last worked.
     failures: u32,
+    /// When a limit first rejected or ended a stream, since lines last arrived.
+    limited_since: Option<Instant>,
 }
 
 impl NodeReader {
@@ -64,19 +67,18 @@ impl NodeReader {
         tasks: watch::Receiver<NodeTasks>,
         output: mpsc::Sender<LogBatch>,
     ) -> Self {
-        Self { cluster, request, tasks, output, positions: BTreeMap::new(), failures: 0 }
+        Self { cluster, request, tasks, output, positions: BTreeMap::new(), failures: 0, limited_since: None }
     }
 
     /// Fails only if the caller may not read the logs.
     pub(crate) async fn run(&mut self) -> Result<(), Status> {
         let follow = self.request.options.is_some_and(|options| options.follow);
-        let begun = Instant::now();
         loop {
             if let Err(status) = self.read_stream().await {
                 match status.code() {
                     Code::Unimplemented => break,
                     Code::PermissionDenied | Code::Unauthenticated => return Err(status),
-                    Code::ResourceExhausted if !follow && begun.elapsed() < MAX_WAIT_FOR_STREAM => {
+                    Code::ResourceExhausted if !follow && self.may_wait_for_stream() => {
                         tokio::time::sleep(FIRST_PAUSE).await;
                         continue;
                     }
@@ -93,6 +95,10 @@ impl NodeReader {
         }
         self.poll().await;
         Ok(())
+    }
+
+    fn may_wait_for_stream(&mut self) -> bool {
+        self.limited_since.get_or_insert_with(Instant::now).elapsed() < MAX_WAIT_FOR_STREAM
     }
 
     /// Returns false as soon as the node has no more tasks.
@@ -112,6 +118,7 @@ impl NodeReader {
             self.failures = 0;
             match message.kind {
                 Some(log_message::Kind::Batch(batch)) => {
+                    self.limited_since = None;
                     self.note_delivered(&batch);
                     self.send(batch).await;
                 }

@@ -149,7 +149,7 @@ impl LogCluster for MockCluster {
 
     async fn open_stream(&self, open: v1::StreamOpen) -> Result<Stream, Status> {
         let request = match (open.node.as_str(), open.operation) {
-            ("flaky", Some(Operation::ServiceLogs(request))) => request,
+            ("flaky" | "full", Some(Operation::ServiceLogs(request))) => request,
             ("old" | "restarted", _) => return Err(Status::unimplemented("")),
             ("forbidden", _) => return Err(Status::permission_denied("")),
             _ => return Err(Status::unavailable("no session")),
@@ -159,7 +159,8 @@ impl LogCluster for MockCluster {
         batch.sources[0].hostname = "forged".into();
         let (client, node) = Stream::pair();
         node.tx.message(&v1::LogMessage { kind: Some(log_message::Kind::Batch(batch)) }).await?;
-        node.tx.end(Err(Status::unavailable("lost"))).await;
+        let code = if open.node == "full" { Code::ResourceExhausted } else { Code::Unavailable };
+        node.tx.end(Err(Status::new(code, "lost"))).await;
         Ok(client)
     }
 
@@ -200,6 +201,16 @@ async fn read(
 #[tokio::test]
 async fn broken_stream_is_reported_and_resumed_under_the_nodes_real_name() {
     assert_eq!(read(&["flaky"], true, None).await.unwrap(), ["flaky 1", "flaky lost", "flaky 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_that_makes_progress_is_resumed_after_every_limit() {
+    let cluster = Arc::new(MockCluster { nodes: &["full"], written: Mutex::default() });
+    let request = v1::ServiceLogs { options: Some(LogOptions::default()), ..Default::default() };
+    let (mut reader, mut count) = (LogReader::open(cluster, request).await.unwrap(), 0);
+    while count < 100 {
+        count += texts(&reader.next().await.unwrap().expect("the log was cut short")).len();
+    }
 }
 
 #[tokio::test]
