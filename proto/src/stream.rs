@@ -6,6 +6,7 @@
 use crate::v1::streams_client::StreamsClient;
 use crate::v1::{StreamEnd, StreamEof, StreamFrame, StreamOpen, StreamOpened};
 use futures::stream::{BoxStream, Peekable, StreamExt};
+use prost::Message as _;
 use prost::bytes::{BufMut, BytesMut};
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -24,6 +25,9 @@ pub use prost::bytes::Bytes;
 pub const CHUNK_BYTES: usize = 256 * 1024;
 /// The size of the frames of a TCP connection that is not a bulk stream. A stalled stream holds several frames at each hop.
 pub const SMALL_CHUNK_BYTES: usize = 64 * 1024;
+/// Smaller frames are padded on a connection. The receiver's HTTP/2 library keeps about 256 bytes for each unread frame, which flow control
+/// does not count, and closes the whole connection if there are too many.
+const MIN_FRAME_BYTES: usize = 1024;
 /// The number of frames that a sender can queue.
 pub const QUEUED_FRAMES: usize = 2;
 
@@ -53,8 +57,10 @@ impl Stream {
     where
         F: Future<Output = Result<Response<Streaming<StreamFrame>>, Status>>,
     {
-        let (tx, outgoing) = queue();
+        let (mut tx, outgoing) = queue();
+        // A manager accepts only a small ticket.
         tx.send(first).await?;
+        tx.is_padded = true;
         Ok(Self::new(tx, call(outgoing).await?.into_inner().boxed()))
     }
 
@@ -68,7 +74,8 @@ impl Stream {
 
     /// The server's end of a call, and the call's response.
     pub fn accept(incoming: ResponseFrames) -> (Self, ResponseFrames) {
-        let (tx, outgoing) = queue();
+        let (mut tx, outgoing) = queue();
+        tx.is_padded = true;
         (Self::new(tx, incoming), outgoing.map(Ok).boxed())
     }
 
@@ -148,7 +155,7 @@ fn prepare_allocator_for(data: &Bytes) {
 
 fn queue() -> (StreamSender, RequestFrames) {
     let (sender, receiver) = mpsc::channel(QUEUED_FRAMES);
-    (StreamSender { queue: sender, read_bytes: CHUNK_BYTES }, ReceiverStream::new(receiver))
+    (StreamSender { queue: sender, read_bytes: CHUNK_BYTES, is_padded: false }, ReceiverStream::new(receiver))
 }
 
 /// Sending fails once the peer has gone. The receiving half then has the reason.
@@ -157,6 +164,7 @@ pub struct StreamSender {
     queue: mpsc::Sender<StreamFrame>,
     /// The most that [`Self::copy_from`] reads at once.
     read_bytes: usize,
+    is_padded: bool,
 }
 
 impl StreamSender {
@@ -166,7 +174,12 @@ impl StreamSender {
     }
 
     pub async fn send(&self, frame: Frame) -> Result<(), Status> {
-        self.queue.send(StreamFrame { kind: Some(frame) }).await.map_err(|_| broken())
+        let mut frame = StreamFrame { kind: Some(frame), padding: Bytes::new() };
+        if self.is_padded {
+            let missing = MIN_FRAME_BYTES.saturating_sub(frame.encoded_len());
+            frame.padding = Bytes::from_static(&[0; MIN_FRAME_BYTES]).slice(..missing);
+        }
+        self.queue.send(frame).await.map_err(|_| broken())
     }
 
     /// Sends data of any length, in frames of at most [`CHUNK_BYTES`].
@@ -236,10 +249,10 @@ impl StreamReceiver {
     /// The next frame. A failed operation and a broken stream are errors, so [`Frame::End`] means success.
     pub async fn next(&mut self) -> Result<Frame, Status> {
         match self.frames.next().await {
-            Some(Ok(StreamFrame { kind: Some(Frame::End(end)) })) if end.code != 0 => {
+            Some(Ok(StreamFrame { kind: Some(Frame::End(end)), .. })) if end.code != 0 => {
                 Err(Status::new(Code::from(end.code), end.error))
             }
-            Some(Ok(StreamFrame { kind: Some(Frame::Data(data)) })) => {
+            Some(Ok(StreamFrame { kind: Some(Frame::Data(data)), .. })) => {
                 prepare_allocator_for(&data);
                 Ok(Frame::Data(data))
             }
@@ -321,6 +334,17 @@ mod tests {
         let carrying = client.carry_tcp(listener.accept().await.unwrap().0);
         let result = tokio::time::timeout(std::time::Duration::from_secs(60), carrying).await.unwrap();
         assert_eq!(result.unwrap_err().code(), Code::Aborted);
+    }
+
+    #[tokio::test]
+    async fn only_small_frames_are_padded() {
+        let (server, mut sent) = Stream::accept(futures::stream::empty().boxed());
+        for (length, is_padded) in [(1, true), (MIN_FRAME_BYTES, false)] {
+            server.tx.data(vec![7; length].into()).await.unwrap();
+            let frame = sent.next().await.unwrap().unwrap();
+            assert!(prost::Message::encoded_len(&frame) >= MIN_FRAME_BYTES);
+            assert_eq!(frame.padding.is_empty(), !is_padded);
+        }
     }
 
     /// I18

@@ -556,6 +556,9 @@ pub struct ContainerResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamFrame {
+    /// ignored; it limits the number of frames in a flow control window
+    #[prost(bytes = "bytes", tag = "15")]
+    pub padding: ::prost::bytes::Bytes,
     #[prost(oneof = "stream_frame::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<stream_frame::Kind>,
 }

@@ -98,8 +98,8 @@ impl ProcessIo<'_> {
         };
         let (mut buffer, mut splitter) = (Vec::with_capacity(CHUNK_BYTES), Splitter::default());
         loop {
-            while let Some((channel, data)) = splitter.next_entry() {
-                enqueue(channel, data.freeze()).await?;
+            for (channel, data) in joined_entries(&mut splitter) {
+                enqueue(channel, data.into()).await?;
             }
             buffer.clear();
             match output.read_buf(&mut buffer).await {
@@ -140,4 +140,30 @@ impl ProcessIo<'_> {
         room.add_permits(LAST_OUTPUT_BYTES);
         std::future::pending().await
     }
+}
+
+/// Joins consecutive entries of one channel, because small frames are padded.
+fn joined_entries(splitter: &mut Splitter) -> Vec<(Channel, Vec<u8>)> {
+    let mut joined: Vec<(Channel, Vec<u8>)> = Vec::new();
+    while let Some((channel, data)) = splitter.next_entry() {
+        match joined.last_mut() {
+            Some((last, bytes)) if *last == channel => bytes.extend_from_slice(&data),
+            _ => joined.push((channel, data.to_vec())),
+        }
+    }
+    joined.iter_mut().for_each(|(_, bytes)| bytes.shrink_to_fit());
+    joined
+}
+
+#[cfg(test)]
+#[test]
+fn small_entries_are_joined_in_their_order() {
+    let mut splitter = Splitter::default();
+    for (channel, text) in [(Channel::Stdout, b"a"), (Channel::Stdout, b"b"), (Channel::Stderr, b"c")] {
+        splitter.add(&swarm_engine::log::frame(channel, text, false));
+    }
+    assert_eq!(
+        joined_entries(&mut splitter),
+        [(Channel::Stdout, b"ab".to_vec()), (Channel::Stderr, b"c".to_vec())]
+    );
 }
