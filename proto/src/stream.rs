@@ -173,6 +173,11 @@ impl StreamSender {
         self.read_bytes = SMALL_CHUNK_BYTES;
     }
 
+    /// The most that a sender should read from its source at once.
+    pub fn read_bytes(&self) -> usize {
+        self.read_bytes
+    }
+
     pub async fn send(&self, frame: Frame) -> Result<(), Status> {
         let mut frame = StreamFrame { kind: Some(frame), padding: Bytes::new() };
         if self.is_padded {

@@ -30,6 +30,8 @@ use tonic::Status;
 const MAX_STREAMS: usize = 1000;
 /// The part of [`MAX_STREAMS`] that users other than admins get through other hosts' managers. This host's own manager limits them to 450 more.
 const USER_SHARE: Share = Share { own: 350, ceiling: 500 };
+/// Replaces [`USER_SHARE`] on a manager. A stalled stream takes about 1 MiB here, on top of the manager's budget of 512 MiB.
+const USER_SHARE_ON_MANAGER: Share = Share { own: 256, ceiling: 280 };
 /// Most streams end sooner, and save the call of `AwaitStreamEnd`.
 const WATCH_AFTER: Duration = Duration::from_secs(1);
 
@@ -88,13 +90,15 @@ impl StreamServer {
             return Ok(None);
         }
         let hostname = &self.host.config.hostname;
-        self.by_user.take((), user, USER_SHARE, 1).map(Some).map_err(|exceeded| {
+        let is_manager = self.host.cluster.managers.watch_own_manager().borrow().is_some();
+        let share = if is_manager { USER_SHARE_ON_MANAGER } else { USER_SHARE };
+        self.by_user.take((), user, share, 1).map(Some).map_err(|exceeded| {
             Status::resource_exhausted(match exceeded {
                 Exceeded::Own => {
-                    format!("you have reached the limit of {} open streams to {hostname}", USER_SHARE.own)
+                    format!("you have reached the limit of {} open streams to {hostname}", share.own)
                 }
                 Exceeded::Ceiling => {
-                    format!("{hostname} has reached its limit of {} open streams", USER_SHARE.ceiling)
+                    format!("{hostname} has reached its limit of {} open streams", share.ceiling)
                 }
             })
         })

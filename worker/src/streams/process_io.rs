@@ -13,9 +13,7 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::client::exec::ProcessRef;
 use swarm_engine::log::{Channel, Splitter};
 use swarm_engine::transport::RawConnection;
-use swarm_proto::stream::{
-    Bytes, CHUNK_BYTES, Frame, Stream, StreamReceiver, StreamSender, broken, unexpected_frame,
-};
+use swarm_proto::stream::{Bytes, Frame, Stream, StreamReceiver, StreamSender, broken, unexpected_frame};
 use swarm_proto::v1;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -68,7 +66,7 @@ impl ProcessIo<'_> {
     }
 
     async fn send_output(&self, output: impl AsyncRead + Unpin, tx: &StreamSender) -> Result<(), Status> {
-        let room = Semaphore::new(CHUNK_BYTES);
+        let room = Semaphore::new(tx.read_bytes());
         #[expect(clippy::disallowed_methods, reason = "`room` bounds the queue, in bytes")]
         let (queue, mut queued) = mpsc::unbounded_channel();
         let send = async {
@@ -77,18 +75,21 @@ impl ProcessIo<'_> {
             }
             Ok::<(), Status>(())
         };
-        let both = async { tokio::try_join!(self.read_output(output, &room, queue), send).map(drop) };
+        let both = async {
+            tokio::try_join!(self.read_output(output, tx.read_bytes(), &room, queue), send).map(drop)
+        };
         tokio::select! { result = both => result, never = self.make_room_at_exit(&room) => match never {} }
     }
 
     async fn read_output<'r>(
         &self,
         mut output: impl AsyncRead + Unpin,
+        read_bytes: usize,
         room: &'r Semaphore,
         queue: mpsc::UnboundedSender<(Frame, SemaphorePermit<'r>)>,
     ) -> Result<(), Status> {
         let enqueue = |channel: Channel, data: Bytes| {
-            let cost = (data.len() + size_of::<Frame>()).min(CHUNK_BYTES) as u32;
+            let cost = (data.len() + size_of::<Frame>()).min(read_bytes) as u32;
             let frame = if channel == Channel::Stdout { Frame::Data(data) } else { Frame::Stderr(data) };
             let queue = &queue;
             async move {
@@ -96,7 +97,7 @@ impl ProcessIo<'_> {
                 queue.send((frame, permit)).map_err(|_| broken())
             }
         };
-        let (mut buffer, mut splitter) = (Vec::with_capacity(CHUNK_BYTES), Splitter::default());
+        let (mut buffer, mut splitter) = (Vec::with_capacity(read_bytes), Splitter::default());
         loop {
             for (channel, data) in joined_entries(&mut splitter) {
                 enqueue(channel, data.into()).await?;

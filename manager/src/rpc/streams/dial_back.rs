@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{BULK_WINDOW, STREAM_WINDOW};
 use swarm_model::{NodeId, STREAMS_LEVEL, UserId};
-use swarm_proto::stream::{CHUNK_BYTES, Frame, QUEUED_FRAMES, Stream, broken};
+use swarm_proto::stream::{CHUNK_BYTES, Frame, QUEUED_FRAMES, SMALL_CHUNK_BYTES, Stream, broken};
 use swarm_proto::v1::{self, question};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -55,6 +55,13 @@ pub struct Opener {
     pub account: Account,
     /// A bulk stream has a larger window, so it is faster at a long round trip and costs more when it stalls.
     pub is_bulk: bool,
+}
+
+impl Opener {
+    /// The largest `data` frame of a byte stream. A client's larger frames must not reach the node, which has no budget for them.
+    pub(super) fn chunk_bytes(&self) -> usize {
+        if self.is_bulk { CHUNK_BYTES } else { SMALL_CHUNK_BYTES }
+    }
 }
 
 /// Starts an operation on a node, without authorizing or auditing it. `open.task` must be an ID.

@@ -126,6 +126,7 @@ async fn attach(
     let (task, node) = scheduled.map_err(|_| ctx.replica.read(|state| not_scheduled(state, job)))?;
     let operation = Some(Operation::AttachOneOff(request));
     let open = v1::StreamOpen { task: task.to_string(), node: node.to_string(), operation };
+    let max_data_bytes = opener.chunk_bytes();
     let stream = open_to_node(ctx, node, open, opener).await?;
     let hostname = ctx.replica.read(|state| state.hostname(node));
     let gone = async {
@@ -133,7 +134,7 @@ async fn attach(
             sleep(CHECK_EVERY).await;
         }
     };
-    tokio::select! { result = relay(client, stream, &hostname, usize::MAX) => result, () = gone => Err(removed()) }
+    tokio::select! { result = relay(client, stream, &hostname, max_data_bytes) => result, () = gone => Err(removed()) }
 }
 
 async fn scheduled_task(ctx: &ManagerContext, job: ServiceId) -> (TaskId, NodeId) {

@@ -11,9 +11,7 @@ use crate::rpc::ManagerContext;
 use futures::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_proto::stream::{
-    Frame, Operation, SMALL_CHUNK_BYTES, Stream, StreamSender, broken, unexpected_frame,
-};
+use swarm_proto::stream::{Frame, Operation, Stream, StreamSender, broken, unexpected_frame};
 use swarm_proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status};
@@ -106,8 +104,8 @@ async fn run(
     };
     let to_client = client.tx.clone();
     // Other operations send messages, which must keep their boundaries.
-    let splits = matches!(admitted.operation, Operation::PortForward(_)) && !opener.is_bulk;
-    let max_data_bytes = if splits { SMALL_CHUNK_BYTES } else { usize::MAX };
+    let splits = matches!(admitted.operation, Operation::PortForward(_) | Operation::Exec(_));
+    let max_data_bytes = if splits { opener.chunk_bytes() } else { usize::MAX };
     let serving = async {
         match node {
             Some(node) => relay(&mut client, node, &hostname, max_data_bytes).await,
