@@ -11,6 +11,8 @@
 //! and `local_control()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`
 //! if the node leaves the cluster. Call `shutdown` before the connections are closed. Otherwise the nodes with a
 //! session here are recorded as lost.
+// The futures of the control RPCs nest deeper than the default allows.
+#![recursion_limit = "256"]
 
 mod access;
 mod audit;

@@ -85,11 +85,18 @@ fn check_rejections(w: &World) -> Result<()> {
         ("ports: ['443:80']", "", "--allow-port 443"),
         ("volumes: ['a_data:/data']", "volumes: {a_data: }", "--allow-volume"),
         ("networks: [shop_a_default]", "networks: {shop_a_default: {external: true}}", "--allow-network"),
+        ("configs: [foreign]", "configs: {foreign: {external: true}}", "not in your stack"),
     ] {
         let words = deploy(w, "shop", keys, &format!("  added: {{image: added}}\n{rest}"))?;
         as_user(w, "ci", &words)?.refused_naming(&[code::REFUSED], &[reason])?;
     }
     ensure!(!w.host(1).ctl("service ls")?.ok()?.contains("added"), "a rejected deploy changed the stack");
+    eventually("the audit log has the real reason of a rejected deploy", || {
+        let log = std::fs::read_to_string(w.host(1).state_dir().join("audit/others.log"))?;
+        let line = log.lines().find(|line| line.contains(r#"config \"foreign\" is not in your stack"#));
+        ensure!(line.is_some_and(|line| line.contains("1 rejected: update service")), "{log}");
+        Ok(())
+    })?;
     for words in ["stack rm shop_a", "events", "volume move shop_data h2"] {
         as_user(w, "dev", words)?.refused(&[code::REFUSED])?;
     }

@@ -15,8 +15,8 @@ pub enum SecretOrConfigError {
     Invalid(SecretOrConfigKind, String),
     #[error("{0}")]
     NotSupported(&'static str),
-    #[error("malformed {0} reference: an ID and File.Name are required")]
-    Reference(SecretOrConfigKind),
+    #[error("malformed {kind} reference: an ID and File.Name are required")]
+    Reference { kind: SecretOrConfigKind, name: String },
     #[error("{kind} '{name}' requires a numeric UID and GID")]
     Owner { kind: SecretOrConfigKind, name: String },
     #[error("{kind} references '{first}' and '{second}' have a conflicting target: '{target}'")]
@@ -109,10 +109,11 @@ pub(crate) fn read_uses(container: &ContainerSpec) -> Result<Vec<SecretOrConfigR
 
 fn read_use(reference: &Reference<'_>) -> Result<SecretOrConfigRef, SecretOrConfigError> {
     let (kind, given) = (reference.kind, reference.file);
+    let malformed = || SecretOrConfigError::Reference { kind, name: reference.name.to_owned() };
     if given.name.is_empty() {
-        return Err(SecretOrConfigError::Reference(kind));
+        return Err(malformed());
     }
-    let file = reference.id.parse().map_err(|_| SecretOrConfigError::Reference(kind))?;
+    let file = reference.id.parse().map_err(|_| malformed())?;
     let owner = |id: &str| match id {
         "" => Ok(0),
         id => id.parse().map_err(|_| SecretOrConfigError::Owner { kind, name: reference.name.to_owned() }),

@@ -3,6 +3,7 @@
 use super::cluster::Cluster;
 use crate::client::{Client, call};
 use crate::error::CliError;
+use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_proto::v1;
 use swarm_stack::Stack;
 
@@ -20,20 +21,36 @@ pub async fn check_stack(client: &Client, stack: &str) -> Result<bool, CliError>
     }
 }
 
-/// Fails if a deployer cannot see an external network, secret or config of the stack.
-pub fn check_externals(name: &str, stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
-    let outside = |kind: &str, object: &str| {
-        CliError::NotPermitted(format!("external {kind} \"{object}\" does not exist or is not in your stack"))
-    };
-    let mut networks = stack.networks.iter().filter(|network| network.spec.is_none());
-    if let Some(network) = networks.find(|network| !cluster.networks.contains_key(&network.name)) {
-        let help = format!("ask an admin for an identity with `--allow-network {}`", network.name);
-        return Err(outside("network", &network.name).with_help(help));
+/// An external object of a stack file that a deployer cannot see.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HiddenExternal<'s> {
+    Network(&'s str),
+    File(SecretOrConfigKind, &'s str),
+}
+
+impl<'s> HiddenExternal<'s> {
+    pub fn find(stack: &'s Stack, cluster: &Cluster) -> Option<Self> {
+        let mut networks = stack.networks.iter().filter(|network| network.spec.is_none());
+        if let Some(network) = networks.find(|network| !cluster.networks.contains_key(&network.name)) {
+            return Some(Self::Network(&network.name));
+        }
+        let mut files = stack.files.iter().filter(|file| file.contents.is_none());
+        let file = files.find(|file| !cluster.files.contains_key(&(file.kind, file.name.clone())))?;
+        Some(Self::File(file.kind, &file.name))
     }
-    let mut files = stack.files.iter().filter(|file| file.contents.is_none());
-    if let Some(file) = files.find(|file| !cluster.files.contains_key(&(file.kind, file.name.clone()))) {
-        let help = format!("ask an admin to create it with `--label {}={name}`", swarm_model::STACK_LABEL);
-        return Err(outside(file.kind.as_str(), &file.name).with_help(help));
+
+    pub fn error(self, stack: &str) -> CliError {
+        let (kind, name, help) = match self {
+            Self::Network(name) => {
+                ("network", name, format!("ask an admin for an identity with `--allow-network {name}`"))
+            }
+            Self::File(kind, name) => (
+                kind.as_str(),
+                name,
+                format!("ask an admin to create it with `--label {STACK_LABEL}={stack}`"),
+            ),
+        };
+        CliError::NotPermitted(format!("external {kind} \"{name}\" does not exist or is not in your stack"))
+            .with_help(help)
     }
-    Ok(())
 }

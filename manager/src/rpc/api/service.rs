@@ -14,12 +14,12 @@ use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
     DnsName, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, ONE_OFF_LABEL, POLICY_LEVEL, Purpose,
-    READ_SOCKET_LEVEL, RegistryLogin, Service, ServiceId, ServiceSpec, has_read_socket,
+    READ_SOCKET_LEVEL, RegistryLogin, SecretOrConfigKind, Service, ServiceId, ServiceSpec, has_read_socket,
 };
 use swarm_proto::v1;
 use swarm_services::{
-    AcceptedService, DocumentError, FoundNetwork, inherit_login, is_built_in_network, is_same_container,
-    read_service, with_host_ips,
+    AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, inherit_login, is_built_in_network,
+    is_same_container, read_service, with_host_ips,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -70,10 +70,18 @@ fn read_spec(
             records.read(|state| scope.network(state, reference, Purpose::Show).ok().map(FoundNetwork::from));
         found.or_else(|| is_built_in_network(reference).then_some(FoundNetwork::BuiltIn))
     };
+    let is_hidden = |kind: SecretOrConfigKind, name: &str| {
+        scope.grants().is_some()
+            && records.read(|state| scope.file(state, kind, name, Purpose::Show).is_err())
+    };
     let mut accepted =
         read_service(document, login, default_name, previous, &find_network).map_err(|e| match e {
             DocumentError::NoNetwork(name) if scope.grants().is_some() => {
                 refusal(&network_outside_stack(&name))
+            }
+            // A deployer cannot learn the ID of another stack's secret or config, so its document has only the name.
+            DocumentError::File(SecretOrConfigError::Reference { kind, name }) if is_hidden(kind, &name) => {
+                Status::permission_denied(format!("{kind} \"{name:.80}\" is not in your stack"))
             }
             DocumentError::NoNetwork(_) => Status::not_found(e.to_string()),
             DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),

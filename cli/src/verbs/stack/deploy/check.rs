@@ -5,9 +5,12 @@ use crate::client::{Client, call_if_known, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::{print_error, say};
 use crate::verbs::stack::cluster::Cluster;
+use crate::verbs::stack::scope::HiddenExternal;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, planned_change::Request};
+use swarm_spec::ServiceSpec;
 use swarm_stack::plan::{Action, Plan, Step};
 use swarm_stack::{Problem, Stack};
 use tonic::Code;
@@ -72,19 +75,46 @@ pub async fn validate(
 
 /// Lets the manager reject a stack that is outside the deployer's scope, so that its audit log has the attempt. There is no plan for such a
 /// stack, and the client's own error says more than the manager's.
-pub async fn submit_for_audit(client: &Client, stack: &Stack, cluster: &Cluster) {
-    let mut requests = Vec::new();
-    for network in stack.networks.iter().filter(|network| !cluster.networks.contains_key(&network.name)) {
-        let Some(spec) = &network.spec else { continue };
-        let create = v1::CreateNetworkRequest { spec: Some(spec.into()), ..Default::default() };
-        requests.push(Request::CreateNetwork(create));
-    }
-    for service in &stack.services {
-        let document = service.spec.to_json().to_string();
-        requests.push(Request::CreateService(v1::CreateServiceRequest { document, ..Default::default() }));
-    }
-    let change = |request| v1::PlannedChange { request: Some(request), ..Default::default() };
-    let _ = check_changes(client, requests.into_iter().map(change).collect()).await;
+/// `external` is `None` if the whole stack is another one.
+pub async fn submit_for_audit(
+    client: &Client,
+    stack: &Stack,
+    cluster: &Cluster,
+    external: Option<HiddenExternal<'_>>,
+) {
+    let found =
+        stack.services.iter().find_map(|service| Some((&service.name, using_only(&service.spec, external)?)));
+    let Some((name, spec)) = found else { return };
+    let document = spec.to_json().to_string();
+    let request = if external.is_some() && cluster.services.contains_key(name) {
+        Request::UpdateService(v1::UpdateServiceRequest {
+            reference: name.clone(),
+            document,
+            knows_host_ip: true,
+            ..Default::default()
+        })
+    } else {
+        Request::CreateService(v1::CreateServiceRequest { document, ..Default::default() })
+    };
+    let change = v1::PlannedChange { request: Some(request), ..Default::default() };
+    let _ = check_changes(client, vec![change]).await;
+}
+
+/// Removes the other networks, secrets and configs, which may not exist yet. `None` if the service does not use `external`.
+fn using_only(spec: &ServiceSpec, external: Option<HiddenExternal<'_>>) -> Option<ServiceSpec> {
+    let mut spec = spec.clone();
+    let task = &mut spec.task;
+    task.networks.retain(|network| external == Some(HiddenExternal::Network(&network.target)));
+    let container = &mut task.container;
+    container
+        .secrets
+        .retain(|secret| external == Some(HiddenExternal::File(SecretOrConfigKind::Secret, &secret.name)));
+    container
+        .configs
+        .retain(|config| external == Some(HiddenExternal::File(SecretOrConfigKind::Config, &config.name)));
+    let uses_nothing =
+        task.networks.is_empty() && container.secrets.is_empty() && container.configs.is_empty();
+    (external.is_none() || !uses_nothing).then_some(spec)
 }
 
 fn is_service(step: &Step) -> bool {

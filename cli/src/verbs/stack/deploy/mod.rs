@@ -33,12 +33,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;
-    if let Err(error) = check_scope(&client, &args.stack, &stack, &cluster).await {
-        if error.exit_code() == exit::NOT_PERMITTED {
-            check::submit_for_audit(&client, &stack, &cluster).await;
-        }
-        return Err(error);
-    }
+    check_scope(&client, &args.stack, &stack, &cluster).await?;
     let lookups = image_lookups(&stack, &cluster, &logins, args.resolve_image);
     let images = Images::look_up(&client, lookups, "--resolve-image never").await?;
     stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
@@ -78,8 +73,17 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
 }
 
 async fn check_scope(client: &Client, name: &str, stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
-    let is_deployer = scope::check_stack(client, name).await?;
-    if is_deployer { scope::check_externals(name, stack, cluster) } else { Ok(()) }
+    let (error, external) = match scope::check_stack(client, name).await {
+        Ok(is_deployer) => match scope::HiddenExternal::find(stack, cluster).filter(|_| is_deployer) {
+            Some(external) => (external.error(name), Some(external)),
+            None => return Ok(()),
+        },
+        Err(error) => (error, None),
+    };
+    if error.exit_code() == exit::NOT_PERMITTED {
+        check::submit_for_audit(client, stack, cluster, external).await;
+    }
+    Err(error)
 }
 
 fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
