@@ -55,7 +55,6 @@ fn violations() -> Vec<(Value, &'static str)> {
         ),
         (on_network("proxy", &["shop_x.example.com"]), "on a shared network"),
         (on_network("proxy", &["auth"]), "on a shared network"),
-        (on_network("proxy", &["SHOP_a_web"]), "not available"),
         (container("Hostname", json!("shop_{{`a`}}_web")), "on a shared network"),
         (container("hostname", json!("web-{{.Task.Slot}}")), "\"web-{{.Task.Slot}}\" on a shared network"),
         (container("Hostname", json!("{{.Task.ID}}.example.com")), "on a shared network"),
@@ -355,6 +354,17 @@ fn own_volume_does_not_excuse_a_template_that_also_matches_a_foreign_one() {
         cluster.update_web(&with_volume("shop", "shop_a_data{{.Task.Slot}}")),
         "--allow-volume",
     );
+}
+
+#[test]
+fn alias_cannot_be_a_name_of_another_stack() {
+    let mut cluster = TestCluster::new();
+    cluster.admin(create(&service("edge", "site", &on_network("proxy", &["shop_www"]))));
+    for alias in ["SHOP_a_web", "shop_www"] {
+        let changes = on_network("proxy", &[alias]);
+        cluster.assert_denied(create(&service("shop", "new", &changes)), "not available");
+        cluster.assert_denied(cluster.update_web(&changes), "not available");
+    }
 }
 
 #[test]

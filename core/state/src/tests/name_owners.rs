@@ -262,16 +262,14 @@ fn act(log: &mut Log, task: u64, (kind, n, (networks, aliases, hostname)): (u8, 
 
 /// Compares the names of a deployer's endpoint with the current specs of the other stacks.
 fn assert_captures_nothing(state: &State, task: &Task, endpoint: &Endpoint) {
-    let deployers = state.deployer_stacks();
     let is_on_own_network = state.network(&endpoint.network).unwrap().stack == task.stack;
     let others = || state.services().filter(|service| service.stack != task.stack);
     for client in others().filter(|service| !names_in(&service.spec, endpoint.network).is_empty()) {
         for name in endpoint.aliases.iter().map(DnsName::key).filter(|name| !name.starts_with(TASKS_PREFIX)) {
             let context = format!("{name} of {} for {}", task.service_name, client.spec.name);
             assert!(!(is_on_own_network && name.contains('.')), "{context}");
-            // Another deployer may have given the name up.
-            let has_given_up = deployers.contains(client.stack.as_deref().unwrap())
-                && client.is_private_alias(endpoint.network, &name);
+            // A stack that has or had a deployer may have given the name up.
+            let has_given_up = client.is_private_alias(endpoint.network, &name);
             let is_shared = names_in(&client.spec, endpoint.network).contains(&name) && !has_given_up;
             // A removed service does not reserve its full name while it stops.
             let is_stopping = state.service(&task.service).is_none() && name == task.service_name.key();
