@@ -7,8 +7,8 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
-    Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId, Task, User,
-    UserId, UserRole, Volume, short_name,
+    DnsName, Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId,
+    Task, User, UserId, UserRole, Volume, short_name,
 };
 use swarm_state::{Command, Confined, Refusal, State};
 
@@ -48,19 +48,9 @@ impl StackScope {
     /// Removes from a rejection by `apply` what it says about other stacks.
     pub fn redact(&self, state: &State, refusal: Refusal) -> Refusal {
         let Some(grants) = self.grants() else { return refusal };
-        let is_own = |name| state.service_named(name).is_some_and(|service| grants.owns(&service.stack));
+        let is_own =
+            |name: &DnsName| state.service_named(name).is_some_and(|service| grants.owns(&service.stack));
         match &refusal {
-            Refusal::PortOfService { port, service, .. }
-            | Refusal::PortBound { port, service }
-            | Refusal::PortInHostMode { port, service }
-                if !is_own(service) =>
-            {
-                Refusal::InUse(format!("port {port}"))
-            }
-            Refusal::ExternalName { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
-                Refusal::InUse(format!("the name {name:?}"))
-            }
-            Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
             Refusal::NetworkOfService { network, service } if !is_own(service) => {
                 Refusal::InUse(format!("network \"{network}\""))
             }
@@ -74,7 +64,7 @@ impl StackScope {
             Refusal::SpecsTooLarge { limit, .. } => {
                 Refusal::Limit { what: "bytes of service specs".into(), limit: *limit }
             }
-            other => other.clone(),
+            other => other.clone().without_other_stacks(is_own),
         }
     }
 

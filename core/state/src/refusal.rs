@@ -401,6 +401,24 @@ impl From<ShortPrefix> for Refusal {
 }
 
 impl Refusal {
+    /// Removes the holder from a rejection of a port or name, unless `is_own` accepts that service.
+    pub fn without_other_stacks(self, is_own: impl Fn(&DnsName) -> bool) -> Self {
+        match &self {
+            Self::PortOfService { port, service, .. }
+            | Self::PortBound { port, service }
+            | Self::PortInHostMode { port, service }
+                if !is_own(service) =>
+            {
+                Self::InUse(format!("port {port}"))
+            }
+            Self::PortTaken { port, .. } => Self::InUse(format!("port {port}")),
+            Self::ExternalName { name, .. } | Self::NameOfTwoStacks { name, .. } => {
+                Self::InUse(format!("the name {name:?}"))
+            }
+            _ => self,
+        }
+    }
+
     pub fn kind(&self) -> RefusalKind {
         use RefusalKind as Kind;
         match self {

@@ -51,20 +51,9 @@ fn without_other_stacks(state: &State, own: &Service, refusal: Refusal) -> Refus
     if state.feature_level() < TENANT_LEVEL || own.stack.is_none() {
         return refusal;
     }
-    match &refusal {
-        Refusal::PortOfService { port, service, .. }
-        | Refusal::PortBound { port, service }
-        | Refusal::PortInHostMode { port, service }
-            if state.service_named(service).is_none_or(|holder| holder.stack != own.stack) =>
-        {
-            Refusal::InUse(format!("port {port}"))
-        }
-        Refusal::PortTaken { port, .. } => Refusal::InUse(format!("port {port}")),
-        Refusal::ExternalName { name, .. } | Refusal::NameOfTwoStacks { name, .. } => {
-            Refusal::InUse(format!("the name {name:?}"))
-        }
-        _ => refusal,
-    }
+    refusal.without_other_stacks(|name| {
+        state.service_named(name).is_some_and(|holder| holder.stack == own.stack)
+    })
 }
 
 /// The failures that the status of a completed rollout mentions.
