@@ -131,7 +131,15 @@ fn check_rejected_removal(w: &World) -> Result<()> {
     h1.ctl(&deploy(w, "shop", keys, rest)?)?.ok()?;
     as_user(w, "ci", "stack rm shop")?.refused_naming(&[code::REFUSED], &["shop_zone"])?;
     ensure!(h1.ctl("service ls")?.ok()?.contains("shop_web"), "a rejected removal changed the stack");
-    h1.ctl("service rm shop_zone")?.ok().map(drop)
+    h1.ctl("service rm shop_zone")?.ok()?;
+    let backup = "services: {dump: {image: dump, networks: [db], deploy: {replicas: 0}}}\n\
+                  networks: {db: {external: true, name: shop_default}}";
+    std::fs::write(h1.space.path("/run/backup.yml"), backup)?;
+    h1.ctl("stack deploy --resolve-image never -c /run/backup.yml backup")?.ok()?;
+    as_user(w, "ci", "stack rm shop")?
+        .refused_naming(&[code::FAILED], &["shop_default", "nothing was removed"])?;
+    ensure!(h1.ctl("service ls")?.ok()?.contains("shop_web"), "a rejected removal changed the stack");
+    h1.ctl("stack rm backup")?.ok().map(drop)
 }
 
 /// Managers know neither the engine's own volumes nor the labels of an image.

@@ -344,8 +344,8 @@ pub enum Refusal {
     )]
     ExternalName { name: String, service: DnsName, network: String },
     #[error(
-        "the name {name:?} would resolve both to \"{other}\" and, on network \"{network}\", to service \"{service}\", which belongs \
-         to a deployer; change the alias or hostname of one of them"
+        "service \"{service}\" belongs to a deployer, and its name {name:?} on network \"{network}\" conflicts with a name of \
+         \"{other}\"; change the alias or hostname of one of them"
     )]
     NameOfTwoStacks { name: String, service: DnsName, network: String, other: DnsName },
     #[error("port {port} is already published by service \"{service}\" in mode host; choose another port")]

@@ -311,6 +311,8 @@ impl AuditSummary for v1::PlannedChange {
             Some(Request::CreateService(request)) => ("create", request.audit_summary()),
             Some(Request::UpdateService(request)) => ("update", request.audit_summary()),
             Some(Request::RemoveService(request)) => ("remove", request.audit_summary()),
+            Some(Request::RemoveFile(request)) => ("remove", request.audit_summary()),
+            Some(Request::RemoveNetwork(request)) => ("remove", request.audit_summary()),
             None => return "an unknown change".to_owned(),
         };
         format!("{verb} {object}")

@@ -4285,7 +4285,7 @@ pub struct PlannedChange {
     /// with `create_file`: the id by which later changes refer to the new secret or config
     #[prost(string, tag = "15")]
     pub file_id: ::prost::alloc::string::String,
-    #[prost(oneof = "planned_change::Request", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "planned_change::Request", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub request: ::core::option::Option<planned_change::Request>,
 }
 /// Nested message and enum types in `PlannedChange`.
@@ -4304,6 +4304,11 @@ pub mod planned_change {
         UpdateService(super::UpdateServiceRequest),
         #[prost(message, tag = "6")]
         RemoveService(super::RemoveServiceRequest),
+        /// older managers respond to this and the next with INVALID_ARGUMENT
+        #[prost(message, tag = "7")]
+        RemoveFile(super::RemoveFileRequest),
+        #[prost(message, tag = "8")]
+        RemoveNetwork(super::RemoveNetworkRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -150,6 +150,14 @@ impl StateCopy {
                 let service = service::find(state, scope, &params.reference)?.id;
                 Command::RemoveService { service }
             }
+            Request::RemoveFile(params) => {
+                let file = secrets_and_configs::find(state, scope, params.kind, &params.reference)?.id;
+                Command::RemoveFile { file }
+            }
+            Request::RemoveNetwork(params) => {
+                let network = network::find_removable(state, scope, &params, &AuditObject::default())?;
+                Command::RemoveNetwork { network }
+            }
         };
         Ok((command, result))
     }

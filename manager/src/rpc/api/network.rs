@@ -155,7 +155,7 @@ enum Removal {
 }
 
 /// Finds the network to remove, and passes it to the audit log.
-fn find_removable(
+pub fn find_removable(
     state: &State,
     scope: &StackScope,
     params: &v1::RemoveNetworkRequest,

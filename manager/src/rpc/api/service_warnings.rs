@@ -77,7 +77,7 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
     let network = state.network(network)?.name();
     Some(format!(
         "on network \"{network}\", \"{name}\" resolves to service \"{service_name}\" only within stack \"{stack}\", because the name \
-         is also used outside that stack; other clients must use \"{service_name}\""
+         is also used outside that stack; other clients get that other service or no address, and must use \"{service_name}\""
     ))
 }
 

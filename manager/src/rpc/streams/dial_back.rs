@@ -1,6 +1,6 @@
 //! Opens a stream to a node: inside the process to this manager's own host, and with a ticket to any other.
 
-use super::budget::{Account, Budget, Meter, charged};
+use super::budget::{Account, Budget, Holder, Meter, charged};
 use super::limits::KeyedLimit;
 use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
@@ -39,6 +39,7 @@ pub struct NodeStreams {
     /// `None` stands for all callers that are not users. The flag counts logs apart, so that following many cannot lock out `exec`.
     pub(super) by_caller: KeyedLimit<(Option<UserId>, bool), MAX_PER_CALLER>,
     pub(super) budget: Budget,
+    queued: KeyedLimit<(NodeId, Holder), MAX_DIALING>,
     dialing: KeyedLimit<NodeId, MAX_DIALING>,
     own_host: RwLock<Option<ServeStream>>,
 }
@@ -135,6 +136,8 @@ async fn request_dial_back(
     open: v1::StreamOpen,
     opener: Opener,
 ) -> Result<Stream, Status> {
+    // A holder's further streams wait here, so that the node's queue has few of them ahead of another holder's.
+    let _place = ctx.streams.queued.of((node, opener.account.holder)).acquire_owned().await;
     let _turn = ctx.streams.dialing.of(node).acquire_owned().await;
     let (lease, attached) = ctx.streams.tickets.issue(node);
     let request = v1::DialBack {

@@ -216,6 +216,10 @@ impl<'e> Execution<'e> {
                 self.stopping.extend(self.cluster.services.get(&step.name));
                 Ok(Vec::new())
             }
+            Request::RemoveFile(request) => call(control.remove_file(request)).await.map(|_| Vec::new()),
+            Request::RemoveNetwork(request) => {
+                call(control.remove_network(request)).await.map(|_| Vec::new())
+            }
         }
     }
 
