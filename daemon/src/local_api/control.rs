@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// Looks up the manager for each call, because this host can be promoted or demoted at any time.
 pub struct LocalControl(pub Arc<Daemon>);
 
-/// What this host must finish before it responds.
+/// Waits for the work that this host must finish before it responds.
 macro_rules! finish {
     (SetLock, $daemon:ident) => {
         wait_until_sealed($daemon).await?

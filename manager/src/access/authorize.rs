@@ -4,7 +4,7 @@
 
 use super::method::{DeployerAccess, Proof, Roles};
 use crate::access::{Caller, CallingNode, Method};
-use std::time::{Duration, UNIX_EPOCH};
+use crate::clock::now_ms;
 use swarm_deployer::StackScope;
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
 use swarm_proto::v1::question;
@@ -284,7 +284,7 @@ fn role_and_scope(
             if user.outdated_ms.is_some_and(|outdated_ms| !reports_rotation(method, outdated_ms)) {
                 return Err(Denied::OldRoot);
             }
-            if has_passed(user.expires_ms) {
+            if user.expires_ms <= now_ms() {
                 return Err(Denied::Expired);
             }
             Ok((CallerRole::User(user.role), StackScope::of(user)))
@@ -296,11 +296,7 @@ fn role_and_scope(
 fn reports_rotation(method: Method, outdated_ms: u64) -> bool {
     const GRACE_MS: u64 = 30_000;
     matches!(method, Method::GetCluster | Method::ListJoinTokens | Method::ListUsers)
-        && !has_passed(outdated_ms.saturating_add(GRACE_MS))
-}
-
-fn has_passed(time_ms: u64) -> bool {
-    UNIX_EPOCH.elapsed().is_ok_and(|now| now >= Duration::from_millis(time_ms))
+        && now_ms() < outdated_ms.saturating_add(GRACE_MS)
 }
 
 fn node_role(

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Who may call a method. [`DeployerAccess`] decides about deployers.
+/// The roles that may call a method. [`DeployerAccess`] decides about deployers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Roles {
     /// Admins, the local operator and managers.
@@ -27,12 +27,12 @@ pub enum DeployerAccess {
     Scoped,
 }
 
-/// What identifies a calling node.
+/// The proof of identity that a method needs from a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proof {
-    /// Its certificate and its record.
+    /// The node needs a certificate and a record.
     Record,
-    /// Its certificate is enough while this manager has no state. Raft's messages bring the state, and managers must find each other first.
+    /// A certificate is enough while this manager has no state, because only Raft's messages from other managers can bring it.
     Certificate,
 }
 

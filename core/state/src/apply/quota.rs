@@ -28,7 +28,7 @@ struct Quota<'s> {
     stack: &'s str,
 }
 
-/// What a spec needs of one limit, given the number of its tasks at a time and of its slots.
+/// Returns how much of one limit a spec needs at a given scale.
 type Demand = fn(&ServiceSpec, Scale) -> usize;
 
 #[derive(Clone, Copy)]

@@ -35,7 +35,7 @@ pub struct Target {
     pub service: Option<ServiceId>,
 }
 
-/// Who pays for the stream of this request. It is needed before the first frame is read.
+/// Finds the holder to charge for this request's stream. The manager needs it before it reads the first frame.
 pub fn holder(ctx: &ManagerContext, listener: ApiListener, request: &Request<()>) -> Holder {
     let caller = match listener {
         ApiListener::Local => Caller::LocalOperator,

@@ -17,7 +17,7 @@ const MIB: usize = 1 << 20;
 /// A holder's first bytes have a higher ceiling, so that the stalled streams of others do not end its `exec`.
 const FIRST_BYTES: usize = 4 * MIB;
 
-/// Who pays for a stream.
+/// The caller to which a stream is charged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     /// All callers that may run no operation, until they are rejected.
