@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures how long builds and tests take in a fresh clone with an empty cargo home, and how large the programs are. Prints
+# Measures how long builds and tests take in a fresh clone with an empty cargo home. Prints
 # the results with their goals as rows of a table. Run nothing else on the machine meanwhile.
 #   build-times.sh [COMMAND…]   demo, build, check, test, change (default: all; an hour and a half on two cores)
 set -euo pipefail
@@ -26,11 +26,6 @@ timed() {
   echo "| $name | $((took / 60)) min $((took % 60)) s | ≤ $goal |"
 }
 
-size() {
-  local program=$1 goal=$2
-  echo "| size of \`$program\` | $(stat -c %s "target/release/$program" | awk '{ printf "%.1f", $1 / 1e6 }') MB | ≤ $goal MB |"
-}
-
 [ $# -gt 0 ] || set -- demo build check test change
 for command; do
   case $command in
@@ -42,9 +37,6 @@ for command; do
     build)
       fresh
       timed '`make build`' '12 min' make build
-      size swarmd 34
-      size swarmctl 10
-      size swarm-cni 3
       ;;
     change)
       # Uses the clone of `check` or `test`, where everything is built already.

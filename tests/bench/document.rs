@@ -1,30 +1,69 @@
-//! Updates BENCHMARKS.md in place. The page owns its sections, its prose and the order of its rows; a result replaces the table row
-//! with the same name. To add a measurement, add a row with its name to a table.
+//! Updates BENCHMARKS.md and docs/development/benchmarks.md in place. A page owns its sections, its prose and the order of its rows; a
+//! result replaces the table row with the same name. To add a measurement, add a row with its name to a table.
 
 use crate::report::{MISSED, Row};
 use anyhow::{Context, Result};
 use std::fmt::Write;
 use std::fs;
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../BENCHMARKS.md");
+const SUMMARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../BENCHMARKS.md");
+const DETAILS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/development/benchmarks.md");
 /// Paragraphs that each have the prefix of a row's name in the first line, and then why that row misses its goal. The first match counts.
 const REASONS: &str = include_str!("reasons.txt");
 const NO_REASON: &str = "The cause has not been analyzed.";
+const CAUSES_LINK: &str =
+    "These are missed ([causes](docs/development/benchmarks.md#causes-of-missed-goals)):";
 
-/// Replaces these rows, and rewrites the list of missed goals.
-pub fn update_rows(rows: &[Row]) -> Result<()> {
-    let page = fs::read_to_string(PATH).context(PATH)?;
-    for row in rows.iter().filter(|row| !page.lines().any(|line| row_name(line) == Some(row.what.as_str()))) {
-        eprintln!("bench: BENCHMARKS.md has no such row; add it to a table:\n{}", row.line());
+#[derive(Debug, PartialEq, Eq)]
+struct Pages {
+    summary: String,
+    details: String,
+}
+
+impl Pages {
+    fn read() -> Result<Self> {
+        let read = |path| fs::read_to_string(path).context(path);
+        Ok(Self { summary: read(SUMMARY)?, details: read(DETAILS)? })
     }
-    let page = replace_rows(&page, rows);
-    let page = replace_section(&page, "Missed goals", &missed_goals(&page))?;
-    fs::write(PATH, page).context(PATH)
+
+    fn lines(&self) -> impl Iterator<Item = &str> {
+        self.summary.lines().chain(self.details.lines())
+    }
+
+    /// The summary names the missed goals of both pages, and the details give their causes.
+    fn with_missed_goals(&self) -> Result<Self> {
+        let ending = format!("| {MISSED} |");
+        let missed: Vec<&str> =
+            self.lines().filter(|line| line.ends_with(&ending)).filter_map(row_name).collect();
+        let met = self.lines().filter(|line| line.ends_with("| yes |")).count();
+        let mut names = format!("{met} of {} goals are met. {CAUSES_LINK}\n\n", met + missed.len());
+        let mut causes = String::new();
+        for name in missed {
+            writeln!(names, "- {name}")?;
+            writeln!(causes, "- **{name}**\n  {}", reason(name).trim_end().replace('\n', "\n  "))?;
+        }
+        Ok(Self {
+            summary: replace_section(&self.summary, "Missed goals", &names)?,
+            details: replace_section(&self.details, "Causes of missed goals", &causes)?,
+        })
+    }
+}
+
+/// Replaces these rows, and rewrites the lists of missed goals.
+pub fn update_rows(rows: &[Row]) -> Result<()> {
+    let old = Pages::read()?;
+    for row in rows.iter().filter(|row| !old.lines().any(|line| row_name(line) == Some(row.what.as_str()))) {
+        eprintln!("bench: no page has this row; add it to a table:\n{}", row.line());
+    }
+    let new = Pages { summary: replace_rows(&old.summary, rows), details: replace_rows(&old.details, rows) };
+    let new = new.with_missed_goals()?;
+    fs::write(SUMMARY, new.summary).context(SUMMARY)?;
+    fs::write(DETAILS, new.details).context(DETAILS)
 }
 
 pub fn update_machine(description: &str) -> Result<()> {
-    let page = fs::read_to_string(PATH).context(PATH)?;
-    fs::write(PATH, replace_section(&page, "Machine", &format!("{description}\n"))?).context(PATH)
+    let page = Pages::read()?.summary;
+    fs::write(SUMMARY, replace_section(&page, "Machine", &format!("{description}\n"))?).context(SUMMARY)
 }
 
 /// The first cell of a table row.
@@ -44,21 +83,9 @@ fn replace_rows(page: &str, rows: &[Row]) -> String {
 fn replace_section(page: &str, title: &str, body: &str) -> Result<String> {
     let heading = format!("\n## {title}\n");
     let (before, rest) =
-        page.split_once(&heading).with_context(|| format!("BENCHMARKS.md has no section {title:?}"))?;
+        page.split_once(&heading).with_context(|| format!("the page has no section {title:?}"))?;
     let after = rest.find("\n## ").map_or("", |at| rest.split_at(at).1);
     Ok(format!("{before}{heading}\n{body}{after}"))
-}
-
-fn missed_goals(page: &str) -> String {
-    let ending = format!("| {MISSED} |");
-    let missed: Vec<&str> =
-        page.lines().filter(|line| line.ends_with(&ending)).filter_map(row_name).collect();
-    let met = page.lines().filter(|line| line.ends_with("| yes |")).count();
-    let mut text = format!("{met} of {} goals are met.\n\n", met + missed.len());
-    for name in missed {
-        let _ = writeln!(text, "- **{name}**\n  {}", reason(name).trim_end().replace('\n', "\n  "));
-    }
-    text
 }
 
 fn reason(name: &str) -> &'static str {
@@ -77,12 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn checked_in_page_has_unique_rows_and_lists_its_missed_goals() {
-        let page = fs::read_to_string(PATH).unwrap();
+    fn checked_in_pages_have_unique_rows_and_list_the_missed_goals() {
+        let pages = Pages::read().unwrap();
         let mut seen = std::collections::BTreeSet::new();
-        for name in page.lines().filter_map(row_name).filter(|name| !["Measurement", "---"].contains(name)) {
+        for name in pages.lines().filter_map(row_name).filter(|name| !["Measurement", "---"].contains(name)) {
             assert!(seen.insert(name), "two rows are named {name:?}");
         }
-        assert_eq!(replace_section(&page, "Missed goals", &missed_goals(&page)).unwrap(), page);
+        assert_eq!(pages.with_missed_goals().unwrap(), pages);
     }
 }

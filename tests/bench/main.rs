@@ -1,4 +1,4 @@
-//! `bench [GROUP…]` measures swarmd, Docker, etcd and a manually configured overlay, and updates their rows in BENCHMARKS.md.
+//! `bench [GROUP…]` measures swarmd, Docker, etcd and a manually configured overlay, and updates their rows in the benchmark pages.
 #![allow(clippy::restriction, reason = "test code may panic")]
 
 mod attach;
@@ -132,7 +132,7 @@ fn main() -> ExitCode {
 
 fn usage() -> Result<ExitCode> {
     println!(
-        "bench [GROUP…]   measures these groups (default: all) and updates their rows in BENCHMARKS.md\n"
+        "bench [GROUP…]   measures these groups (default: all) and updates their rows in the benchmark pages\n"
     );
     GROUPS.iter().for_each(|(name, what, _)| println!("  {name:<14} {what}"));
     Ok(ExitCode::SUCCESS)
@@ -147,7 +147,7 @@ fn bench(wanted: &[String]) -> Result<ExitCode> {
     if wanted.is_empty() {
         document::update_machine(&hardware::description()?)?;
     }
-    eprintln!("bench: BENCHMARKS.md updated, after {:.0} s", begun.elapsed().as_secs_f64());
+    eprintln!("bench: the benchmark pages are updated, after {:.0} s", begun.elapsed().as_secs_f64());
     Ok(ExitCode::SUCCESS)
 }
 

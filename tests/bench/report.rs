@@ -8,7 +8,7 @@ pub const MISSED: &str = "**no**";
 /// One row of the table.
 #[derive(Debug, Clone, Default)]
 pub struct Row {
-    /// Identifies the row in BENCHMARKS.md, so it must be unique and must not contain a result.
+    /// Identifies the row in the benchmark pages, so it must be unique and must not contain a result.
     pub what: String,
     pub ours: String,
     /// The name of the system for comparison, and its result.
