@@ -11,6 +11,7 @@ dir=
 cgroup=swarm-demo-$$     # parent of all containers' cgroups
 created=()               # mount points that the demo has created on this machine
 no_stack=                # why the stack is skipped; empty if it is deployed
+export SWARM_CONTEXT=default
 unset SWARM_HOST SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }

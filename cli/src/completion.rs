@@ -1,12 +1,13 @@
 //! Shell completion. A small shell script runs `swarmctl` for each completion, so that it can offer the names of cluster objects.
 
+use crate::args::Cli;
+use crate::args::connection::{ConnectionArgs, Selection};
 use crate::args::shell::Shell;
-use crate::args::values::host;
-use crate::args::{Cli, LOCAL_DAEMON};
+use crate::client::contexts::Contexts;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::render::service::labels;
-use clap::{Arg, Command, ValueHint};
+use clap::{Arg, Command, FromArgMatches, ValueHint};
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{EnvCompleter, Fish, Shells, Zsh};
@@ -23,6 +24,7 @@ const NAME: &str = "swarmctl";
 const VARIABLE: &str = "SWARMCTL_COMPLETE";
 /// How long the daemon may take to list names. It is short, because the user waits at the keyboard.
 const DEADLINE: Duration = Duration::from_secs(1);
+const CONNECTION_FLAGS: [&str; 4] = ["-H", "--host", "--identity", "--context"];
 /// Characters that have a meaning in a shell.
 const SPECIAL: &str = " \t\n\"'\\$`&|;<>()[]{}*?!#~";
 
@@ -71,6 +73,7 @@ fn with_name_completers(command: Command) -> Command {
 fn with_name_completer(arg: Arg) -> Arg {
     let value_name = arg.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
     let kind = match value_name.as_deref() {
+        Some("CONTEXT") => return arg.add(ArgValueCompleter::new(context_candidates)),
         Some("NODE") => Kind::Nodes,
         Some("NETWORK") => Kind::Networks,
         Some("SANDBOX" | "FROM") => Kind::Sandboxes,
@@ -105,9 +108,14 @@ fn candidates(kind: &Kind, typed: &str) -> Vec<CompletionCandidate> {
     names.into_iter().filter(|name| name.starts_with(typed)).map(CompletionCandidate::new).collect()
 }
 
+fn context_candidates(typed: &OsStr) -> Vec<CompletionCandidate> {
+    let names = Contexts::of_user().names().unwrap_or_default().into_iter().map(|name| name.to_string());
+    names.filter(|name| name.starts_with(&*typed.to_string_lossy())).map(CompletionCandidate::new).collect()
+}
+
 async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
-    let Some(target) = target() else { return Ok(BTreeSet::new()) };
-    let client = Client::connect(&target).await?;
+    let Some(selection) = selection() else { return Ok(BTreeSet::new()) };
+    let client = Client::connect(&Target::resolve(selection)?).await?;
     let services = async || client.services("").await;
     Ok(match kind {
         Kind::Nodes => {
@@ -133,18 +141,15 @@ async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
     })
 }
 
-/// The daemon or manager of the command line that is being typed.
-fn target() -> Option<Target> {
+/// The connection flags of the command line that is being typed. The rest of that line is incomplete, so only they are parsed.
+fn selection() -> Option<Selection> {
     let words: Vec<String> = std::env::args().collect();
-    let flag_value = |flags: &[&str]| {
-        let at = words.iter().position(|word| flags.contains(&word.as_str()))?;
-        words.get(at + 1).cloned()
-    };
-    let env_value = |variable: &str| std::env::var(variable).ok().filter(|value| !value.trim().is_empty());
-    let given = flag_value(&["-H", "--host"]).or_else(|| env_value("SWARM_HOST"));
-    let host = given.and_then(|given| host(&given).ok()).or_else(|| host(LOCAL_DAEMON).ok())?;
-    let identity = flag_value(&["--identity"]).or_else(|| env_value("SWARM_IDENTITY")).map(Into::into);
-    Some(Target { host, identity })
+    let is_flag =
+        |pair: &&[String]| pair.first().is_some_and(|word| CONNECTION_FLAGS.contains(&word.as_str()));
+    let flags = words.windows(2).filter(is_flag).flatten().map(String::as_str);
+    let parser = Cli::command_for_environment().subcommand_required(false).arg_required_else_help(false);
+    let matches = parser.try_get_matches_from([NAME].into_iter().chain(flags)).ok()?;
+    ConnectionArgs::from_arg_matches(&matches).ok()?.selection(&matches).ok()
 }
 
 /// The completer for bash. Unlike that of clap_complete, it can complete file names that contain spaces.

@@ -41,10 +41,10 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return exit_after_parser_error(&error),
     };
-    if let Err(error) = cli.check(&matches) {
-        return exit_with(&error);
-    }
-    let target = client::Target { host: cli.host, identity: cli.identity };
+    let selection = match cli.connection.selection(&matches) {
+        Ok(selection) => selection,
+        Err(error) => return exit_with(&error),
+    };
     let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         .and_then(|runtime| {
             // The future is boxed as a trait object to keep the binary small. The runtime has several ways to poll a future, and the
             // binary would otherwise contain the code of each command three times.
-            let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(verbs::dispatch(&target, cli.command));
+            let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(verbs::dispatch(selection, cli.command));
             runtime.block_on(command)
         });
     match result {

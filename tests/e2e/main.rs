@@ -9,6 +9,7 @@ mod certificates;
 mod client_addresses;
 mod clocks;
 mod connection_attempts;
+mod contexts;
 mod contract;
 mod copies;
 mod daemon_crashes;

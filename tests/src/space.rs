@@ -98,6 +98,8 @@ impl Space {
         let mut command = Command::new("nsenter");
         command.arg("-t").arg(self.holder.to_string()).args(["-n", "-m", "-u", "-p", "--", program]);
         command.env(MARK, &self.mark);
+        // Each host has its own `/run`, so no test uses the contexts of the user who runs it.
+        command.env("SWARM_CONFIG", "/run/swarmctl").env_remove("SWARM_CONTEXT");
         command
     }
 

@@ -56,7 +56,6 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
-    (TOP, &["context"], "use `swarmctl -H tcp://HOST:PORT --identity FILE`, or set SWARM_HOST and SWARM_IDENTITY"),
     (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
     (&["", "stack", "service", "job", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];

@@ -1,6 +1,8 @@
 //! Defines the command line: commands, flags and their help texts.
 
 pub mod ca;
+pub mod connection;
+pub mod context;
 pub mod corrections;
 pub mod docker_hints;
 pub mod doctor;
@@ -23,37 +25,15 @@ pub mod user;
 pub mod values;
 pub mod volume;
 
-use crate::error::CliError;
-use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
-use std::path::PathBuf;
-use values::Host;
-
-/// The default for `--host`.
-pub const LOCAL_DAEMON: &str = "unix:///run/swarmd/swarmd.sock";
+use clap::{CommandFactory, Parser, Subcommand};
 
 /// Manage a swarmd cluster and its services and networks
 #[derive(Debug, Parser)]
 #[command(name = "swarmctl", version, about, max_term_width = 110)]
 #[command(subcommand_required = true, disable_help_subcommand = true, after_help = AFTER_HELP)]
 pub struct Cli {
-    /// Daemon socket or remote manager to connect to (tcp:// requires `--identity`)
-    #[arg(
-        short = 'H', long, global = true, env = "SWARM_HOST", value_name = "unix://PATH|tcp://HOST:PORT", hide_env_values = true, display_order = 900,
-        default_value = LOCAL_DAEMON, value_parser = values::host
-    )]
-    pub host: values::Host,
-    /// Identity file for a remote manager, from `swarmctl user create`
-    #[arg(
-        long,
-        global = true,
-        env = "SWARM_IDENTITY",
-        value_name = "FILE",
-        value_parser = values::path(),
-        hide_env_values = true,
-        display_order = 901
-    )]
-    pub identity: Option<PathBuf>,
+    #[command(flatten)]
+    pub connection: connection::ConnectionArgs,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -63,26 +43,12 @@ impl Cli {
     pub fn command_for_environment() -> clap::Command {
         let is_blank = |value: std::ffi::OsString| value.to_string_lossy().trim().is_empty();
         let mut command = Self::command();
-        for (id, variable) in [("host", "SWARM_HOST"), ("identity", "SWARM_IDENTITY")] {
+        for (id, variable) in connection::VARIABLES {
             if std::env::var_os(variable).is_some_and(is_blank) {
                 command = command.mut_arg(id, |arg| arg.env(None::<&'static str>));
             }
         }
         command
-    }
-
-    /// # Errors
-    /// `--identity` was passed for the local daemon, which ignores identities, so the request would run with different permissions than the user
-    /// expects. An identity from the environment is ignored without an error.
-    pub fn check(&self, matches: &ArgMatches) -> Result<(), CliError> {
-        let has_identity_flag = matches.value_source("identity") == Some(ValueSource::CommandLine);
-        match self.host {
-            Host::Socket(_) if has_identity_flag => {
-                Err(CliError::Usage("`--identity` cannot be used with the local daemon".into())
-                    .with_help("add `-H tcp://HOST:PORT` to connect to a manager, or remove `--identity`"))
-            }
-            Host::Socket(_) | Host::Manager(_) => Ok(()),
-        }
     }
 }
 
@@ -157,6 +123,9 @@ pub enum Command {
     /// Manage users for remote access to managers
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Store and select connections to remote clusters
+    #[command(subcommand)]
+    Context(context::ContextCommand),
     /// Display information about this node and the cluster
     Info(swarm::InfoArgs),
     /// Diagnose problems and suggest fixes; exits with 1 if it finds any

@@ -13,40 +13,6 @@ use swarm_model::duration;
 use swarm_model::typed;
 use swarm_model::{Driver, UnknownValue};
 
-/// Where requests are sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Host {
-    /// The local daemon, at its socket.
-    Socket(PathBuf),
-    /// A manager, by `HOST:PORT`.
-    Manager(String),
-}
-
-/// The port on which managers listen by default.
-const PORT: u16 = 2377;
-
-/// Reads `unix:///path/to/socket` or `tcp://HOST[:PORT]`. The scheme may be left out if the rest is clearly a path or an address.
-pub fn host(given: &str) -> Result<Host, String> {
-    let text = given.trim().trim_matches(['"', '\'']);
-    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
-    let is_path = rest.starts_with(['/', '~']);
-    let is_address = rest.contains(':') || rest.parse::<IpAddr>().is_ok();
-    match scheme.to_ascii_lowercase().as_str() {
-        "" | "unix" if is_path => Ok(Host::Socket(typed_path(rest.into()))),
-        "tcp" | "http" | "https" => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
-        "" if is_address => manager(rest).map(|addr| Host::Manager(with_port(&addr))),
-        _ => Err("expected unix://PATH with an absolute path, or tcp://HOST:PORT".into()),
-    }
-}
-
-fn with_port(addr: &str) -> String {
-    match addr.parse::<Ipv6Addr>() {
-        Ok(ip) => format!("[{ip}]:{PORT}"),
-        Err(_) if addr.ends_with(']') || !addr.contains(':') => format!("{addr}:{PORT}"),
-        Err(_) => addr.to_owned(),
-    }
-}
-
 /// A file or directory. Shells do not expand the `~` in `--flag=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(typed_path)
@@ -249,27 +215,6 @@ mod tests {
     fn errors_say_only_what_was_expected() {
         assert_eq!(whole_number::<u32>("ten").unwrap_err(), "expected a whole number, such as 10");
         assert_eq!(driver("overlya").unwrap_err(), "expected overlay, bridge or macvlan");
-    }
-
-    #[test]
-    fn hosts_are_unix_sockets_or_managers() {
-        for given in ["unix:///run/x.sock", "/run/x.sock", "UNIX:///run/x.sock", "\"unix:///run/x.sock\""] {
-            assert_eq!(host(given), Ok(Host::Socket("/run/x.sock".into())), "{given}");
-        }
-        for (given, addr) in [
-            ("tcp://10.0.0.1:2378", "10.0.0.1:2378"),
-            ("tcp://m1", "m1:2377"),
-            ("tcp://[fd00::1]", "[fd00::1]:2377"),
-            ("tcp://fd00::1", "[fd00::1]:2377"),
-            ("https://10.0.0.1:2377/", "10.0.0.1:2377"),
-            ("10.0.0.1", "10.0.0.1:2377"),
-            ("m1:2378", "m1:2378"),
-        ] {
-            assert_eq!(host(given), Ok(Host::Manager(addr.into())), "{given}");
-        }
-        for bad in ["", "unix://", "unix://x", "tcp://", "tcp://m:0", "ssh://m1", "m1", "swarmd.sock"] {
-            assert!(host(bad).is_err(), "{bad:?} was accepted");
-        }
     }
 
     #[test]

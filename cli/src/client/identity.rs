@@ -1,28 +1,43 @@
-//! Connects to a manager with a user's identity from a file.
+//! Reads a user's identity, and explains why a manager does not accept it.
 //!
 //! The file holds a certificate and its private key. `swarmctl user create` creates the key on the host where it runs, and never sends it.
 //! A file that others can read is rejected.
 
 use crate::error::CliError;
 use crate::stdio::say;
-use std::path::Path;
-use std::sync::Once;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Once};
 use swarm_identity::{DialError, DialErrorKind, GivenFile, UserIdentity, Validity, renew_at};
 use swarm_model::rfc3339;
 use swarm_model::text::decode;
-use tonic::transport::Channel;
 
-/// Connects to the manager at `addr` with the identity in `file`.
-pub async fn channel(addr: &str, file: &Path) -> Result<Channel, CliError> {
-    let identity = load(file)?;
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    if let Some(warning) = expiry_warning(identity.validity(), u64::try_from(now_ms).unwrap_or(u64::MAX)) {
+#[derive(Debug, Clone)]
+pub enum Identity {
+    /// The file is read for each connection, so that a running `ui` picks up a new one.
+    File(PathBuf),
+    Loaded(Arc<UserIdentity>),
+}
+
+impl Identity {
+    pub fn load(&self) -> Result<Arc<UserIdentity>, CliError> {
+        const KIND: &str = "identity file";
+        match self {
+            Self::Loaded(identity) => Ok(identity.clone()),
+            Self::File(path) => {
+                let identity = UserIdentity::from_pem(&read_private(path, KIND)?);
+                identity.map(Arc::new).map_err(|e| unusable(path, KIND, &e))
+            }
+        }
+    }
+}
+
+pub fn warn_before_expiry(identity: &UserIdentity) {
+    if let Some(warning) = expiry_warning(identity.validity(), swarm_os::now_ms()) {
         // The warning is printed only once, because `ui` connects again after each failure.
         static ONCE: Once = Once::new();
         ONCE.call_once(|| say(&warning));
     }
-    identity.channel(addr).await.map_err(|error| dial_error(addr, &error))
 }
 
 /// A warning if the certificate is so old that a node would renew its own at that age. Users' certificates are not renewed automatically.
@@ -39,24 +54,25 @@ fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
     ))
 }
 
-fn load(path: &Path) -> Result<UserIdentity, CliError> {
-    let failed = |e: &dyn std::fmt::Display| {
-        CliError::Failed(format!("cannot use identity file \"{}\": {e}", path.display()))
-    };
-    let file = GivenFile::open(path).map_err(|e| failed(&e))?;
+/// Reads a text file with a private key. `kind` names the file in errors.
+pub fn read_private(path: &Path, kind: &str) -> Result<String, CliError> {
+    let file = GivenFile::open(path).map_err(|e| unusable(path, kind, &e))?;
     if let Some(mode) = file.exposed_mode() {
         return Err(CliError::NotPermitted(format!(
-            "identity file \"{}\" is accessible by other users (mode {mode:04o}); run `chmod 0600` on it if you \
+            "{kind} \"{}\" is accessible by other users (mode {mode:04o}); run `chmod 0600` on it if you \
              are sure that nobody has read it, otherwise remove the user and create a new one",
             path.display()
         )));
     }
-    let pem = file.read().map_err(|e| failed(&e))?;
-    let pem = decode(&pem).map_err(|e| failed(&e))?;
-    UserIdentity::from_pem(&pem).map_err(|e| failed(&e))
+    let bytes = file.read().map_err(|e| unusable(path, kind, &e))?;
+    Ok(decode(&bytes).map_err(|e| unusable(path, kind, &e))?.into_owned())
 }
 
-fn dial_error(addr: &str, error: &DialError) -> CliError {
+fn unusable(path: &Path, kind: &str, cause: &dyn Display) -> CliError {
+    CliError::Failed(format!("cannot use {kind} \"{}\": {cause}", path.display()))
+}
+
+pub fn dial_error(addr: &str, error: &DialError) -> CliError {
     let message = match error {
         _ if error.has_other_root() => format!(
             "the manager at {addr} and this identity have different root CAs: either the cluster's root CA was replaced since the \

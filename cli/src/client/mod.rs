@@ -1,15 +1,22 @@
 //! Connects to the local daemon, or to a manager over the network, and waits for responses with a deadline.
 
+pub mod contexts;
+mod failover;
 mod identity;
 mod lists;
+mod target;
 
-use crate::args::values::Host;
+pub use identity::Identity;
+pub use target::Target;
+
+use crate::args::connection::{Host, LOCAL_SOCKET};
 use crate::error::{CliError, OUTCOME_UNKNOWN_HELP};
 use crate::stdio::say;
+use contexts::Contexts;
 use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 use swarm_proto::stream::Stream;
@@ -35,48 +42,24 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 pub const STALE_WARNING: &str =
     "warning: this data may be out of date; the cluster has no quorum, or this manager is lagging behind";
 
-/// The daemon or manager to connect to, as typed.
-#[derive(Debug, Clone)]
-pub struct Target {
-    pub host: Host,
-    /// The file with the user's certificate for a manager.
-    pub identity: Option<PathBuf>,
-}
-
-impl Target {
-    /// This host's name or the manager's address, so that views of several clusters can be told apart.
-    pub fn name(&self) -> String {
-        match &self.host {
-            Host::Socket(_) => {
-                let name = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
-                name.unwrap_or_else(|_| "this host".into())
-            }
-            Host::Manager(address) => address.clone(),
-        }
-    }
-}
-
 /// A connection to the local daemon, or to a manager over the network.
 #[derive(Clone)]
 pub struct Client {
     channel: Channel,
-    /// The manager's address; `None` for the local daemon.
+    /// The address of the manager that was chosen first; `None` for the local daemon.
     manager: Option<String>,
+    target: Target,
 }
 
 impl Client {
     pub async fn connect(target: &Target) -> Result<Self, CliError> {
-        match (&target.host, &target.identity) {
-            (Host::Socket(socket), _) => local(socket).await.map(|channel| Self { channel, manager: None }),
-            (Host::Manager(addr), Some(file)) => {
-                let channel = identity::channel(addr, file).await?;
-                Ok(Self { channel, manager: Some(addr.clone()) })
+        let (channel, manager) = match &target.host {
+            Host::Socket(socket) => (local(socket).await?, None),
+            Host::Managers(given) => {
+                remote(target, given).await.map(|(channel, address)| (channel, Some(address)))?
             }
-            (Host::Manager(_), None) => {
-                Err(CliError::Usage("connecting to a manager at tcp:// requires a certificate".into())
-                    .with_help("pass `--identity FILE` with a file from `swarmctl user create`"))
-            }
-        }
+        };
+        Ok(Self { channel, manager, target: target.clone() })
     }
 
     pub fn channel(&self) -> Channel {
@@ -95,7 +78,7 @@ impl Client {
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match &self.manager {
             None => Ok(LocalClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)),
-            Some(addr) => Err(local_only_error(addr)),
+            Some(_) => Err(self.target.local_only_error()),
         }
     }
 
@@ -105,12 +88,33 @@ impl Client {
     }
 }
 
-/// The error for a request that only the local daemon can answer, sent to a manager.
-pub fn local_only_error(addr: &str) -> CliError {
-    CliError::Usage(format!(
-        "this command needs a host's local daemon and cannot be sent to the manager at {addr}"
-    ))
-    .with_help("run it on that host, without `-H tcp://`")
+/// Connects to one of the `given` managers, or to one that the target's context remembers. Also returns its address.
+async fn remote(target: &Target, given: &[String]) -> Result<(Channel, String), CliError> {
+    let Some(identity) = &target.identity else {
+        return Err(CliError::Usage("connecting to a manager at tcp:// requires a certificate".into())
+            .with_help("pass `--identity FILE` with a file from `swarmctl user create`"));
+    };
+    let identity = identity.load()?;
+    identity::warn_before_expiry(&identity);
+    let connection = match (&target.context, given) {
+        (None, [only]) => {
+            let channel = identity.channel(only).await.map_err(|error| identity::dial_error(only, &error))?;
+            return Ok((channel, only.clone()));
+        }
+        (None, _) => failover::connect(&identity, given).await?,
+        (Some(name), _) => {
+            let contexts = Contexts::of_user();
+            let connection = failover::connect(&identity, &contexts.managers(name, given)).await?;
+            // The command can work without the list, for example in a read-only home directory.
+            if let Some(addresses) = connection.addresses_to_remember()
+                && let Err(error) = contexts.remember_managers(name, &addresses)
+            {
+                say(&format!("warning: context \"{name}\" cannot remember the managers: {error}"));
+            }
+            connection
+        }
+    };
+    Ok((connection.channel, connection.address))
 }
 
 async fn local(socket: &Path) -> Result<Channel, CliError> {
@@ -131,13 +135,18 @@ async fn local(socket: &Path) -> Result<Channel, CliError> {
 
 fn unreachable(socket: &Path, error: &io::Error) -> CliError {
     let at = socket.display();
+    let cause = format!("cannot reach swarmd at {at}: {error}");
+    let no_daemon = CliError::Unavailable(cause)
+        .with_help("is the daemon running? Start it with `systemctl start swarmd`");
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             CliError::NotPermitted(format!("not permitted to use swarmd at {at}"))
                 .with_help("run as root or as a member of the \"swarm\" group")
         }
-        _ => CliError::Unavailable(format!("cannot reach swarmd at {at}: {error}"))
-            .with_help("is the daemon running? Start it with `systemctl start swarmd`"),
+        io::ErrorKind::NotFound if socket == Path::new(LOCAL_SOCKET) => {
+            no_daemon.with_help("for a remote cluster, pass `-H`, or see `swarmctl context --help`")
+        }
+        _ => no_daemon,
     }
 }
 

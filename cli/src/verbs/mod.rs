@@ -1,5 +1,6 @@
 //! Runs the commands: each sends its requests and prints the response.
 
+mod context;
 mod doctor;
 mod filter;
 mod input;
@@ -20,9 +21,9 @@ mod user;
 mod volume;
 
 use crate::args::Command;
+use crate::args::connection::Selection;
 use crate::args::network::NetworkCommand;
-use crate::args::values::Host;
-use crate::client::{Target, local_only_error};
+use crate::client::Target;
 use crate::error::CliError;
 use swarm_model::Driver;
 use swarm_proto::v1::SecretOrConfigKind;
@@ -51,12 +52,15 @@ fn needs_local_daemon(command: &Command) -> bool {
     )
 }
 
-pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError> {
+pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliError> {
+    let target = &match command {
+        // These must work when the selected context is missing or damaged.
+        Command::Context(_) | Command::Completion(_) | Command::Man(_) => Target::local(),
+        _ => Target::resolve(selection.clone())?,
+    };
     // Checked first, so that no file is read for a command that cannot work.
-    if let Host::Manager(addr) = &target.host
-        && needs_local_daemon(&command)
-    {
-        return Err(local_only_error(addr));
+    if target.is_remote() && needs_local_daemon(&command) {
+        return Err(target.local_only_error());
     }
     match command {
         Command::Init(args) => swarm::init::run(target, args).await,
@@ -76,6 +80,7 @@ pub async fn dispatch(target: &Target, command: Command) -> Result<(), CliError>
         Command::Top(args) => crate::top::run(target, &args).await,
         Command::Ui(args) => crate::ui::run(target, &args).await,
         Command::User(command) => user::dispatch(target, command).await,
+        Command::Context(command) => context::dispatch(selection, command).await,
         Command::Info(args) => swarm::info::run(target, args).await,
         Command::Node(command) => node::dispatch(target, command).await,
         Command::Network(command) => network::dispatch(target, command).await,

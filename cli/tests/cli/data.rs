@@ -323,6 +323,7 @@ pub fn cluster() -> v1::GetClusterResponse {
     };
     v1::GetClusterResponse {
         deployer_stack: String::new(),
+        manager_addresses: Vec::new(),
         cluster: Some(v1::Cluster {
             id: "3cluster00000000000000001".into(),
             created_ms: EPOCH_MS,

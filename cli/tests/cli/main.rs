@@ -3,6 +3,7 @@
 
 mod backup;
 mod browser;
+mod contexts;
 mod daemon;
 mod data;
 mod failures;

@@ -1,8 +1,8 @@
 //! `network cni-config`: writes the CNI configuration that lets a container runtime use a network through the `swarm` plugin.
 
 use super::inspect::{Match, ambiguous, known_networks, match_network};
+use crate::args::connection::Host;
 use crate::args::network::CniConfigArgs;
-use crate::args::values::Host;
 use crate::client::{Client, Target, call};
 use crate::error::{CliError, list_help};
 use crate::stdio::{print, say};
@@ -23,7 +23,7 @@ pub async fn run(target: &Target, args: CniConfigArgs) -> Result<(), CliError> {
     let name = name(&client, args.network).await?;
     let socket = match &target.host {
         Host::Socket(socket) if socket != Path::new(SOCKET) => Some(socket.as_path()),
-        Host::Socket(_) | Host::Manager(_) => None,
+        Host::Socket(_) | Host::Managers(_) => None,
     };
     let text = swarm_model::escape_json(&format!("{:#}\n", list(&name, socket, args.bandwidth)));
     let Some(path) = args.output else { return print(&text) };

@@ -105,7 +105,7 @@ impl Output {
                 let path = file.finish()?;
                 print(&format!("{user}\n"))?;
                 say(&format!(
-                    "The identity is in {}. To use it from another host, run: swarmctl -H tcp://HOST:2377 --identity {} stack ls",
+                    "The identity is in {}. To use it from another host, run: swarmctl context create NAME -H tcp://HOST:2377 --identity {}",
                     path.display(),
                     path.display()
                 ));

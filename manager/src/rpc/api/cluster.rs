@@ -35,6 +35,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             warnings,
             rotation: rotation(state),
             deployer_stack: String::new(),
+            manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
         };
         Ok(match scope.grants() {
@@ -45,6 +46,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
                 quorum: overview.quorum,
                 nodes: overview.nodes,
                 networks: overview.networks,
+                manager_addresses: overview.manager_addresses,
                 ..Default::default()
             },
         })

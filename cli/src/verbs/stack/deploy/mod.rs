@@ -11,7 +11,6 @@ use super::cluster::Cluster;
 use super::read::read;
 use super::scope;
 use crate::args::stack::{DeployArgs, ResolveImage};
-use crate::args::values::Host;
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
@@ -28,8 +27,7 @@ use swarm_stack::plan::plan;
 type ServiceLogins = BTreeMap<String, String>;
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let is_remote = matches!(target.host, Host::Manager(_));
-    let mut stack = read(&args.files, &args.stack, is_remote)?;
+    let mut stack = read(&args.files, &args.stack, target.is_remote())?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;

@@ -1,0 +1,142 @@
+//! Chooses one of several managers: the first that responds and knows a leader.
+//!
+//! A manager that is cut off from the others still accepts connections, so each one is asked for its quorum. If none has a leader, the
+//! first that responded is used anyway: `doctor` works without a quorum, and other requests wait for the election.
+
+use super::{call, identity};
+use crate::args::connection::without_repeats;
+use crate::error::CliError;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_identity::{DialError, DialErrorKind, UserIdentity};
+use swarm_proto::v1::{self, control_client::ControlClient};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::transport::Channel;
+
+/// The other managers are dialed after this time, so that usually only the first gets a connection.
+const HEAD_START: Duration = Duration::from_millis(300);
+/// How long to wait for a better manager after one without a leader has responded.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+
+pub struct Connection {
+    pub address: String,
+    /// If the connection is lost, the channel reconnects to any of the addresses.
+    pub channel: Channel,
+    /// The managers that the cluster names. `None` if this manager knows no leader, so that its list may be outdated.
+    pub managers: Option<Vec<String>>,
+}
+
+impl Connection {
+    /// The addresses for the next command, which starts with the one that has worked.
+    pub fn addresses_to_remember(&self) -> Option<Vec<String>> {
+        let named = self.managers.iter().flatten().cloned();
+        self.managers
+            .is_some()
+            .then(|| without_repeats([self.address.clone()].into_iter().chain(named).collect()))
+    }
+}
+
+pub async fn connect(identity: &Arc<UserIdentity>, addresses: &[String]) -> Result<Connection, CliError> {
+    let mut attempts = JoinSet::new();
+    let mut delay = Duration::ZERO;
+    for address in addresses {
+        attempts.spawn(attempt(delay, identity.clone(), address.clone(), addresses.to_vec()));
+        delay = HEAD_START;
+    }
+    let mut failures = Vec::new();
+    while let Some(Ok(result)) = attempts.join_next().await {
+        match result {
+            Ok(connection) if connection.managers.is_some() => return Ok(connection),
+            Ok(leaderless) => {
+                let better = timeout_at(Instant::now() + LEADER_WAIT, first_with_leader(attempts)).await;
+                return Ok(better.ok().flatten().unwrap_or(leaderless));
+            }
+            Err(failure) => failures.push(failure),
+        }
+    }
+    failures.sort_by_key(|(failed, _)| addresses.iter().position(|address| address == failed));
+    Err(all_failed(&failures))
+}
+
+/// An address, and why no connection was made.
+type Failure = (String, DialError);
+
+async fn attempt(
+    delay: Duration,
+    identity: Arc<UserIdentity>,
+    address: String,
+    all: Vec<String>,
+) -> Result<Connection, Failure> {
+    sleep(delay).await;
+    let channel = identity.channel_with_fallbacks(&address, &all).await.map_err(|e| (address.clone(), e))?;
+    // A rejection is not reported here, because the command's own request gets it too, with a message about that command.
+    let cluster = call(ControlClient::new(channel.clone()).get_cluster(v1::GetClusterRequest {})).await.ok();
+    let managers = cluster.filter(has_leader).map(|cluster| cluster.manager_addresses);
+    Ok(Connection { address, channel, managers })
+}
+
+fn has_leader(cluster: &v1::GetClusterResponse) -> bool {
+    cluster.quorum.as_ref().is_some_and(|quorum| !quorum.leader.is_empty())
+}
+
+async fn first_with_leader(mut attempts: JoinSet<Result<Connection, Failure>>) -> Option<Connection> {
+    loop {
+        match attempts.join_next().await? {
+            Ok(Ok(connection)) if connection.managers.is_some() => return Some(connection),
+            _ => {}
+        }
+    }
+}
+
+/// A manager that rejects the identity explains more than those that are down. An address that now belongs to another cluster
+/// explains nothing while others are down, so it is only listed.
+fn all_failed(failures: &[Failure]) -> CliError {
+    let has_kind = |kind| move |(_, error): &&Failure| error.kind() == kind;
+    let are_all_up = !failures.iter().any(|failure| has_kind(DialErrorKind::Unreachable)(&failure));
+    let first = failures.first().filter(|_| are_all_up || failures.len() == 1);
+    if let Some((address, error)) = failures.iter().find(has_kind(DialErrorKind::Refused)).or(first) {
+        return identity::dial_error(address, error);
+    }
+    let causes: Vec<String> = failures.iter().map(|(_, error)| cause(error)).collect();
+    CliError::Unavailable(format!("none of {} managers can be used ({})", failures.len(), causes.join("; ")))
+        .with_help("check that a manager is running, and that this host can reach its port")
+}
+
+/// The message without its next step.
+fn cause(error: &DialError) -> String {
+    let message = error.to_string();
+    crate::error::split_next_step(&message).map_or(message.as_str(), |(cause, _)| cause).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::exit;
+
+    fn down(address: &str) -> Failure {
+        (address.into(), DialError::Unreachable { addr: address.into(), why: "no route; try later".into() })
+    }
+
+    fn foreign(address: &str) -> Failure {
+        (address.into(), DialError::ForeignCa { addr: address.into() })
+    }
+
+    #[test]
+    fn error_names_each_manager_that_failed() {
+        let error = all_failed(&[down("a:1"), foreign("b:1")]);
+        assert_eq!(error.exit_code(), exit::UNAVAILABLE);
+        let message = error.message().unwrap();
+        assert!(
+            message.contains("could not reach a:1: no route; b:1 belongs to another cluster"),
+            "{message}"
+        );
+    }
+
+    #[test]
+    fn rejected_identity_is_reported_before_lost_managers() {
+        let expired = ("b:1".into(), DialError::ExpiredThere { addr: "b:1".into() });
+        assert_eq!(all_failed(&[down("a:1"), expired]).exit_code(), exit::NOT_PERMITTED);
+        assert_eq!(all_failed(&[foreign("a:1"), foreign("b:1")]).exit_code(), exit::NOT_PERMITTED);
+    }
+}

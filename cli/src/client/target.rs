@@ -1,0 +1,76 @@
+//! Turns the flags and the selected context into the daemon or the managers that a command talks to.
+
+use super::contexts::Contexts;
+use super::identity::Identity;
+use crate::args::connection::{Destination, Host, LOCAL_SOCKET, Selection};
+use crate::args::context::ContextName;
+use crate::error::CliError;
+
+#[derive(Debug, Clone)]
+pub struct Target {
+    pub host: Host,
+    /// The user's certificate for a manager.
+    pub identity: Option<Identity>,
+    /// The stored context that `host` comes from.
+    pub context: Option<ContextName>,
+}
+
+impl Target {
+    pub fn local() -> Self {
+        Self { host: Host::Socket(LOCAL_SOCKET.into()), identity: None, context: None }
+    }
+
+    /// A context that cannot be read is an error, so that its commands never go to the local daemon instead.
+    pub fn resolve(selection: Selection) -> Result<Self, CliError> {
+        let contexts = Contexts::of_user();
+        let mut target = match selection.destination {
+            Destination::Host(host) => Self { host, identity: None, context: None },
+            Destination::Context(name) => Self::of_context(&contexts, name)?,
+            Destination::Selected => Self::of_context(&contexts, contexts.selected()?)?,
+        };
+        // The request would run with other permissions than the user expects.
+        if selection.has_identity_flag && !target.is_remote() {
+            return Err(CliError::Usage("`--identity` cannot be used with the local daemon".into())
+                .with_help("add `-H tcp://HOST:PORT` to connect to a manager, or remove `--identity`"));
+        }
+        target.identity = selection.identity.map(Identity::File).or(target.identity);
+        Ok(target)
+    }
+
+    fn of_context(contexts: &Contexts, name: ContextName) -> Result<Self, CliError> {
+        let context = contexts.load(&name)?;
+        Ok(Self {
+            host: context.host,
+            identity: context.identity.map(Identity::Loaded),
+            context: Some(name).filter(|name| !name.is_default()),
+        })
+    }
+
+    pub fn is_remote(&self) -> bool {
+        matches!(self.host, Host::Managers(_))
+    }
+
+    /// The context's name, this host's name or the managers' addresses, so that views of several clusters can be told apart.
+    pub fn name(&self) -> String {
+        match (&self.context, &self.host) {
+            (Some(context), _) => context.to_string(),
+            (None, Host::Socket(_)) => {
+                let name = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
+                name.unwrap_or_else(|_| "this host".into())
+            }
+            (None, Host::Managers(addresses)) => addresses.join(", "),
+        }
+    }
+
+    /// The error for a request that only the local daemon can answer, if this target is remote.
+    pub fn local_only_error(&self) -> CliError {
+        let (destination, remedy) = match &self.context {
+            Some(context) => (format!("context \"{context}\""), "with `--context default`"),
+            None => (format!("the manager at {}", self.name()), "without `-H tcp://`"),
+        };
+        CliError::Usage(format!(
+            "this command needs a host's local daemon and cannot be sent to {destination}"
+        ))
+        .with_help(format!("run it on that host, {remedy}"))
+    }
+}

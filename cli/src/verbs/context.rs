@@ -1,0 +1,174 @@
+//! `context …`: creates, selects, lists and removes the stored connections to clusters.
+
+use crate::args::connection::{Destination, Host, Selection};
+use crate::args::context::{
+    ContextCommand, ContextCreateArgs, ContextInspectArgs, ContextLsArgs, ContextName, ContextRmArgs,
+};
+use crate::client::contexts::{Context, Contexts, not_found};
+use crate::client::{Client, Identity, Target, call};
+use crate::error::CliError;
+use crate::render::Printer;
+use crate::render::context::ContextView;
+use crate::stdio::{ErrorReport, print, say};
+use swarm_model::rfc3339;
+use swarm_proto::v1;
+
+pub async fn dispatch(selection: Selection, command: ContextCommand) -> Result<(), CliError> {
+    let contexts = Contexts::of_user();
+    match command {
+        ContextCommand::Create(args) => create(&contexts, selection, &args).await,
+        ContextCommand::Use(args) => select(&contexts, &selection, &args.name),
+        ContextCommand::Ls(args) => list(&contexts, &selection, &args),
+        ContextCommand::Inspect(args) => inspect(&contexts, &selection, args),
+        ContextCommand::Rm(args) => remove_all(&contexts, &args),
+    }
+}
+
+async fn create(contexts: &Contexts, selection: Selection, args: &ContextCreateArgs) -> Result<(), CliError> {
+    let name = &args.name;
+    check_not_default(name)?;
+    if !matches!(selection.destination, Destination::Host(_)) {
+        return Err(CliError::Usage("`context create` requires an address".into())
+            .with_help("pass `-H tcp://HOST --identity FILE`"));
+    }
+    if contexts.is_stored(name) && !args.force {
+        return Err(CliError::Failed(format!("context \"{name}\" already exists"))
+            .with_help("choose another name, or use `--force` to replace it"));
+    }
+    let given = Target::resolve(selection)?;
+    // The identity is read once, because its file may be a pipe.
+    let identity = given.identity.as_ref().filter(|_| given.is_remote()).map(Identity::load).transpose()?;
+    let target = Target { identity: identity.clone().map(Identity::Loaded), ..given };
+    let managers = ask_for_managers(&target).await.map_err(|e| e.with_help("the context was not stored"))?;
+    contexts.save(name, &Context { host: target.host.clone(), identity })?;
+    if !managers.is_empty() {
+        contexts.remember_managers(name, &managers)?;
+    }
+    print(&format!("{name}\n"))?;
+    if contexts.selected().ok().as_ref() != Some(name) {
+        say(&format!("To select it, run: swarmctl context use {name}"));
+    }
+    Ok(())
+}
+
+/// Checks that the address and the identity work. Returns the address that responded, then those of all managers.
+async fn ask_for_managers(target: &Target) -> Result<Vec<String>, CliError> {
+    let client = Client::connect(target).await?;
+    let Some(used) = client.manager() else { return Ok(Vec::new()) };
+    let cluster = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
+    if cluster.manager_addresses.is_empty() {
+        say("warning: this manager is too old to name the others; to fail over, pass all managers to `-H`");
+    }
+    Ok([used.to_owned()].into_iter().chain(cluster.manager_addresses).collect())
+}
+
+fn select(contexts: &Contexts, selection: &Selection, name: &ContextName) -> Result<(), CliError> {
+    contexts.load(name)?;
+    contexts.select(name)?;
+    print(&format!("{name}\n"))?;
+    match &selection.destination {
+        Destination::Host(_) => say("warning: `-H` and SWARM_HOST override the selected context"),
+        Destination::Context(other) if other != name => {
+            say("warning: `--context` and SWARM_CONTEXT override the selected context");
+        }
+        Destination::Context(_) | Destination::Selected => {}
+    }
+    Ok(())
+}
+
+fn list(contexts: &Contexts, selection: &Selection, args: &ContextLsArgs) -> Result<(), CliError> {
+    let printer = Printer::<ContextView>::list(&args.output)?;
+    let current = current(contexts, selection)?;
+    let mut rows = Vec::new();
+    for name in contexts.names()? {
+        rows.push(match contexts.load(&name) {
+            Ok(context) => view(contexts, &name, &context, current.as_ref()),
+            Err(error) => ContextView { error: error.to_string(), ..bare_view(&name, current.as_ref()) },
+        });
+    }
+    print(&printer.rows(&rows, true)?)
+}
+
+fn inspect(contexts: &Contexts, selection: &Selection, args: ContextInspectArgs) -> Result<(), CliError> {
+    let printer = Printer::<ContextView>::inspect(&args.output, false)?;
+    let current = current(contexts, selection)?;
+    let names = if args.names.is_empty() { Vec::from_iter(current.clone()) } else { args.names };
+    if names.is_empty() {
+        return Err(CliError::Usage("no context is in use, because `-H` or SWARM_HOST is set".into())
+            .with_help("name a context"));
+    }
+    let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
+    for name in &names {
+        found.extend(
+            errors.ok(contexts.load(name)).map(|context| view(contexts, name, &context, current.as_ref())),
+        );
+    }
+    print(&printer.objects(&found)?)?;
+    errors.finish()
+}
+
+fn remove_all(contexts: &Contexts, args: &ContextRmArgs) -> Result<(), CliError> {
+    let mut errors = ErrorReport::default();
+    for name in &args.names {
+        if errors.ok(remove(contexts, name, args.force)).is_some() {
+            print(&format!("{name}\n"))?;
+        }
+    }
+    errors.finish()
+}
+
+fn remove(contexts: &Contexts, name: &ContextName, force: bool) -> Result<(), CliError> {
+    check_not_default(name)?;
+    if !contexts.is_stored(name) {
+        return Err(not_found(name));
+    }
+    if contexts.selected().is_ok_and(|selected| selected == *name) {
+        if !force {
+            return Err(CliError::Failed(format!("context \"{name}\" is selected"))
+                .with_help("select another with `swarmctl context use`, or use `--force`"));
+        }
+        contexts.select(&ContextName::default())?;
+    }
+    contexts.remove(name)
+}
+
+fn check_not_default(name: &ContextName) -> Result<(), CliError> {
+    if name.is_default() {
+        return Err(CliError::Usage(format!(
+            "context \"{name}\" is the local daemon, and cannot be changed"
+        )));
+    }
+    Ok(())
+}
+
+/// `None` if an address is given instead of a context.
+fn current(contexts: &Contexts, selection: &Selection) -> Result<Option<ContextName>, CliError> {
+    match &selection.destination {
+        Destination::Host(_) => Ok(None),
+        Destination::Context(name) => Ok(Some(name.clone())),
+        Destination::Selected => contexts.selected().map(Some),
+    }
+}
+
+fn bare_view(name: &ContextName, current: Option<&ContextName>) -> ContextView {
+    ContextView { name: name.to_string(), current: current == Some(name), ..Default::default() }
+}
+
+fn view(
+    contexts: &Contexts,
+    name: &ContextName,
+    context: &Context,
+    current: Option<&ContextName>,
+) -> ContextView {
+    let user = context.identity.as_ref().map(|identity| identity.user());
+    ContextView {
+        host: context.host.to_string(),
+        managers: match &context.host {
+            Host::Socket(_) => Vec::new(),
+            Host::Managers(given) => contexts.managers(name, given),
+        },
+        user_id: user.map(|user| user.user.to_string()).unwrap_or_default(),
+        expires_at: user.map(|user| rfc3339(user.expires_ms)).unwrap_or_default(),
+        ..bare_view(name, current)
+    }
+}
