@@ -113,6 +113,8 @@ fn every_manager_reports_the_events_of_the_cluster() {
         few.waits_for(&["\"Type\":\"network\"", "\"Action\":\"remove\"", "my_net"])?;
         let few = few.text()?;
         ensure!(few.lines().all(|line| line.contains("\"Type\":\"network\"")), "{few}");
+        let past = h2.ctl("events --since 1h --until 0s -f name=my_net --format {{.Action}}")?.ok()?;
+        ensure!(past == "create\nremove", "{past}");
         // When its manager stops, the watch must end instead of staying silent.
         h2.stop()?;
         eventually("the watch ends", || {

@@ -100,7 +100,7 @@ impl Daemon {
         state.refusal = None;
         change(&mut state.cluster);
         let events = state.events.get_or_insert_with(|| broadcast::Sender::new(64));
-        let _ = events.send(Ok(v1::WatchEventsResponse { event, history: Vec::new() }));
+        let _ = events.send(Ok(v1::WatchEventsResponse { event, ..Default::default() }));
     }
 
     /// Simulates a recent loss of quorum: only the next response about the cluster still names a leader.
@@ -430,7 +430,7 @@ answers! {
                 return Ok(Response::new(ReceiverStream::new(stream)));
             }
             let (send, stream) = tokio::sync::mpsc::channel(events.len() + 1);
-            events.into_iter().for_each(|event| send.try_send(Ok(v1::WatchEventsResponse { event, history: Vec::new() })).unwrap());
+            events.into_iter().for_each(|event| send.try_send(Ok(v1::WatchEventsResponse { event, ..Default::default() })).unwrap());
             send.try_send(Err(Status::unavailable("this manager is stopping: watch the events of another one"))).unwrap();
             Ok(Response::new(ReceiverStream::new(stream)))
         }

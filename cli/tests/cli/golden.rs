@@ -163,6 +163,8 @@ async fn events() {
         "events -f type=endpoint -f node=n10",
         "events -f type=volume",
         "events -f label=a",
+        "events --since 10m --until 1h",
+        "events --since 2026-01-02",
     ];
     let mut text = transcript(&Daemon::manager(), &lines).await;
     text += "# on a worker\n";

@@ -39,7 +39,9 @@ pub async fn follow(api: &Arc<Api>, api_request: &ApiRequest) -> Result<ApiRespo
     let mut past = VecDeque::new();
     if is_manager(&api.calls.info().await?) {
         let with_history = period.includes_past();
-        let watching = api.calls.control().watch_events(WatchEventsRequest { with_history }).await?;
+        let since_ms = period.since.and_then(|since| u64::try_from(since).ok()).unwrap_or_default();
+        let watching =
+            api.calls.control().watch_events(WatchEventsRequest { with_history, since_ms }).await?;
         let mut stream = watching.into_inner();
         if with_history {
             let history = stream.message().await?.unwrap_or_default().history;

@@ -1,15 +1,15 @@
 //! Turns changes of the replicated state into events for `swarmctl events`.
 //!
 //! Every manager makes the events while it applies entries, so any of them can serve a watcher. The latest ones
-//! stay in memory for `docker events --since`. Events about endpoints are too many for that: they are made only while
-//! somebody watches. Failures of tasks are not kept either, so that a crash loop does not displace the other events.
+//! stay in memory for `events --since`. Events about endpoints are too many for that: they are made only while somebody watches.
 //!
 //! A node reports its own problems, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
-use super::task_failures::{TASK, TaskFailures};
+use super::event_history::EventHistory;
+use super::task_failures::TaskFailures;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use swarm_model::{
     Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
@@ -25,11 +25,7 @@ use tokio_util::sync::CancellationToken;
 const BUFFERED_EVENTS: usize = 1024;
 /// Each watcher is a stream that this manager serves.
 const MAX_WATCHERS: usize = 64;
-const MAX_HISTORY: usize = 1000;
 const ENDPOINT: &str = "endpoint";
-
-/// The latest events, oldest first.
-pub type History = VecDeque<Arc<ClusterEvent>>;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum FeedItem {
@@ -44,7 +40,7 @@ pub struct EventFeed {
     /// in the state.
     known: Mutex<KnownObjects>,
     /// Locked after `known`.
-    history: Mutex<History>,
+    history: Mutex<EventHistory>,
     sender: broadcast::Sender<FeedItem>,
     slots: Arc<Semaphore>,
     stopped: CancellationToken,
@@ -72,7 +68,7 @@ impl Default for EventFeed {
 
 impl EventFeed {
     /// Returns a watcher of the events after `state`, and the history up to `state`. `None`: there are too many watchers already.
-    pub fn watch(&self, state: &State) -> Option<(Watcher, History)> {
+    pub fn watch(&self, state: &State) -> Option<(Watcher, EventHistory)> {
         let slot = self.slots.clone().try_acquire_owned().ok()?;
         let mut known = self.known.lock();
         let items = self.sender.subscribe();
@@ -90,15 +86,13 @@ impl EventFeed {
         if self.sender.receiver_count() == 0 {
             known.endpoints = None;
         }
+        let mut history = self.history.lock();
+        history.note_entry(at_ms);
         for change in events {
             let Some(event) = known.record_change(state, change) else { continue };
             let event = Arc::new(ClusterEvent { at_ms, ..event });
-            if event.r#type != ENDPOINT && event.r#type != TASK {
-                let mut history = self.history.lock();
-                if history.len() >= MAX_HISTORY {
-                    history.pop_front();
-                }
-                history.push_back(event.clone());
+            if event.r#type != ENDPOINT {
+                history.push(event.clone());
             }
             let _ = self.sender.send(FeedItem::Event(event));
         }
@@ -109,6 +103,7 @@ impl EventFeed {
         let mut known = self.known.lock();
         let endpoints = known.endpoints.is_some().then(|| known_endpoints(state));
         *known = KnownObjects { endpoints, ..KnownObjects::of(state) };
+        self.history.lock().note_snapshot();
         let _ = self.sender.send(FeedItem::Gap);
     }
 
@@ -486,10 +481,9 @@ mod tests {
     fn history_has_the_latest_events_from_before_the_watch() {
         let state = crate::testing::with_managers(&[1]);
         let feed = EventFeed::default();
-        let last = MAX_HISTORY as u64 + 2;
-        (1..=last).for_each(|at_ms| feed.publish(&state, at_ms, &[Event::SettingsChanged]));
+        (1..=3).for_each(|at_ms| feed.publish(&state, at_ms, &[Event::SettingsChanged]));
         let (mut watcher, history) = feed.watch(&state).unwrap();
-        assert!(history.iter().map(|event| event.at_ms).eq(3..=last));
+        assert!(history.since(2).iter().map(|event| event.at_ms).eq(2..=3));
         assert!(watcher.items.try_recv().is_err());
     }
 

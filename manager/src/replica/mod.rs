@@ -3,6 +3,7 @@
 
 mod address_refusals;
 mod event_feed;
+mod event_history;
 pub mod member_file;
 mod recent_events;
 mod service_changes;

@@ -1,7 +1,8 @@
 //! This manager's copy of the replicated state. Raft writes it, everybody else reads it.
 
 use super::address_refusals::AddressRefusals;
-use super::event_feed::{EventFeed, History, Watcher};
+use super::event_feed::{EventFeed, Watcher};
+use super::event_history::EventHistory;
 use super::service_changes::ServiceChanges;
 use super::session_queue::Next;
 use super::session_registry::{Outbox, SessionRegistry};
@@ -54,7 +55,7 @@ impl StateReplica {
     }
 
     /// Subscribes to the events after the current state. `None`: there are too many watchers already.
-    pub fn watch(&self) -> Option<(Watcher, History)> {
+    pub fn watch(&self) -> Option<(Watcher, EventHistory)> {
         self.event_feed.watch(&self.state.read())
     }
 

@@ -32,10 +32,10 @@ pub fn watch(
     })?;
     let (out, stream) = mpsc::channel(MESSAGES_IN_FLIGHT);
     let (permit, request) = permit.split();
-    if request.with_history {
-        let history = history.iter().map(|event| ClusterEvent::clone(event)).collect();
+    if request.with_history || request.since_ms > 0 {
+        let (history, history_start) = (history.since(request.since_ms), Some(history.start(now_ms())));
         // The channel is empty, so this cannot fail.
-        let _ = out.try_send(Ok(WatchEventsResponse { event: None, history }));
+        let _ = out.try_send(Ok(WatchEventsResponse { event: None, history, history_start }));
     }
     let findings = ctx.health.watch();
     let task =
@@ -121,7 +121,7 @@ impl WatchTask {
     }
 
     async fn send(&self, event: Option<ClusterEvent>) -> Result<(), Status> {
-        let sent = self.out.send(Ok(WatchEventsResponse { event, history: Vec::new() })).await;
+        let sent = self.out.send(Ok(WatchEventsResponse { event, ..Default::default() })).await;
         sent.map_err(|_| Status::cancelled("the event watcher has disconnected"))
     }
 }

@@ -1,4 +1,6 @@
-//! `events`: shows events of the cluster as they happen, until it is interrupted.
+//! `events`: shows events of the cluster as they happen, and on request the recent ones before them.
+
+mod period;
 
 use crate::args::events::EventsArgs;
 use crate::args::output::{Format, OneOutput};
@@ -8,9 +10,17 @@ use crate::render::Printer;
 use crate::render::event::EventObject;
 use crate::stdio::{print_unless_closed, say};
 use crate::verbs::filter;
+use period::Period;
 use std::error::Error;
+use std::time::Duration;
+use swarm_logs::timestamp::now_ns;
 use swarm_proto::v1;
-use tonic::Status;
+use tonic::{Status, Streaming};
+
+/// A manager sends its history at once. The oldest releases send nothing until an event happens.
+const HISTORY_DEADLINE: Duration = Duration::from_secs(15);
+
+type EventStream = Streaming<v1::WatchEventsResponse>;
 
 pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     filter::check(&args.filters, &filter::EVENT_KEYS)?;
@@ -19,10 +29,61 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
         return Err(CliError::Usage("events cannot be shown as a table".into())
             .with_help("use `--format json` or a template"));
     }
+    let period = Period::new(args.since, args.until, now_ns())?;
     let printer = Printer::<EventObject>::one(&OneOutput { format: args.format })?;
     let client = Client::connect(target).await?;
     let filters = with_names(&client, args.filters).await?;
-    let mut stream = call(client.control().watch_events(v1::WatchEventsRequest::default())).await?;
+    let mut stream = call(client.control().watch_events(period.request())).await?;
+    let output = EventOutput { printer, filters };
+    if period.includes_past() {
+        let (history, start) = read_history(&mut stream).await?;
+        period.warnings(start, &output.filters).iter().for_each(|warning| say(warning));
+        for event in history.into_iter().filter(|event| !period.is_over_at(event.at_ms)) {
+            if !output.print(event)? {
+                return Ok(());
+            }
+        }
+    }
+    match period.remaining(now_ns()) {
+        None => follow(stream, period, &output).await,
+        Some(Duration::ZERO) => Ok(()),
+        Some(rest) => tokio::time::timeout(rest, follow(stream, period, &output)).await.unwrap_or(Ok(())),
+    }
+}
+
+struct EventOutput {
+    printer: Printer<EventObject>,
+    filters: Vec<(String, String)>,
+}
+
+impl EventOutput {
+    /// Prints the event if it matches the filters. Returns false once the reader has closed the pipe.
+    fn print(&self, event: v1::ClusterEvent) -> Result<bool, CliError> {
+        let event = EventObject::new(event);
+        if !filter::event(&event, &self.filters) {
+            return Ok(true);
+        }
+        print_unless_closed(&self.printer.object(event)?)
+    }
+}
+
+async fn read_history(
+    stream: &mut EventStream,
+) -> Result<(Vec<v1::ClusterEvent>, v1::EventHistoryStart), CliError> {
+    let response = match tokio::time::timeout(HISTORY_DEADLINE, stream.message()).await {
+        Ok(message) => message.map_err(ended)?.ok_or_else(closed)?,
+        Err(_) => v1::WatchEventsResponse::default(),
+    };
+    let Some(start) = response.history_start else {
+        return Err(CliError::Failed(
+            "the manager sent no past events: it is too old for `--since` and `--until`".into(),
+        )
+        .with_help("upgrade it, or use another manager"));
+    };
+    Ok((response.history, start))
+}
+
+async fn follow(mut stream: EventStream, period: Period, output: &EventOutput) -> Result<(), CliError> {
     while let Some(message) = stream.message().await.map_err(ended)? {
         let Some(event) = message.event else {
             say(
@@ -30,16 +91,15 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
             );
             continue;
         };
-        let event = EventObject::new(event);
-        if !filter::event(&event, &filters) {
-            continue;
-        }
-        let is_pipe_open = print_unless_closed(&printer.object(event)?)?;
-        if !is_pipe_open {
+        if period.includes_new(event.at_ms) && !output.print(event)? {
             return Ok(());
         }
     }
-    Err(CliError::Unavailable("the manager closed the event stream".into()))
+    Err(closed())
+}
+
+fn closed() -> CliError {
+    CliError::Unavailable("the manager closed the event stream".into())
 }
 
 /// Adds a filter by name for each `node`, `network` or `service` filter that gives an id or `self`. Events of endpoints and tasks carry
@@ -84,7 +144,7 @@ async fn with_names(
 fn ended(status: Status) -> CliError {
     match status.source() {
         Some(_) => CliError::Unavailable("the connection was lost".into())
-            .with_help("run the command again to see new events; missed events are not replayed"),
+            .with_help("run the command again, with `--since` to see the events that you missed"),
         None => status.into(),
     }
 }
