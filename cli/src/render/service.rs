@@ -144,6 +144,14 @@ pub struct TaskRow {
     container: String,
     /// The number of container failures on this node. It is reset when a container has run for five minutes.
     failures: u32,
+    /// Why the task's container last failed, even if it runs again. Empty if it never did.
+    last_failure: String,
+    /// Empty if the time is unknown.
+    last_failure_at: String,
+    /// True if the task's node is down, so that `state` is only the last known one.
+    node_down: bool,
+    #[serde(skip)]
+    last_failure_age_ms: Option<u64>,
     #[serde(skip)]
     age_ms: u64,
     #[serde(skip)]
@@ -153,6 +161,7 @@ pub struct TaskRow {
 impl TaskRow {
     pub fn new(task: v1::Task, hostname: &str, now_ms: u64) -> Self {
         let name = task_name(&task, hostname);
+        let last_failure = last_failure(&task).to_owned();
         let status = task.status.unwrap_or_default();
         let state = match status.state() {
             TaskState::Pending => "pending",
@@ -176,22 +185,52 @@ impl TaskRow {
             output: status.output,
             container: status.container,
             failures: status.failures,
+            last_failure,
+            last_failure_at: rfc3339(task.last_failure_ms),
+            last_failure_age_ms: (task.last_failure_ms > 0)
+                .then(|| now_ms.saturating_sub(task.last_failure_ms)),
+            node_down: task.is_node_down,
         }
     }
 
-    /// Says why the task does not run, or that it runs only after failures. Empty if nothing went wrong.
+    /// Says why the task does not run, and why it last failed. Empty if nothing went wrong.
     fn problem(&self) -> String {
-        let message = match (self.message.as_str(), self.state.as_str(), self.failures) {
-            ("", "running", 1) => "restarted after a failure".to_owned(),
-            ("", "running", failures @ 2..) => format!("restarted after {failures} failures"),
-            (message, ..) => message.to_owned(),
+        let reason = self.last_failure.trim_start_matches("task: ");
+        let output = self.output.as_str();
+        if !self.message.is_empty() {
+            let problem = join_with_colons(&[self.message.as_str(), output]);
+            if self.message.contains(reason) {
+                return problem;
+            }
+            return format!("{problem}; {}: {reason}", self.last_failed());
+        }
+        let summary = match (self.state.as_str(), self.failures) {
+            ("running", 1) => "restarted after a failure".to_owned(),
+            ("running", failures @ 2..) => format!("restarted after {failures} failures"),
+            _ if reason.is_empty() => return String::new(),
+            _ => self.last_failed(),
         };
-        if message.is_empty() || self.output.is_empty() {
-            message
-        } else {
-            format!("{message}: {}", self.output)
+        join_with_colons(&[summary.as_str(), reason, output])
+    }
+
+    fn last_failed(&self) -> String {
+        match self.last_failure_age_ms {
+            Some(age_ms) => format!("last failed {} ago", duration::age_ms(age_ms)),
+            None => "last failure".to_owned(),
         }
     }
+}
+
+/// An older manager sends only the last attempt, which may be a failure.
+fn last_failure(task: &v1::Task) -> &str {
+    let attempt = task.status.as_ref().and_then(|status| status.last_attempt.as_ref());
+    let failed = attempt
+        .filter(|end| !matches!(end.failure(), v1::FailureReason::None | v1::FailureReason::EngineStopped));
+    failed.map_or(task.last_failure.as_str(), |end| end.message.as_str())
+}
+
+fn join_with_colons(parts: &[&str]) -> String {
+    parts.iter().copied().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ")
 }
 
 impl View for TaskRow {
@@ -209,7 +248,7 @@ impl Row for TaskRow {
             self.name.clone(),
             self.image.clone(),
             self.node.clone(),
-            self.state.clone(),
+            if self.node_down { format!("{} (node down)", self.state) } else { self.state.clone() },
             duration::age_ms(self.age_ms),
             self.problem(),
         ]
@@ -300,6 +339,29 @@ mod tests {
         let (state, message, output) = (state.into(), message.into(), "no licence".into());
         let status = v1::TaskStatus { state, message, failures, output, ..Default::default() };
         TaskRow::new(v1::Task { wanted: true, status: Some(status), ..Default::default() }, "h1", 0).problem()
+    }
+
+    fn killed_before(message: &str, failures: u32) -> v1::Task {
+        let (state, message) = (TaskState::Running.into(), message.into());
+        let status = Some(v1::TaskStatus { state, message, failures, ..Default::default() });
+        v1::Task { wanted: true, status, last_failure: "task: OOM".into(), ..Default::default() }
+    }
+
+    #[test]
+    fn restarted_task_shows_why_it_last_failed() {
+        let problem = |task| TaskRow::new(task, "h1", 61_000).problem();
+        assert_eq!(problem(killed_before("", 1)), "restarted after a failure: OOM");
+        assert_eq!(problem(killed_before("task: OOM", 1)), "task: OOM");
+        assert_eq!(problem(killed_before("stopping", 1)), "stopping; last failure: OOM");
+        let stable = v1::Task { last_failure_ms: 56_000, ..killed_before("", 0) };
+        assert_eq!(problem(stable), "last failed 5s ago: OOM");
+    }
+
+    #[test]
+    fn task_on_a_down_node_is_marked_and_keeps_its_state() {
+        let row = TaskRow::new(v1::Task { is_node_down: true, ..killed_before("", 0) }, "h1", 0);
+        assert_eq!(row.state, "running");
+        assert!(row.cells(false).iter().any(|cell| cell == "running (node down)"));
     }
 
     #[test]

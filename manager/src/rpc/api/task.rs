@@ -1,7 +1,10 @@
 //! Converts tasks to messages, including the tasks that have no record.
 
 use std::collections::BTreeMap;
-use swarm_model::{FailedAttempt, Service, SlotId, SlotResult, Task, TaskId, TaskState};
+use swarm_model::{
+    AttemptEnd, FailedAttempt, FailureReason, NodeState, Service, SlotId, SlotResult, Task, TaskId,
+    TaskState, TaskStatus,
+};
 use swarm_planner::{Waiting, finished_slots};
 use swarm_proto::v1;
 use swarm_state::State;
@@ -26,6 +29,9 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         };
         endpoint.addresses.iter().map(address)
     });
+    let (last_failure, last_failure_ms) =
+        last_failure(&task.status, &task.failed_attempts).unwrap_or_default();
+    let is_node_down = state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Down);
     v1::Task {
         id: task.id.to_string(),
         service: task.service.to_string(),
@@ -41,6 +47,22 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         is_held: task.is_held,
         moves_to: task.moves_to.map(|node| node.to_string()).unwrap_or_default(),
         image: String::new(),
+        last_failure: last_failure.to_owned(),
+        last_failure_ms,
+        is_node_down: is_node_down && !task.status.state.is_final(),
+    }
+}
+
+/// The message and the time of the task's last failure. The time is 0 if it is unknown. A restart of the engine is not a failure.
+fn last_failure<'t>(status: &'t TaskStatus, recorded: &'t [FailedAttempt]) -> Option<(&'t str, u64)> {
+    let is_failure = |end: &AttemptEnd| end.failure.is_some_and(FailureReason::is_own);
+    let recorded = recorded.iter().rfind(|attempt| is_failure(&attempt.end));
+    match status.last_attempt.as_ref().filter(|end| is_failure(end)) {
+        // The final attempt is not recorded, and no attempt is if the cluster keeps no task history.
+        Some(end) if recorded.is_none_or(|attempt| attempt.end.number != end.number) => {
+            Some((end.message.as_str(), if status.state == TaskState::Failed { status.since_ms } else { 0 }))
+        }
+        _ => recorded.map(|attempt| (attempt.end.message.as_str(), attempt.ended_ms)),
     }
 }
 
@@ -134,5 +156,28 @@ fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::Task
         status: Some(status),
         revision: service.revision,
         ..v1::Task::default()
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn last_failure_outlasts_a_clean_exit_and_an_engine_restart() {
+    let end = |number: u32, failure| AttemptEnd {
+        number,
+        failure,
+        message: format!("attempt {number}"),
+        container: String::new(),
+        is_periodic: false,
+    };
+    let killed = Some(FailureReason::OutOfMemory);
+    let recorded = [FailedAttempt { end: end(1, killed), exit_code: Some(137), ended_ms: 7 }];
+    for (last, expected) in [
+        (end(1, killed), ("attempt 1", 7)),
+        (end(2, None), ("attempt 1", 7)),
+        (end(2, Some(FailureReason::EngineStopped)), ("attempt 1", 7)),
+        (end(2, killed), ("attempt 2", 0)),
+    ] {
+        let status = TaskStatus { last_attempt: Some(last), ..TaskStatus::default() };
+        assert_eq!(last_failure(&status, &recorded), Some(expected));
     }
 }
