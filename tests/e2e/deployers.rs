@@ -115,6 +115,7 @@ fn check_one_off_outlives_prune(w: &World) -> Result<()> {
     let mut run = w.host(1).ctl_command(&args)?.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(run.stdout.take().context("the client has no output")?).lines();
     ensure!(lines.next().transpose()?.as_deref() == Some("started"));
+    as_user(w, "ci", "stack logs shop")?.ok()?;
     let plan = as_user(w, "ci", &deploy(w, "shop", keys, rest)?)?.ok()?;
     ensure!(plan.contains("- service shop_old") && !plan.contains("-run-"), "{plan}");
     drop(run.stdin.take());

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::render::service::labels;
 use std::collections::BTreeMap;
 use swarm_logs::LogCluster;
-use swarm_model::STACK_LABEL;
+use swarm_model::{STACK_LABEL, is_one_off};
 use swarm_proto::stream::Stream;
 use swarm_proto::{all_pages, v1};
 use tokio::sync::Mutex;
@@ -42,7 +42,7 @@ impl Selection {
 pub(super) struct SelectedTasks {
     client: Client,
     selection: Selection,
-    /// Whether a service belongs to the selected stack, by ID.
+    /// Whether a service contributes to the logs of the selected stack, by ID.
     is_of_stack: Mutex<BTreeMap<String, bool>>,
 }
 
@@ -73,11 +73,11 @@ impl SelectedTasks {
                 self.client.control().list_services(page).await.map(Response::into_inner)
             };
             let services = all_pages(v1::ListServicesRequest::default(), fetch).await?.services;
-            let is_of_stack =
-                |document: &str| labels(document).get(STACK_LABEL).is_some_and(|name| name == stack);
             // The tasks of a removed service stay until they have stopped.
             *known = tasks.iter().map(|task| (task.service.clone(), false)).collect();
-            known.extend(services.into_iter().map(|service| (service.id, is_of_stack(&service.document))));
+            known.extend(
+                services.into_iter().map(|service| (service.id, has_logs_of(stack, &service.document))),
+            );
         }
         if !known.values().any(|is_of_stack| *is_of_stack) {
             return Err(Status::not_found(format!("stack \"{stack}\" not found")));
@@ -85,6 +85,12 @@ impl SelectedTasks {
         tasks.retain(|task| known.get(&task.service) == Some(&true));
         Ok(tasks)
     }
+}
+
+/// The job of a one-off container has the stack's label, but keeps no log.
+fn has_logs_of(stack: &str, document: &str) -> bool {
+    let labels = labels(document);
+    labels.get(STACK_LABEL).is_some_and(|name| name == stack) && !is_one_off(&labels)
 }
 
 #[tonic::async_trait]
