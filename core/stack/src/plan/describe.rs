@@ -1,6 +1,6 @@
 //! The text of a plan: `+` creates an object, `~` updates it, and `-` removes it.
 
-use super::{Action, Change, Comparison, Plan, Removal, Step};
+use super::{Action, Change, Comparison, ObjectKind, Plan, Removal, Step, UnusedObject};
 use std::fmt;
 use swarm_spec::image;
 
@@ -46,6 +46,21 @@ impl Step {
             Action::UpdateService { changes, .. } => format!("~ {object}: {}", Change::list(changes)),
             Action::KeepService => return None,
         })
+    }
+}
+
+impl fmt::Display for UnusedObject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.kind {
+            ObjectKind::Network => "network",
+            ObjectKind::SecretOrConfig(kind) => kind.as_str(),
+        };
+        let name = &self.name;
+        write!(f, "--prune leaves the unused {kind} \"{name}\"; `swarmctl {kind} rm {name}` removes it")?;
+        match &self.rollback_of {
+            Some(service) => write!(f, ", but a rollback of service \"{service}\" needs it"),
+            None => Ok(()),
+        }
     }
 }
 

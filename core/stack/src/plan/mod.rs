@@ -11,10 +11,12 @@ mod describe;
 mod order;
 mod orphans;
 mod services;
+mod unused;
 mod warnings;
 
 pub use changes::{Change, spec_changes};
 pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
+pub use unused::{ObjectKind, UnusedObject};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
 use orphans::Pruned;
@@ -33,6 +35,8 @@ pub struct Plan {
     pub orphans: Vec<String>,
     /// Deployed services whose profiles are not active. They are neither updated nor pruned, as in Compose.
     pub inactive: Vec<String>,
+    /// The networks, secrets and configs that pruning leaves behind. Empty if the deploy does not prune.
+    pub unused: Vec<UnusedObject>,
     /// Settings that the steps cannot apply.
     pub warnings: Vec<Problem>,
 }
@@ -127,6 +131,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     };
     steps.extend(services::steps(stack, deployed, &mut pruned));
     let cleanup = pruned.into_steps();
+    let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
     let inactive = stack
         .inactive_services
         .iter()
@@ -139,6 +144,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         cleanup,
         orphans,
         inactive,
+        unused,
         warnings: warnings::find(name, stack, deployed),
     })
 }

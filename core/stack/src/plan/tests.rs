@@ -65,6 +65,44 @@ fn changes_are_named_as_in_the_file() {
     assert_eq!(pruned, ["+ network shop_back", update, "- service shop_cache (no longer in the file)"]);
 }
 
+fn unused_after_prune(text: &str, deployed: &Deployed) -> Vec<String> {
+    plan("shop", &one(text), deployed, true).unwrap().unused.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn prune_names_the_objects_that_no_remaining_service_uses() {
+    let file = |more: &str| {
+        format!(
+            "services: {{web: {{image: w}}, db: {{image: d, networks: [back], secrets: [pw], configs: [ini], {more}}}}}\n\
+             networks: {{back: }}\nsecrets: {{pw: {{file: ./s1}}}}\nconfigs: {{ini: {{file: ./s1}}}}"
+        )
+    };
+    let (mut deployed, new) = (cluster_with(&file("")), "services: {web: {image: w}}");
+    let expected = [
+        "--prune leaves the unused network \"shop_back\"; `swarmctl network rm shop_back` removes it",
+        "--prune leaves the unused secret \"shop_pw\"; `swarmctl secret rm shop_pw` removes it",
+        "--prune leaves the unused config \"shop_ini\"; `swarmctl config rm shop_ini` removes it",
+    ];
+    assert_eq!(unused_after_prune(new, &deployed), expected);
+    assert!(plan_for(new, &deployed).unused.is_empty());
+    assert!(unused_after_prune(&file("profiles: [db]"), &deployed).is_empty());
+    service(&mut deployed, "shop_db").spec.labels.clear();
+    assert!(unused_after_prune(new, &deployed).is_empty(), "a service outside the stack uses them");
+}
+
+#[test]
+fn prune_does_not_name_the_older_secret_that_a_rollback_needs() {
+    let file = |name: &str| {
+        format!(
+            "services: {{web: {{image: w, secrets: [pw]}}}}\nsecrets: {{pw: {{file: ./s1, name: {name}}}}}"
+        )
+    };
+    let deployed = cluster_with(&file("pw1"));
+    assert!(unused_after_prune(&file("pw2"), &deployed).is_empty());
+    let dropped = unused_after_prune("services: {web: {image: w}}", &deployed);
+    assert!(dropped[0].ends_with("but a rollback of service \"shop_web\" needs it"), "{dropped:?}");
+}
+
 #[test]
 fn service_of_an_inactive_profile_is_neither_pruned_nor_updated() {
     let file = |more: &str| {

@@ -11,7 +11,7 @@ use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
-use swarm_spec::{Driver, SecretOrConfigDocument};
+use swarm_spec::{Driver, SecretOrConfigDocument, ServiceSpec};
 use swarm_stack::Stack;
 use swarm_stack::plan::{
     Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume, spec_changes,
@@ -87,7 +87,9 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
         cluster.networks.iter().map(|(name, network)| (network.id.as_str(), name)).collect();
     let convert = |(name, service): (&String, &v1::Service)| {
         let mut spec = spec_of(service)?;
-        for attachment in spec.networks_mut() {
+        let previous = Some(&service.previous).filter(|document| !document.is_empty());
+        let mut previous = previous.and_then(|document| ServiceSpec::parse(document).ok());
+        for attachment in previous.iter_mut().chain([&mut spec]).flat_map(ServiceSpec::networks_mut) {
             if let Some(name) = network_names.get(attachment.target.as_str()) {
                 attachment.target.clone_from(name);
             }
@@ -96,6 +98,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
         let deployed = DeployedService {
             id: service.id.clone(),
             spec,
+            previous,
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,

@@ -62,12 +62,13 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
         ));
     }
     plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))?;
-    if args.dry_run {
-        return Ok(());
+    if !args.dry_run {
+        let execution = execute::Execution::new(&client, &cluster, &plan, requests(), warnings).await?;
+        execution.run(args.detach).await?;
     }
-    let execution = execute::Execution::new(&client, &cluster, &plan, requests(), warnings).await?;
-    execution.run(args.detach).await?;
-    if args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
+    // After a failed deploy, services may still use these objects.
+    plan.unused.iter().for_each(|unused| say(&format!("note: {unused}")));
+    if args.dry_run || args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
 }
 
 async fn check_scope(client: &Client, name: &str, stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
