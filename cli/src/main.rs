@@ -16,6 +16,7 @@ mod client;
 mod completion;
 
 mod live;
+mod logs;
 
 mod ui;
 

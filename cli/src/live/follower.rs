@@ -37,9 +37,9 @@ impl Follower {
     pub async fn start(target: &Target, model: &Arc<SharedModel>) -> Result<Self, CliError> {
         let client = Client::connect(target).await?;
         // Subscribe to the events before reading the state, so that no change is missed in between.
-        let events = with_deadline(client.control().watch_events(v1::WatchEventsRequest::default()))
-            .await?
-            .into_inner();
+        let with_history = model.read(|model| model.wants_history);
+        let request = v1::WatchEventsRequest { with_history, ..Default::default() };
+        let events = with_deadline(client.control().watch_events(request)).await?.into_inner();
         model.set_client(client.clone());
         let follower = Self { client, events, model: model.clone() };
         follower.refetch(Refetch::everything()).await?;
@@ -75,7 +75,7 @@ impl Follower {
             let due = if pending.is_empty() { next_poll } else { next_round };
             tokio::select! {
                 received = self.events.message() => match received {
-                    Ok(Some(message)) => self.handle_event(message.event, &mut pending),
+                    Ok(Some(message)) => self.handle_message(message, &mut pending),
                     Ok(None) => return CliError::Unavailable("the manager closed the event stream".into()),
                     Err(status) => return read_error(status),
                 },
@@ -102,9 +102,13 @@ impl Follower {
         }
     }
 
-    /// Records an event, and marks what to refetch. `None` means that events were missed, so everything is refetched.
-    fn handle_event(&self, event: Option<v1::ClusterEvent>, pending: &mut Refetch) {
-        let Some(event) = event else {
+    /// Records an event, and marks what to refetch. An empty message means that events were missed, so everything is refetched.
+    fn handle_message(&self, message: v1::WatchEventsResponse, pending: &mut Refetch) {
+        if !message.history.is_empty() {
+            self.model.change(|model| Some(model.add_history(message.history)));
+            return;
+        }
+        let Some(event) = message.event else {
             *pending = Refetch::everything();
             return;
         };

@@ -4,6 +4,7 @@
 
 use crate::render::event::EventObject;
 use crate::render::info::InfoObject;
+use crate::render::job::JobRow;
 use crate::render::network::NetworkObject;
 use crate::render::node::NodeObject;
 use crate::render::service::{ServiceRow, TaskRow};
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use swarm_model::rfc3339;
 use swarm_proto::v1;
 
-/// The last events are kept for pages that are opened later.
+/// The last events are kept for pages that are opened later. Events of endpoints are frequent, so the limit applies to them separately.
 const KEPT_EVENTS: usize = 200;
 
 /// Whether the model is current.
@@ -46,6 +47,8 @@ pub struct Model {
     pub tasks: BTreeMap<String, v1::Task>,
     /// Oldest first.
     pub events: VecDeque<v1::ClusterEvent>,
+    /// The follower also requests the events from before it connected.
+    pub wants_history: bool,
     traffic: Traffic,
     /// By the ID of a task, service or node.
     pub usage: BTreeMap<String, Usage>,
@@ -122,11 +125,16 @@ struct ServiceObject {
     #[serde(flatten)]
     service: ServiceRow,
     tasks: Vec<TaskRow>,
+    job: Option<JobRow>,
 }
 
 impl Model {
     pub fn new(source: String) -> Self {
         Self { source, ..Self::default() }
+    }
+
+    pub fn with_history(self) -> Self {
+        Self { wants_history: true, ..self }
     }
 
     /// Everything, for a page that has just been opened.
@@ -206,29 +214,50 @@ impl Model {
 
     /// The services with their tasks, both sorted by name.
     fn service_objects(&self) -> Vec<ServiceObject> {
+        // The current time only gives a row its age, which the JSON leaves out.
+        let now_ms = 0;
         let mut tasks: BTreeMap<&str, Vec<TaskRow>> = BTreeMap::new();
         for task in self.tasks.values() {
             let host = self.nodes.get(&task.node).map_or(&task.node, |node| &node.hostname);
-            // The current time only gives a row its age, which the JSON leaves out.
-            let now_ms = 0;
             tasks.entry(&task.service).or_default().push(TaskRow::new(task.clone(), host, now_ms));
         }
         let mut services: Vec<ServiceObject> = Vec::new();
         for service in &self.services {
             let mut own_tasks = tasks.remove(service.id.as_str()).unwrap_or_default();
             own_tasks.sort_by(|a, b| natural(&a.name, &b.name));
-            services.push(ServiceObject { service: ServiceRow::new(service.clone()), tasks: own_tasks });
+            let job = service.job.is_some().then(|| JobRow::new(service, now_ms));
+            services.push(ServiceObject { service: ServiceRow::new(service.clone()), tasks: own_tasks, job });
         }
         services.sort_by(|a, b| natural(&a.service.name, &b.service.name));
         services
     }
 
     pub fn add_event(&mut self, event: v1::ClusterEvent) -> Patch {
-        if self.events.len() == KEPT_EVENTS {
-            self.events.pop_front();
-        }
         self.events.push_back(event.clone());
+        self.drop_oldest_events();
         Patch { events: vec![EventObject::new(event)], ..Patch::default() }
+    }
+
+    /// Adds the events that the model lacks. They may belong between known events, so the page gets the whole model.
+    pub fn add_history(&mut self, mut history: Vec<v1::ClusterEvent>) -> Patch {
+        history.retain(|event| !self.events.contains(event));
+        // Dropped events return with the history, and must precede the kept events of the same millisecond.
+        history.extend(self.events.drain(..));
+        history.sort_by_key(|event| event.at_ms);
+        self.events = history.into();
+        self.drop_oldest_events();
+        self.snapshot()
+    }
+
+    fn drop_oldest_events(&mut self) {
+        let is_of_endpoint = |event: &v1::ClusterEvent| event.r#type == "endpoint";
+        let mut of_endpoints = self.events.iter().filter(|event| is_of_endpoint(event)).count();
+        let mut others = self.events.len() - of_endpoints;
+        self.events.retain(|event| {
+            let newer = if is_of_endpoint(event) { &mut of_endpoints } else { &mut others };
+            *newer -= 1;
+            *newer < KEPT_EVENTS
+        });
     }
 
     pub fn has_leader(&self) -> bool {
@@ -343,6 +372,30 @@ mod tests {
         }
         let kept = model.snapshot().events;
         assert_eq!((kept.len(), kept[0].id.as_str()), (KEPT_EVENTS, "1"));
+    }
+
+    fn event(kind: &str, at_ms: u64) -> v1::ClusterEvent {
+        v1::ClusterEvent { r#type: kind.into(), at_ms, ..Default::default() }
+    }
+
+    #[test]
+    fn endpoint_events_do_not_push_out_other_events() {
+        let mut model = Model::default();
+        model.add_event(event("node", 0));
+        for at_ms in 0..=KEPT_EVENTS as u64 {
+            model.add_event(event("endpoint", at_ms));
+        }
+        assert_eq!((model.events.len(), &model.events[0]), (KEPT_EVENTS + 1, &event("node", 0)));
+    }
+
+    #[test]
+    fn history_after_a_reconnect_adds_only_the_missed_events() {
+        let mut model = Model::default();
+        model.add_history(vec![event("node", 1)]);
+        model.add_event(event("endpoint", 2));
+        model.add_event(event("service", 3));
+        model.add_history(vec![event("node", 1), event("service", 3), event("service", 4)]);
+        assert_eq!(model.events.iter().map(|event| event.at_ms).collect::<Vec<_>>(), [1, 2, 3, 4]);
     }
 
     #[test]

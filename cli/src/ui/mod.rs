@@ -3,6 +3,7 @@
 //! The page reads the cluster through this command, with the connection and the permissions that the command has. Managers need no port for it.
 
 mod gate;
+mod logs;
 mod site;
 
 use crate::args::ui::UiArgs;
@@ -19,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 /// Serves the page until the command is interrupted.
 pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
-    let model = Arc::new(SharedModel::new(Model::new(target.name())));
+    let model = Arc::new(SharedModel::new(Model::new(target.name()).with_history()));
     let follower = Follower::start(target, &model).await?;
     let site = Site::bind(args.port, model.clone()).await?;
     print(&format!(

@@ -1,7 +1,8 @@
-//! Serves the page on 127.0.0.1: its files, and the model (what the page knows of the cluster) as a stream of
-//! server-sent events.
+//! Serves the page on 127.0.0.1: its files, and as streams of server-sent events the model (what the page knows of the
+//! cluster) and the logs of services.
 
 use super::gate::{Access, Gate, is_from_another_page};
+use super::logs;
 use crate::error::CliError;
 use crate::live::SharedModel;
 use crate::stdio::print;
@@ -17,13 +18,14 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use swarm_identity::{Cap, PendingConnection, PendingConnections};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::BroadcastStream;
+use tokio_stream::{Stream, StreamExt};
 
 /// A browser opens up to six connections. Above the limit, a new connection replaces the oldest that has sent no valid request.
 const MAX_CONNECTIONS: usize = 64;
@@ -37,7 +39,7 @@ const MAX_REQUEST_BYTES: usize = 8192;
 const HTML: &str = "text/html; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 /// Name, content type and content of each file.
-const FILES: [(&str, &str, &str); 10] = [
+const FILES: [(&str, &str, &str); 11] = [
     ("", HTML, include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
@@ -46,6 +48,7 @@ const FILES: [(&str, &str, &str); 10] = [
     ("details.js", JAVASCRIPT, include_str!("page/details.js")),
     ("dom.js", JAVASCRIPT, include_str!("page/dom.js")),
     ("layout.js", JAVASCRIPT, include_str!("page/layout.js")),
+    ("logs.js", JAVASCRIPT, include_str!("page/logs.js")),
     ("map.js", JAVASCRIPT, include_str!("page/map.js")),
     ("services.js", JAVASCRIPT, include_str!("page/services.js")),
 ];
@@ -53,6 +56,8 @@ const FORWARDING_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='
                              <title>swarmctl</title><a href=./>Show the cluster</a>";
 /// The browser requests the stream by this name, from the same directory as the files.
 const LIVE: &str = "live";
+/// The ID of a service follows this prefix.
+const LOGS: &str = "logs/";
 
 /// The browser loads only what is served here, and never turns strings into HTML or scripts.
 const CONTENT_POLICY: HeaderValue = HeaderValue::from_static(
@@ -146,12 +151,19 @@ impl Shared {
                 response
             }
             Access::Known => go_to_page(&gate, request.headers()),
-            Access::Permitted(path) if path == LIVE => self.live(),
-            Access::Permitted(path) => file(&path),
+            Access::Permitted(path) => self.route(&path),
             Access::Refused(status, reason) => text(status, reason),
         };
         response.headers_mut().extend(SAFETY_HEADERS);
         (response, is_permitted)
+    }
+
+    fn route(&self, path: &str) -> PageResponse {
+        match path.strip_prefix(LOGS) {
+            Some(service) => event_stream(logs::follow(self.model.clone(), service.to_owned())),
+            None if path == LIVE => self.live(),
+            None => file(path),
+        }
     }
 
     /// Sends the whole model, and then each change.
@@ -159,12 +171,14 @@ impl Shared {
         let (snapshot, patches) = self.model.subscribe();
         // Ends if the page was too slow and has missed a patch. The browser connects again, and gets the whole model.
         let patches = BroadcastStream::new(patches).map_while(Result::ok);
-        let messages = tokio_stream::once(snapshot).chain(patches).map(|json| {
-            let message = Bytes::from(format!("data: {json}\n\n"));
-            Ok::<_, Infallible>(Frame::data(message))
-        });
-        new_response(StatusCode::OK, "text/event-stream", StreamBody::new(messages))
+        event_stream(tokio_stream::once(snapshot).chain(patches))
     }
+}
+
+/// Each message must be one line.
+fn event_stream<T: Display + 'static>(messages: impl Stream<Item = T> + Send + 'static) -> PageResponse {
+    let frame = |json: T| Ok::<_, Infallible>(Frame::data(Bytes::from(format!("data: {json}\n\n"))));
+    new_response(StatusCode::OK, "text/event-stream", StreamBody::new(messages.map(frame)))
 }
 
 fn file(path: &str) -> PageResponse {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use swarm_proto::v1::control_server::{Control, ControlServer};
 use swarm_proto::v1::local_server::{Local, LocalServer};
+use swarm_proto::v1::streams_server::StreamsServer;
 use swarm_proto::v1::{self, run_event::Event, run_step::Step};
 use tokio::net::UnixListener;
 use tokio::sync::broadcast;
@@ -35,6 +36,8 @@ struct FakeState {
     is_stale: bool,
     /// Set if the event stream stays open until the test ends it.
     events: Option<broadcast::Sender<EventItem>>,
+    /// The log of every service, or the error that opening a stream gets.
+    log: Result<String, Status>,
 }
 
 type EventItem = Result<v1::WatchEventsResponse, Status>;
@@ -78,12 +81,14 @@ impl Daemon {
             cluster: data::Cluster::default(),
             is_stale: false,
             events: None,
+            log: Err(Status::unimplemented("")),
         };
         let daemon = Self { dir, state: Arc::new(Mutex::new(state)) };
         let listener = UnixListener::bind(daemon.socket()).unwrap();
         let serving = tonic::transport::Server::builder()
             .add_service(LocalServer::new(daemon.clone()))
             .add_service(ControlServer::new(daemon.clone()))
+            .add_service(StreamsServer::new(daemon.clone()))
             .serve_with_incoming(UnixListenerStream::new(listener));
         tokio::spawn(serving);
         daemon
@@ -139,6 +144,14 @@ impl Daemon {
 
     fn cluster(&self) -> data::Cluster {
         self.state.lock().unwrap().cluster.clone()
+    }
+
+    pub fn set_log(&self, log: Result<String, Status>) {
+        self.state.lock().unwrap().log = log;
+    }
+
+    pub fn log(&self) -> Result<String, Status> {
+        self.state.lock().unwrap().log.clone()
     }
 
     pub fn set_info(&self, change: impl FnOnce(&mut v1::InfoResponse)) {

@@ -12,6 +12,7 @@ mod inputs;
 mod sandboxes;
 mod service_data;
 mod stack_files;
+mod streams;
 mod text;
 mod top;
 mod ui;

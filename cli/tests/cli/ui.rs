@@ -11,9 +11,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout};
 use tokio::time::timeout;
+use tonic::Status;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const EPOCH_MS: u64 = 1_790_000_000_000;
+/// Its age is given in days, whatever the date of the test.
+const LONG_AGO_MS: u64 = 1_000_000_000_000;
 const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 
 /// A running `swarmctl ui`.
@@ -84,6 +87,7 @@ async fn page_is_served_to_the_browser_that_opened_its_address() {
 
     assert!(get(&page.address, "").await.starts_with("HTTP/1.1 403"), "the address worked twice");
     assert!(get(&directory, "").await.starts_with("HTTP/1.1 403"));
+    assert!(get(&format!("{directory}logs/web"), "").await.starts_with("HTTP/1.1 403"));
     let html = get(&directory, &cookie).await;
     assert!(html.starts_with("HTTP/1.1 200") && html.contains("<!doctype html>"), "{html}");
     for answer in [&opened, &html] {
@@ -242,6 +246,11 @@ fn cluster(hosts: usize, endpoints: usize, networks: &[&str]) -> Cluster {
     cluster.nodes = (0..hosts).map(node).collect();
     cluster.networks = networks.iter().enumerate().map(network).collect();
     cluster.endpoints = (0..endpoints).map(endpoint).collect();
+    add_services(&mut cluster);
+    cluster
+}
+
+fn add_services(cluster: &mut Cluster) {
     let service = |name: &str, running| v1::Service {
         id: format!("{name}-id"),
         name: name.into(),
@@ -249,23 +258,39 @@ fn cluster(hosts: usize, endpoints: usize, networks: &[&str]) -> Cluster {
         wanted: 2,
         ..Default::default()
     };
-    cluster.services = vec![service("shop_db", 2), service("shop_web", 1)];
+    cluster.services = vec![service("shop_db", 2), service("shop_web", 1), scheduled_job()];
     cluster.tasks = vec![v1::Task {
         id: "task".into(),
         service: "shop_web-id".into(),
         service_name: "shop_web".into(),
         slot: 2,
-        node: id('h', 0),
+        node: cluster.nodes[0].id.clone(),
+        image: "shop/web:1.3".into(),
         wanted: true,
         status: Some(v1::TaskStatus {
             state: v1::TaskState::Starting.into(),
             message: "non-zero exit (3)".into(),
             output: "no licence".into(),
+            since_ms: LONG_AGO_MS,
             ..Default::default()
         }),
         ..Default::default()
     }];
-    cluster
+}
+
+/// A job between two runs.
+fn scheduled_job() -> v1::Service {
+    let schedule = v1::JobSchedule { cron: "30 2 * * *".into(), timezone: "UTC".into(), next_ms: EPOCH_MS };
+    let run =
+        v1::JobRun { state: v1::RunState::Succeeded.into(), ended_ms: LONG_AGO_MS, ..Default::default() };
+    v1::Service {
+        id: "shop_backup-id".into(),
+        name: "shop_backup".into(),
+        document: r#"{"Mode":{"ReplicatedJob":{}}}"#.into(),
+        completed: 1,
+        job: Some(v1::Job { schedule: Some(schedule), runs: vec![run] }),
+        ..Default::default()
+    }
 }
 
 #[tokio::test]
@@ -277,6 +302,8 @@ async fn page_works_in_a_browser() {
     browser.open(&format!("data:text/html,<body onload='location.href = {:?}'>", page.address)).await;
     browser.wait_for_navigation("/").await;
     services(&mut browser).await;
+    logs(&mut browser, &daemon).await;
+    events(&mut browser, &daemon).await;
     browser.value("document.querySelector('#topology-title').click()").await;
     browser.until("document.querySelectorAll('.row.host').length == 3").await;
     // A rate appears after two readings of the counters.
@@ -336,7 +363,7 @@ async fn page_works_in_a_browser() {
     browser.close().await;
 }
 
-/// The page opens on the services. The one that lacks a container comes first, and says why.
+/// The page opens on the services. The one that lacks a task comes first, and says why.
 async fn services(browser: &mut Browser) {
     let cells = "[...document.querySelectorAll('#services:not([hidden]) .stack + .risk > *')]";
     browser
@@ -348,8 +375,48 @@ async fn services(browser: &mut Browser) {
     browser
         .until("document.querySelector('#details').textContent.includes('non-zero exit (3): no licence')")
         .await;
+    let task = "document.querySelector('#details .links li').innerText";
+    browser.until(&format!(r"/starting for \d+ d\s+shop.web:1.3/.test({task})")).await;
+    let job = "document.querySelector('#services [href$=backup-id]').closest('tr').cells[1].innerText";
+    browser.until(&format!(r"/^succeeded \d+ d ago\s30 2 \* \* \* UTC$/.test({job})")).await;
     browser.picture("service").await;
+}
+
+/// A role that may not read logs gets the manager's reason. Any other role gets the newest lines as text.
+async fn logs(browser: &mut Browser, daemon: &Daemon) {
+    let toggle = "document.querySelector('#logs summary').click()";
+    let status = "document.querySelector('#logs p').textContent";
+    daemon.set_log(Err(Status::permission_denied("a viewer may not read logs")));
+    browser.value(toggle).await;
+    browser.until(&format!("{status} == 'Cannot read the logs: a viewer may not read logs'")).await;
+    browser.value(toggle).await;
+    browser.until(&format!("{status} == 'No log lines yet.'")).await;
+
+    let last = format!("{HOSTILE}\t\x1b[31mred\x1b[0m\r\x1b[2J\u{202e}\0\r\n");
+    daemon.set_log(Ok("older\n".repeat(600) + last.as_str()));
+    browser.value(toggle).await;
+    let line = "document.querySelector('#logs li:last-child span').textContent";
+    browser.until(&format!("{line}.includes('red')")).await;
+    assert_eq!(browser.value(line).await, [HOSTILE, "\t", r"red\u{d}\u{1b}[2J\u{202e}\u{0}"].concat());
+    assert_eq!(browser.value("document.querySelectorAll('#logs li').length").await, 500);
+    assert_eq!(browser.value("document.images.length").await, 0);
+    browser.picture("logs").await;
     browser.press("Escape").await;
+    browser.until("document.querySelector('#logs').hidden").await;
+}
+
+/// Events of endpoints appear only on request.
+async fn events(browser: &mut Browser, daemon: &Daemon) {
+    for kind in ["endpoint", "service"] {
+        let (name, action) = (format!("new-{kind}"), "create".to_owned());
+        let event = v1::ClusterEvent { r#type: kind.into(), name, action, ..Default::default() };
+        daemon.change(|_| (), Some(event));
+    }
+    let shown = "document.querySelector('#events ol').innerText";
+    browser.until(&format!("{shown}.includes('new-service was created')")).await;
+    assert_eq!(browser.value(&format!("{shown}.includes('new-endpoint')")).await, false);
+    browser.value("document.querySelector('#all-events').click()").await;
+    browser.until(&format!("{shown}.includes('new-endpoint')")).await;
 }
 
 /// Searches, opens what was found, and goes back, without a mouse.

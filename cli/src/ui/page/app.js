@@ -3,8 +3,14 @@
 import { Cluster, byName } from './cluster.js';
 import { details, eventLine, problem, quorum } from './details.js';
 import { count, h, perSecond, plain, show } from './dom.js';
+import { LogPanel } from './logs.js';
 import { HostMap } from './map.js';
 import { serviceTable } from './services.js';
+
+// The limit applies to the events of endpoints and to the other events separately.
+const KEPT_EVENTS = 200;
+// Ages change without a message from `swarmctl`.
+const REDRAW_MS = 5000;
 
 /** Only for elements that index.html contains. @param {string} selector */
 const find = selector => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -12,6 +18,7 @@ const searchBox = /** @type {HTMLInputElement} */ (find('#words'));
 const groupMenu = /** @type {HTMLSelectElement} */ (find('#group'));
 const namesMenu = /** @type {HTMLSelectElement} */ (find('#names'));
 const tabs = find('#tabs').querySelectorAll('button');
+const logs = new LogPanel(/** @type {HTMLDetailsElement} */ (find('#logs')));
 const cluster = new Cluster();
 /** @type {View} */
 const view = { tab: null, search: '', group: '', names: null, toggled: new Set() };
@@ -61,7 +68,7 @@ function drawVitals() {
   /** @type {(name: string, value: Child, severity?: Severity | false, title?: string) => HTMLElement} */
   const vital = (name, value, severity, title) => h('div', { class: severity, title }, h('dt', {}, name), h('dd', {}, value));
   show(find('#vitals'),
-    vital('Hosts', hosts),
+    vital('Nodes', hosts),
     vital('Services', cluster.services.size),
     vital('Networks', cluster.networks.size),
     vital('Endpoints', cluster.endpoints.size),
@@ -102,11 +109,17 @@ function drawMap() {
   map.update(cluster, view, location.hash);
   const { hosts, endpoints } = map.plan;
   const hint = cluster.networks.size ? '' : 'No networks yet. Create one with `swarmctl network create`.';
-  find('#found').textContent = view.search.trim() ? `Found ${count(endpoints, 'endpoint')} on ${count(hosts, 'host')}` : hint;
+  find('#found').textContent = view.search.trim() ? `Found ${count(endpoints, 'endpoint')} on ${count(hosts, 'node')}` : hint;
 }
 
 function drawDetails() {
   show(find('#details'), details(cluster, chosen()));
+  drawLogs();
+}
+
+function drawLogs() {
+  const [kind, id] = chosen().split('/');
+  logs.update(kind === 'service' ? cluster.services.get(id) : undefined);
 }
 
 /** @type {(events: ClusterEvent[], isAll?: boolean) => void} */
@@ -114,7 +127,9 @@ function drawEvents(events, isAll) {
   const list = find('#events ol');
   if (isAll) list.replaceChildren();
   list.prepend(...events.map(eventLine).reverse());
-  while (list.children.length > cluster.events.length) list.lastElementChild?.remove();
+  for (const kind of ['[data-type=endpoint]', 'li:not([data-type=endpoint])']) {
+    for (const line of [...list.querySelectorAll(kind)].slice(KEPT_EVENTS)) line.remove();
+  }
 }
 
 /** A hidden page closes its stream, because browsers open only six connections to one server. @type {EventSource | null} */
@@ -162,7 +177,9 @@ function listen() {
   });
   addEventListener('hashchange', () => { drawTab(); drawDetails(); });
   new ResizeObserver(() => view.tab === 'topology' && drawMap()).observe(find('#map'));
-  document.addEventListener('visibilitychange', connect);
+  document.addEventListener('visibilitychange', () => { connect(); drawLogs(); });
+  logs.box.addEventListener('toggle', drawLogs);
+  setInterval(() => view.tab && !document.hidden && draw(), REDRAW_MS);
   document.addEventListener('click', async ({ target }) => {
     if (!(target instanceof HTMLElement) || !target.dataset.copy) return;
     await navigator.clipboard.writeText(target.dataset.copy);
@@ -173,7 +190,7 @@ function listen() {
 
 /** @type {(event: KeyboardEvent) => void} */
 function onKey(event) {
-  if (event.key === '/' && !(/** @type {Element} */ (event.target)).closest('input, select')) {
+  if (event.key === '/' && !(/** @type {Element} */ (event.target)).closest('#words, select')) {
     event.preventDefault();
     searchBox.select();
   }

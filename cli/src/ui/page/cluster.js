@@ -1,6 +1,5 @@
 // What the page knows of the cluster. `swarmctl` sends everything once, and then what has changed.
 
-const KEPT_EVENTS = 200;
 const order = new Intl.Collator('en', { numeric: true });
 
 /** n2 comes before n10. @type {(a: string, b: string) => number} */
@@ -25,8 +24,6 @@ export class Cluster {
   endpoints = new Map();
   /** @type {Map<string, Service>} */
   services = new Map();
-  /** @type {ClusterEvent[]} */
-  events = [];
   /** @type {Record<string, Rate>} */
   traffic = {};
   /** @type {Record<string, Usage | undefined>} */
@@ -45,7 +42,6 @@ export class Cluster {
     if (patch.Services) this.services = new Map(patch.Services.map(service => [service.ID, service]));
     this.traffic = patch.Traffic ?? this.traffic;
     this.usage = patch.Usage ?? this.usage;
-    this.events = [...this.events, ...patch.Events ?? []].slice(-KEPT_EVENTS);
   }
 
   /** What `swarmctl doctor` would say. Managers of an older release do not have it. @returns {Finding[]} */
@@ -131,8 +127,12 @@ function words(object) {
   return [Name, SandboxID, MacAddress, ...Aliases, ...Addresses, ...Ports, ...Object.values(VirtualAddresses)];
 }
 
-/** Whether too few containers of a service run: `broken` if none does, otherwise `risk`. @type {(service: Service) => Severity | null} */
-export function shortage({ Mode, Running, Wanted }) {
+/**
+ * Whether too few tasks of a service run: `broken` if none does, otherwise `risk`. A job whose last run failed is at risk.
+ * @type {(service: Service) => Severity | null}
+ */
+export function shortage({ Mode, Running, Wanted, Job }) {
+  if (Job?.LastResult === 'failed') return 'risk';
   if (Mode.endsWith('job') || Running >= Wanted) return null;
   return Running ? 'risk' : 'broken';
 }

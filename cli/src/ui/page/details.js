@@ -1,22 +1,12 @@
 // Renders the side panel: the selected object or the cluster overview, and the problems and events.
 
 import { byName, hostname } from './cluster.js';
-import { h, perSecond } from './dom.js';
-import { cpu, memory } from './services.js';
+import { age, h, perSecond, when } from './dom.js';
+import { cpu, lastRun, memory, progress, schedule } from './services.js';
 
 const MAX_LISTED = 100;
-// Hosts that are named beside a problem.
+// Nodes that are named beside a problem.
 const MAX_HOSTS = 4;
-
-/** @type {(time: string) => Child} */
-const when = time => time && h('time', { datetime: time, title: time }, local(time));
-
-/** In the browser's own time; with the date only if it is not today. @type {(time: string) => string} */
-function local(time) {
-  const date = new Date(time);
-  const isToday = date.toDateString() === new Date().toDateString();
-  return isToday ? date.toLocaleTimeString() : date.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
-}
 
 /** @type {(time: string) => HTMLElement} */
 const day = time => h('time', { datetime: time, title: time }, new Date(time).toLocaleDateString(undefined, { dateStyle: 'medium' }));
@@ -87,7 +77,7 @@ function hostDetails(cluster, id, node) {
   const endpoints = cluster.endpointsWhere(endpoint => endpoint.NodeID === id);
   const problems = cluster.findings.filter(finding => cluster.concerned(finding).includes(id));
   return [
-    heading('Host', hostname(node)),
+    heading('Node', hostname(node)),
     facts([
       ['Problems', problems.map(({ What }) => What)],
       ['State', Status.State],
@@ -133,7 +123,7 @@ function networkDetails(cluster, id, network) {
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl network inspect -v ${id}`),
-    list('Hosts', hosts.sort((a, b) => byName(cluster.hostnameOf(a), cluster.hostnameOf(b)))
+    list('Nodes', hosts.sort((a, b) => byName(cluster.hostnameOf(a), cluster.hostnameOf(b)))
       .map(host => h('a', { href: `#host/${host}` }, h('b', {}, cluster.hostnameOf(host))))),
     list('Endpoints', endpoints.map(entry => endpointLink(entry, cluster.hostnameOf(entry[1].NodeID)))),
   ];
@@ -144,7 +134,7 @@ function endpointDetails(cluster, id, endpoint) {
   return [
     heading('Endpoint', endpoint.Name),
     facts([
-      ['Host', h('a', { href: `#host/${endpoint.NodeID}` }, cluster.hostnameOf(endpoint.NodeID))],
+      ['Node', h('a', { href: `#host/${endpoint.NodeID}` }, cluster.hostnameOf(endpoint.NodeID))],
       ['Network', h('a', { href: `#network/${endpoint.NetworkID}` }, cluster.networkName(endpoint.NetworkID))],
       ['Addresses', endpoint.Addresses],
       ['Traffic', traffic(cluster.traffic[id] ?? [0, 0])],
@@ -159,24 +149,34 @@ function endpointDetails(cluster, id, endpoint) {
   ];
 }
 
+/** @type {(job: Job) => [string, Child][]} */
+const jobFacts = job => [
+  ['Schedule', schedule(job)],
+  ['Last run', lastRun(job)],
+  ['Error', job.Error],
+  ['Next run', when(job.NextRun)],
+];
+
 /** @type {(cluster: Cluster, id: string, service: Service) => Elements} */
 function serviceDetails(cluster, id, service) {
-  const { Name, Mode, Running, Wanted, Completed, Image, Update, Ports, Labels, Tasks } = service;
+  const { Name, Mode, Running, Wanted, Image, Update, Ports, Labels, Tasks, Job } = service;
   /** @type {(task: Task) => Child} */
-  const task = ({ ID, Name: name, Node, State, Message, Output }) => {
+  const task = ({ ID, Name: name, Image: image, Node, NodeDown, State, Since, Message, Output }) => {
     const usage = cluster.usage[ID];
     const why = State === 'running' ? usage?.Error : [Message, Output].filter(Boolean).join(': ');
+    const state = NodeDown ? `${State} (node down)` : [State, Since && age(Since)].filter(Boolean).join(' for ');
     const link = h('a', { href: `#host/${cluster.idsByHostname.get(Node) ?? Node}` }, h('b', {}, name),
-      h('small', {}, [Node, State].join(' · ')));
-    const amounts = cpu(usage) && h('small', {}, `CPU ${cpu(usage)} · memory ${memory(usage) ?? 'unknown'}`);
-    return [link, amounts, why && h('p', { class: 'warning' }, why)];
+      h('small', {}, [Node, state].join(' · ')));
+    const amounts = cpu(usage) && `CPU ${cpu(usage)} · memory ${memory(usage) ?? 'unknown'}`;
+    return [link, [image, amounts].map(line => line && h('small', {}, line)), why && h('p', { class: 'warning' }, why)];
   };
   // The sandbox of a task has the task's id.
   const own = new Set(Tasks.map(({ ID }) => ID));
   return [
     heading('Service', Name),
     facts([
-      ['Containers', Mode.endsWith('job') ? `${Completed} of ${Wanted} completed` : `${Running} of ${Wanted} running`],
+      ['Tasks', Mode.endsWith('job') ? progress(service) : `${Running} of ${Wanted} running`],
+      ...Job ? jobFacts(Job) : [],
       ['Mode', Mode],
       ['Image', Image],
       ...usageFacts(cluster.usage[id]),
@@ -188,7 +188,7 @@ function serviceDetails(cluster, id, service) {
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl service logs --tail 100 ${Name}`),
-    list('Containers', Tasks.map(task)),
+    list('Tasks', Tasks.map(task)),
   ];
 }
 
@@ -198,7 +198,7 @@ function cellDetails(cluster, host, network) {
   return [
     heading('Endpoints', `of ${cluster.networkName(network)} on ${cluster.hostnameOf(host)}`),
     facts([
-      ['Host', h('a', { href: `#host/${host}` }, cluster.hostnameOf(host))],
+      ['Node', h('a', { href: `#host/${host}` }, cluster.hostnameOf(host))],
       ['Network', h('a', { href: `#network/${network}` }, cluster.networkName(network))],
     ]),
     list('Endpoints', endpoints.map(entry => endpointLink(entry))),
@@ -278,6 +278,9 @@ const SENTENCES = {
   'node remove': () => 'was removed from the cluster',
   'node trouble': ({ message }) => message,
   'node trouble-over': () => 'has recovered',
+  'service create': () => 'was created',
+  'service update': attributes => changes(attributes).join(', ') || 'was updated',
+  'service remove': () => 'was removed',
   'task fail': ({ node, reason, exitCode }) => `failed on ${node}: ${[reason, exitCode && `code ${exitCode}`].filter(Boolean).join(' ') || 'unknown reason'}`,
   'task oom': ({ node }) => `ran out of memory on ${node}`,
   'cluster leader': () => 'is the new leader',
@@ -288,9 +291,9 @@ const SENTENCES = {
 export function eventLine({ Time, Type, Action, ID, Name, Attributes }) {
   const sentence = SENTENCES[`${Type} ${Action}`]?.(Attributes) ?? `${Type} ${Action}: ${changes(Attributes).join(', ')}`;
   const isBad = Attributes['state.new'] === 'down' || ['trouble', 'no-leader', 'fail', 'oom'].includes(Action);
-  const place = { node: 'host', network: 'network', endpoint: 'endpoint' }[Type];
+  const place = { node: 'host', network: 'network', endpoint: 'endpoint', service: 'service' }[Type];
   const name = place && Action !== 'remove' ? h('a', { href: `#${place}/${ID}` }, Name || ID) : Name && h('b', {}, Name);
-  return h('li', { class: isBad && 'broken' }, when(Time), h('span', {}, name, ' ', sentence));
+  return h('li', { class: isBad && 'broken', 'data-type': Type }, when(Time), h('span', {}, name, ' ', sentence));
 }
 
 /** `state.old` and `state.new` become `state ready → down`. @type {(attributes: Record<string, string>) => string[]} */

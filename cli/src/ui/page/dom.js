@@ -6,11 +6,13 @@ const CONTROL = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u206
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 const BINARY_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
+/** @type {[unit: string, seconds: number][]} */
+const TIME_UNITS = [['d', 86400], ['h', 3600], ['min', 60]];
 
 /** @type {(text: unknown) => string} */
 export const plain = text => String(text).replace(CONTROL, c => `\\u{${c.charCodeAt(0).toString(16)}}`);
 
-/** `1 host`, `2 hosts` @type {(number: number, noun: string) => string} */
+/** `1 node`, `2 nodes` @type {(number: number, noun: string) => string} */
 export const count = (number, noun) => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
 /** `1.2 MB/s` @type {(bytes: number) => string} */
@@ -43,6 +45,23 @@ export function h(tag, attributes = {}, ...children) {
   }
   element.append(...texts(children));
   return element;
+}
+
+/** @type {(time: string) => Child} */
+export const when = time => time && h('time', { datetime: time, title: time }, local(time));
+
+/** In the browser's own time; with the date only if it is not today. @type {(time: string) => string} */
+function local(time) {
+  const date = new Date(time);
+  const isToday = date.toDateString() === new Date().toDateString();
+  return isToday ? date.toLocaleTimeString() : date.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
+}
+
+/** The time since `time`, as in `5 min`. @type {(time: string) => string} */
+export function age(time) {
+  const seconds = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
+  const [unit, length] = TIME_UNITS.find(([, length]) => seconds >= length) ?? ['s', 1];
+  return `${Math.floor(seconds / length)} ${unit}`;
 }
 
 /** The checker cannot follow `flat(Infinity)` through a recursive type. @type {(children: Child[]) => Exclude<Child, Child[]>[]} */

@@ -19,7 +19,7 @@ const GROUP_HEIGHT = 30;
 // A column's padding, and the width that an address needs beside a name.
 const BESIDE_NAME = 30;
 const ADDRESS_WIDTH = 100;
-const PROBLEM_GROUP = 'Hosts with problems';
+const PROBLEM_GROUP = 'Nodes with problems';
 
 /** @typedef {typeof NAMES} Size */
 /** @typedef {{ id: string, node: ClusterNode, cells: Map<string, Cell>, unmatched: string[] }} Host */

@@ -125,7 +125,7 @@ export class HostMap {
   /** @type {(columns: Column[]) => void} */
   drawHeads(columns) {
     const { size, names } = this.plan;
-    const corner = h('div', { class: 'corner', role: 'columnheader' }, 'Host');
+    const corner = h('div', { class: 'corner', role: 'columnheader' }, 'Node');
     const heads = columns.map(({ key, network, index, left, width }) => {
       const kinds = [network.Encrypted && 'encrypted', network.Internal && 'internal'];
       const notes = [network.IPAM.Config[0]?.Subnet, ...kinds, this.rate(key)];

@@ -1,10 +1,10 @@
 // Renders the table of stacks and their services, with CPU and memory usage.
 
 import { byName, folded, shortage } from './cluster.js';
-import { binarySize, count, h } from './dom.js';
+import { age, binarySize, count, h } from './dom.js';
 
 const STACK_LABEL = 'com.docker.stack.namespace';
-const COLUMNS = ['Service', 'Tasks', 'CPU', 'Memory', 'Hosts', 'Image and ports'];
+const COLUMNS = ['Service', 'Tasks', 'CPU', 'Memory', 'Nodes', 'Image and ports'];
 const MAX_HOSTS = 3;
 // In percent of a limit.
 const NEAR_LIMIT = 90;
@@ -45,20 +45,36 @@ export function serviceTable(cluster, search) {
 
 /** @type {(service: Service, usage?: Usage) => HTMLElement} */
 function row(service, usage) {
-  const { ID, Name, Mode, Running, Completed, Wanted, Image, Ports, Update } = service;
+  const { ID, Name, Mode, Running, Wanted, Image, Ports, Update, Job } = service;
   const href = `#service/${ID}`;
   const hosts = hostsOf(service);
   const cpuShare = usage?.CPULimitPercent && 100 * (usage.CPUPercent ?? 0) / usage.CPULimitPercent;
   return h('tr', { class: shortage(service) },
     h('th', { scope: 'row' }, h('a', { href, 'aria-current': href === location.hash ? 'true' : null }, Name)),
-    h('td', { class: 'number' }, Mode.endsWith('job') ? `${Completed}/${Wanted} completed` : `${Running}/${Wanted}`,
+    h('td', { class: 'number' }, Mode.endsWith('job') ? jobState(service) : `${Running}/${Wanted}`,
+      Job?.Schedule && h('small', {}, schedule(Job)),
       Update && Update !== 'completed' && h('small', {}, Update.replace('_', ' '))),
     h('td', { class: 'number' }, cpu(usage) ?? '–', meter(cpuShare, 'CPU usage')),
     h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
-    h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'host') : hosts.join(', '),
+    h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'node') : hosts.join(', '),
       usage?.Error && h('small', { class: 'warning' }, usage.Error)),
     h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', '))));
 }
+
+/** @type {(job: Job) => string} */
+export const schedule = ({ Schedule, Timezone }) => ['', 'manual'].includes(Schedule) ? Schedule : `${Schedule} ${Timezone}`;
+
+/** Empty if no run has ended. @type {(job: Job) => string} */
+export const lastRun = ({ LastResult, LastEnded }) => LastResult && `${LastResult} ${age(LastEnded)} ago`;
+
+/** The progress of a job's current run. It is empty between runs. @type {(service: Service) => string} */
+export function progress({ Job, Running, Completed, Wanted }) {
+  if (Job?.RunningSince) return `${Running ? 'running' : 'pending'} for ${age(Job.RunningSince)}, ${Completed}/${Wanted} completed`;
+  return Job?.Schedule || Job?.LastResult ? '' : `${Completed}/${Wanted} completed`;
+}
+
+/** @type {(service: Service) => string} */
+const jobState = service => progress(service) || service.Job && lastRun(service.Job) || 'not run yet';
 
 /** @type {(percent: number | null | undefined, name: string) => HTMLElement | null} */
 function meter(percent, name) {

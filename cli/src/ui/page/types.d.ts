@@ -123,6 +123,33 @@ interface Service {
   Ports: string[];
   Labels: Record<string, string>;
   Tasks: Task[];
+  /** `null` if the service is not a job, or the manager has an older release. */
+  Job: Job | null;
+}
+
+/** `JobRow` */
+interface Job {
+  Schedule: string;
+  Timezone: string;
+  RunningSince: string;
+  LastResult: string;
+  LastEnded: string;
+  Error: string;
+  NextRun: string;
+}
+
+/** `LogUpdate` in cli/src/ui/logs.rs */
+interface LogUpdate {
+  Lines?: LogLine[];
+  End?: { Reason: string; IsFinal: boolean };
+}
+
+/** `LogLine` */
+interface LogLine {
+  Time: string;
+  Task: string;
+  Text: string;
+  IsProblem: boolean;
 }
 
 /** `TaskRow` */
@@ -131,7 +158,10 @@ interface Task {
   Name: string;
   /** The hostname, or the ID of an unknown node. */
   Node: string;
+  NodeDown: boolean;
+  Image: string;
   State: string;
+  Since: string;
   Message: string;
   Output: string;
 }

@@ -3,7 +3,8 @@
 use crate::args::stack::StackLogsArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
-use crate::verbs::service::logs::{Selection, print_logs};
+use crate::logs::Selection;
+use crate::verbs::service::logs::print_logs;
 
 pub async fn run(target: &Target, args: StackLogsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;

@@ -1,22 +1,15 @@
 //! `service logs`: prints the logs of a service, a slot or a task from all nodes.
 
 mod print;
-mod selection;
-
-pub use selection::Selection;
 
 use super::scale::find;
 use crate::args::service::{LogFlags, LogsArgs};
 use crate::client::{Client, Target, call};
 use crate::error::{CliError, exit};
+use crate::logs::{Selection, read_failed};
 use print::Printer;
-use selection::SelectedTasks;
-use std::error::Error;
-use std::sync::Arc;
-use swarm_logs::LogReader;
 use swarm_model::typed::number;
 use swarm_proto::v1;
-use tonic::Status;
 
 pub async fn run(target: &Target, args: LogsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -66,17 +59,15 @@ async fn find_task(client: &Client, reference: &str) -> Result<Option<Selection>
 }
 
 pub async fn print_logs(client: Client, selection: Selection, flags: &LogFlags) -> Result<(), CliError> {
-    let request = selection.request(v1::LogOptions {
+    let options = v1::LogOptions {
         stdout: true,
         stderr: true,
         follow: flags.follow,
         details: false,
         tail: flags.tail,
         since_ns: flags.since.unwrap_or_default(),
-    });
-    let mut reader = LogReader::open(Arc::new(SelectedTasks::new(client, selection)), request)
-        .await
-        .map_err(read_failed)?;
+    };
+    let mut reader = selection.open(client, options).await?;
     let mut printer = Printer::new(flags);
     while let Some(batch) = reader.next().await.map_err(read_failed)? {
         let output = printer.format(&batch);
@@ -89,11 +80,4 @@ pub async fn print_logs(client: Client, selection: Selection, flags: &LogFlags) 
         }
     }
     printer.finish()
-}
-
-fn read_failed(status: Status) -> CliError {
-    if status.source().is_some() {
-        return CliError::Unavailable("lost the connection to swarmd".into());
-    }
-    status.into()
 }

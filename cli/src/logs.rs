@@ -1,9 +1,12 @@
-//! Lists the tasks whose logs a command wants.
+//! Opens the logs of a service, a task or a stack, for `service logs`, `stack logs` and `ui`.
 
 use crate::client::Client;
+use crate::error::CliError;
 use crate::render::service::labels;
 use std::collections::BTreeMap;
-use swarm_logs::LogCluster;
+use std::error::Error;
+use std::sync::Arc;
+use swarm_logs::{LogCluster, LogReader};
 use swarm_model::{STACK_LABEL, is_one_off};
 use swarm_proto::stream::Stream;
 use swarm_proto::{all_pages, v1};
@@ -27,7 +30,12 @@ pub enum Selection {
 }
 
 impl Selection {
-    pub(super) fn request(&self, options: v1::LogOptions) -> v1::ServiceLogs {
+    pub async fn open(self, client: Client, options: v1::LogOptions) -> Result<LogReader, CliError> {
+        let request = self.request(options);
+        LogReader::open(Arc::new(SelectedTasks::new(client, self)), request).await.map_err(read_failed)
+    }
+
+    fn request(&self, options: v1::LogOptions) -> v1::ServiceLogs {
         let all = v1::ServiceLogs { options: Some(options), ..Default::default() };
         match self {
             Self::Service { slot, .. } => v1::ServiceLogs { slot: *slot, ..all },
@@ -39,7 +47,14 @@ impl Selection {
     }
 }
 
-pub(super) struct SelectedTasks {
+pub fn read_failed(status: Status) -> CliError {
+    if status.source().is_some() {
+        return CliError::Unavailable("lost the connection to swarmd".into());
+    }
+    status.into()
+}
+
+struct SelectedTasks {
     client: Client,
     selection: Selection,
     /// Whether a service contributes to the logs of the selected stack, by ID.
@@ -47,7 +62,7 @@ pub(super) struct SelectedTasks {
 }
 
 impl SelectedTasks {
-    pub(super) fn new(client: Client, selection: Selection) -> Self {
+    fn new(client: Client, selection: Selection) -> Self {
         Self { client, selection, is_of_stack: Mutex::default() }
     }
 
