@@ -13,9 +13,8 @@ use join_json::PendingJoin;
 use keys::{Keys, OpenKeys, UnlockError, file as key_file, is_locked};
 use node_json::Membership;
 use serde::{Deserialize, Serialize};
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use swarm_identity::{NodeIdentity, StoreError, UnlockKey};
@@ -221,9 +220,8 @@ fn write<T: Serialize>(dir: &Path, name: &str, content: &T) -> io::Result<()> {
     write_bytes(dir, name, &serde_json::to_vec_pretty(content)?)
 }
 
-/// Replaces a file atomically: writes a temporary file, syncs it, renames it and syncs the directory.
 fn write_bytes(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    run_blocking(|| replace_file(dir, name, content))
+    run_blocking(|| swarm_os::write_atomically(&dir.join(name), content, 0o600))
 }
 
 /// Does work that blocks, and lets the other tasks continue on another thread. If the disk hangs, this host must still answer
@@ -235,15 +233,6 @@ fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
         }
         _ => work(),
     }
-}
-
-fn replace_file(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.new"));
-    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, dir.join(name))?;
-    sync(dir)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

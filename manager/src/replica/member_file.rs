@@ -3,9 +3,9 @@
 //! A manager whose log was erased must not come back under its old ID, because Raft relies on a voter to remember its
 //! votes and its log. So the ID is lost together with the log.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use swarm_identity::random;
 
@@ -48,18 +48,13 @@ pub fn fresh_id() -> u64 {
 }
 
 fn write(dir: &Path, id: u64) -> io::Result<()> {
-    write_atomically(dir, NAME, format!("{id}\n").as_bytes())
+    write_beside_log(dir, NAME, format!("{id}\n").as_bytes())
 }
 
-/// Writes a small file atomically: after a crash it is the old or the new one, never half of it.
-pub fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+/// Replaces a file in Raft's directory, and creates the directory if it is missing.
+pub fn write_beside_log(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let temporary = dir.join(format!(".{name}.new"));
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    swarm_os::write_atomically(&dir.join(name), content, 0o600)
 }
 
 #[cfg(test)]

@@ -11,8 +11,8 @@
 
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Each slot begins with this. The last number is the version of the format.
@@ -172,7 +172,7 @@ impl TwoSlots {
         // The old file is opened before it is replaced, so that its secrets can be overwritten afterwards.
         let former =
             if self.has_secrets { OpenOptions::new().write(true).open(&self.path).ok() } else { None };
-        replace_file(&self.path, &[image.as_slice(), image.as_slice()].concat())?;
+        swarm_os::write_atomically(&self.path, &[image.as_slice(), image.as_slice()].concat(), 0o600)?;
         if let Some(former) = former {
             overwrite(&former)?;
         }
@@ -282,19 +282,6 @@ fn overwrite(file: &File) -> io::Result<()> {
     let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
     file.write_all_at(&vec![0; length], 0)?;
     file.sync_data()
-}
-
-/// Replaces the file. Only its owner can read it.
-pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
-    name.push(".new");
-    let temporary = dir.join(name);
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 //! must not be written to disk.
 
 use crate::WorkerConfig;
-use crate::files::two_slots::replace_file;
 use crate::store::Store;
 use std::io;
 use std::path::Path;
@@ -13,7 +12,11 @@ const COMMAND: &str = "command";
 /// Stores a command, so that it is still shown after a restart of the daemon. Only root can read it.
 pub(crate) fn save(files: &Path, command: &[String]) -> io::Result<()> {
     std::fs::create_dir_all(files)?;
-    replace_file(&files.join(COMMAND), &serde_json::to_vec(command).map_err(io::Error::other)?)
+    swarm_os::write_atomically(
+        &files.join(COMMAND),
+        &serde_json::to_vec(command).map_err(io::Error::other)?,
+        0o600,
+    )
 }
 
 fn load(files: &Path) -> Vec<String> {

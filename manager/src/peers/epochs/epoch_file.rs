@@ -2,7 +2,7 @@
 //! with it.
 
 use super::other_epochs::EpochAnswer;
-use crate::replica::member_file::write_atomically;
+use crate::replica::member_file::write_beside_log;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -55,7 +55,7 @@ impl SavedEpochs {
 
     pub fn store(&self, dir: &Path) -> io::Result<()> {
         let bytes = encode("the epoch file", self).map_err(io::Error::other)?;
-        write_atomically(dir, FILE_NAME, &bytes)
+        write_beside_log(dir, FILE_NAME, &bytes)
     }
 
     pub fn follow(&mut self, later: Lineage, follow_source: FollowSource) {

@@ -2,7 +2,6 @@
 //! restarts can take part in gossip before a manager answers. A locked manager needs that until it is unlocked. After a
 //! restart of the host the keys are gone.
 
-use crate::files::two_slots::replace_file;
 use prost::Message;
 use std::io;
 use std::path::PathBuf;
@@ -28,7 +27,7 @@ impl SavedGossipKeys {
     /// Writes the keys if they have changed.
     pub(super) fn save(&mut self, keys: &[GossipKey]) -> io::Result<()> {
         if self.written != keys {
-            replace_file(&self.path, &encode(keys))?;
+            swarm_os::write_atomically(&self.path, &encode(keys), 0o600)?;
             self.written = keys.to_vec();
         }
         Ok(())

@@ -2,7 +2,6 @@
 //! often contain passwords. So its containers still restart after a restart of the daemon, but after a restart of the host they wait until
 //! the manager is unlocked.
 
-use crate::files::two_slots::replace_file;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::io;
@@ -42,7 +41,7 @@ impl SavedTaskSpecs {
             let assigned = NodeAssignment { tasks, ..NodeAssignment::default() };
             let mut message = AssignmentEncoder::default().complete(&assigned);
             message.tasks.iter_mut().for_each(|task| task.registry_login.clear());
-            replace_file(&self.path, &message.encode_to_vec())?;
+            swarm_os::write_atomically(&self.path, &message.encode_to_vec(), 0o600)?;
             self.written = Some(assigned.tasks);
         }
         Ok(())

@@ -1,6 +1,5 @@
 //! Keeps the record of the node's pulls in a file.
 
-use crate::files::two_slots::replace_file;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -55,7 +54,7 @@ impl Record {
     fn write_file(&self) -> io::Result<()> {
         let file = self.file.lock();
         let json = serde_json::to_vec(&*self.pulled.lock())?;
-        replace_file(&file, &json)
+        swarm_os::write_atomically(&file, &json, 0o600)
     }
 }
 
