@@ -7,7 +7,8 @@ use hyper::body::Bytes;
 use std::collections::BTreeSet;
 use swarm_engine::log::{Channel, append_frame, frame};
 use swarm_logs::batch::{describe_problem, lines, short_id};
-use swarm_logs::timestamp::{now_ns, parse_time};
+use swarm_logs::timestamp::parse_time;
+use swarm_os::now_ns;
 use swarm_proto::v1::{LogBatch, LogOptions, LogSource};
 
 /// The same text as in Docker.

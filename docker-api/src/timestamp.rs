@@ -1,12 +1,10 @@
 //! Formats and parses Docker's timestamps. Values are in milliseconds since the epoch.
 
-use std::time::SystemTime;
 use swarm_model::duration;
 use swarm_model::typed::decimal;
 
 pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    i64::try_from(swarm_os::now_ms()).unwrap_or(i64::MAX)
 }
 
 /// A time for clients. Go clients cannot parse an empty time, so an unknown one becomes Go's zero time.

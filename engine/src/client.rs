@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The newest version of the API whose changes are known not to matter here (Docker 29).
@@ -102,7 +102,7 @@ impl DockerClient {
 
     /// The signal and start events of containers during the last `within`, oldest first. Engines remember a few hundred events.
     pub async fn past_signals(&self, within: Duration) -> Result<Vec<Event>, DockerError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = swarm_os::since_epoch().as_secs();
         let filters = json!({ "type": ["container"], "event": ["start", "kill"] }).to_string();
         let filters = utf8_percent_encode(&filters, NON_ALPHANUMERIC);
         let since = now.saturating_sub(within.as_secs());

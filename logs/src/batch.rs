@@ -1,7 +1,8 @@
 //! Reads and writes the lines of a `LogBatch`.
 
-use crate::timestamp::{Timestamp, now_ns};
+use crate::timestamp::Timestamp;
 use swarm_engine::log::Channel;
+use swarm_os::now_ns;
 use swarm_proto::v1::{LogBatch, LogSource};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The times of log lines, and times as Docker's clients write them. Numbers are nanoseconds since 1970.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use swarm_model::duration;
 use swarm_model::typed::decimal;
 use time::OffsetDateTime;
@@ -31,11 +31,6 @@ impl Timestamp {
     pub(crate) fn ns(self) -> u64 {
         std::str::from_utf8(&self.0).ok().and_then(parse_date).unwrap_or_default()
     }
-}
-
-pub fn now_ns() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Seconds since 1970, a date, or a duration before now, such as `1h30m`.

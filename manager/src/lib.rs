@@ -17,7 +17,6 @@
 mod access;
 mod audit;
 mod backup;
-mod clock;
 mod config;
 mod consensus;
 mod control_rpcs;

@@ -31,7 +31,7 @@ pub struct SeedState {
 impl SeedState {
     pub fn apply(&mut self, command: Command) -> Result<()> {
         self.index += 1;
-        let now_ms = u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())?;
+        let now_ms = swarm_os::now_ms();
         match swarm_state::apply(&mut self.state, self.index, &Entry { request: None, now_ms, command }).reply
         {
             Reply::Refused(refusal) => bail!("the state refused: {refusal}"),

@@ -10,7 +10,7 @@ use nix::time::{ClockId, clock_gettime};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_identity::{
     CertificateHolder, Credentials, MANAGER_NAME, NodeIdentity, RootCa, Subject, Validity, new_key_and_csr,
     random,
@@ -42,7 +42,7 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
 
 /// The credentials of a manager and a worker, with certificates as managers issue them.
 fn members() -> Result<[Credentials; 2]> {
-    let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+    let now_ms = swarm_os::now_ms();
     let cluster = random::new_id();
     let ca = RootCa::generate(cluster, now_ms)?;
     let member = |role| -> Result<Credentials> {

@@ -198,7 +198,6 @@ fn to_reply<T>(outcome: CallOutcome<T>) -> Option<Reply> {
 }
 
 fn request_id() -> String {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
-    let id: swarm_model::RequestId = Rng::new(u64::try_from(now).unwrap_or(u64::MAX)).id();
+    let id: swarm_model::RequestId = Rng::new(swarm_os::now_ns()).id();
     id.to_string()
 }

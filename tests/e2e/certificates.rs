@@ -3,7 +3,7 @@
 use crate::code;
 use anyhow::{Context, Result, ensure};
 use std::fs;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_health::commands;
 use swarm_identity::{RootCa, random};
 use swarm_tests::fix::Fix;
@@ -30,10 +30,6 @@ fn ensure_trusts_only(host: &Host, root: &str) -> Result<()> {
         host.name
     );
     Ok(())
-}
-
-fn now_ms() -> Result<u64> {
-    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?)
 }
 
 fn session_count(host: &Host) -> usize {
@@ -222,7 +218,7 @@ fn key_in_the_root_certificate_file_is_not_distributed() {
         w.form_first(2, &["worker"])?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         let both = w.dir().join("both.pem");
-        let ca = RootCa::generate(random::new_id(), now_ms()?)?;
+        let ca = RootCa::generate(random::new_id(), swarm_os::now_ms())?;
         fs::write(&both, format!("{}{}", *ca.key_pem()?, ca.cert_pem()))?;
         let file = both.display();
         let shown = h1.ctl(&format!("ca --rotate --ca-cert {file} --ca-key {file}"))?.ok()?;

@@ -65,7 +65,7 @@ pub fn duration_ms(given: &str) -> Result<u64, String> {
 
 /// A date, seconds since 1970, or a duration before now, in nanoseconds since 1970.
 pub fn past_time_ns(given: &str) -> Result<u64, String> {
-    swarm_logs::timestamp::parse_time(given.trim(), swarm_logs::timestamp::now_ns()).ok_or_else(|| {
+    swarm_logs::timestamp::parse_time(given.trim(), swarm_os::now_ns()).ok_or_else(|| {
         "expected a duration such as 42m or 2d, or a time such as 2026-01-02T13:23:37Z".to_owned()
     })
 }

@@ -2,7 +2,6 @@
 
 use crate::data;
 use serde_json::json;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_proto::v1::{self, TaskState, planned_change::Request};
 
 /// Describes the stack `shop` of `add_services`, with another image for `web`.
@@ -54,7 +53,7 @@ fn service(n: u8, stack: &str, key: &str, image: &str, replicas: u32) -> v1::Ser
 
 fn task(n: u8, service: &v1::Service, slot: u32, state: TaskState) -> v1::Task {
     // The output has the age of a task, so its time follows the clock.
-    let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+    let now_ms = swarm_os::now_ms();
     let status = v1::TaskStatus {
         state: state.into(),
         since_ms: now_ms - 5 * 3_600_000 - 600_000,

@@ -12,7 +12,6 @@ use crate::upkeep::{become_member, lock::wait_until_sealed};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_identity::{Credentials, NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random};
 use swarm_manager::{FirstNode, NewCluster};
 use swarm_model::{Availability, ClusterId, ClusterSettings, NodeId, Role, SERVICES_LEVEL, check_labels};
@@ -135,7 +134,7 @@ fn new_ca_and_identity(
     node: NodeId,
     expiry_ms: u64,
 ) -> Result<(RootCa, NodeIdentity), String> {
-    let now_ms = now_ms();
+    let now_ms = swarm_os::now_ms();
     let ca = RootCa::generate(cluster, now_ms).map_err(|e| e.to_string())?;
     let (key, csr) = new_key_and_csr().map_err(|e| e.to_string())?;
     let subject = Subject { node, role: Role::Manager, cluster };
@@ -213,9 +212,4 @@ pub async fn init_response(daemon: &Daemon, advertise: SocketAddr) -> Result<pb:
         warnings: Vec::new(),
         unlock_key: String::new(),
     })
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,7 +16,7 @@ use crate::state_dir::node_json::Membership;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_identity::Dialler;
 use tonic::Status;
 
@@ -97,7 +97,8 @@ fn with_listed_managers(running: &RunningNode) -> Option<Membership> {
     let member = running.member();
     let listed_addresses: Vec<SocketAddr> = status.managers.iter().map(|manager| manager.addr).collect();
     let known = KnownManagers { addresses: member.managers.clone(), listed_ms: member.listed_ms.clone() };
-    let KnownManagers { addresses: managers, listed_ms } = known.updated(&listed_addresses, now_ms());
+    let KnownManagers { addresses: managers, listed_ms } =
+        known.updated(&listed_addresses, swarm_os::now_ms());
     let listed: BTreeSet<_> = status.managers.iter().map(|manager| manager.node).collect();
     let has_changed = managers != member.managers || listed_ms != member.listed_ms || listed != member.listed;
     (has_changed && !listed.is_empty()).then_some(Membership { managers, listed_ms, listed, ..member })
@@ -154,9 +155,4 @@ async fn restart_manager(
 fn store(daemon: &Daemon, member: &Membership) -> Result<(), Status> {
     let stored = daemon.state.set_member(member);
     stored.map_err(|e| Status::internal(format!("cannot write node.json: {e}")))
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -12,7 +12,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_model::NodeId;
 use tokio::io::AsyncBufReadExt;
 use tokio::net::{TcpStream, lookup_host};
@@ -104,7 +104,7 @@ fn client_config(mode: &ClientMode) -> Result<Arc<ClientConfig>, DialError> {
 }
 
 fn check_not_expired(until_ms: u64) -> Result<(), DialError> {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let now_ms = swarm_os::now_ms();
     match now_ms.checked_sub(until_ms) {
         Some(since_ms) => Err(DialError::OwnExpired { since_s: since_ms / 1_000 }),
         None => Ok(()),

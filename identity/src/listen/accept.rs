@@ -14,7 +14,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_model::ClusterId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -128,8 +128,8 @@ impl Handshaker {
             CertificateHolder::User(_) => EXPIRED_USER_NOTICE,
             CertificateHolder::Node(_) => Duration::ZERO,
         };
-        let until = UNIX_EPOCH + Duration::from_millis(holder.expires_ms()) + notice;
-        until.duration_since(SystemTime::now()).unwrap_or(Duration::ZERO)
+        let until = Duration::from_millis(holder.expires_ms()) + notice;
+        until.saturating_sub(swarm_os::since_epoch())
     }
 
     /// Reads the client's certificate, if it sent one. The handshake has checked that our CA issued it.

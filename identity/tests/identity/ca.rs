@@ -1,6 +1,6 @@
 //! Tests which requests the CA signs and what its certificates contain.
 
-use crate::support::{Cluster, DAY_MS, now_ms};
+use crate::support::{Cluster, DAY_MS};
 use rcgen::{CertificateParams, CustomExtension, DnType, IsCa, KeyPair, PKCS_ECDSA_P384_SHA384, SanType};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -9,6 +9,7 @@ use swarm_identity::{
     UserIdentity, UserSubject, Validity, new_key_and_csr, node_name, random,
 };
 use swarm_model::Role;
+use swarm_os::now_ms;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 fn certs(pem: &str) -> Vec<CertificateDer<'static>> {

@@ -1,11 +1,12 @@
 //! Tests which servers a client accepts, and its errors for the others.
 
-use crate::support::{Cluster, DAY_MS, Manager, now_ms, who_am_i};
+use crate::support::{Cluster, DAY_MS, Manager, who_am_i};
 use swarm_identity::{
     Credentials, DialError, DialErrorKind, Dialler, Limits, NodeIdentity, Subject, Validity, admission,
     new_key_and_csr, random,
 };
 use swarm_model::Role;
+use swarm_os::now_ms;
 
 #[tokio::test]
 async fn members_are_identified_by_their_certificates() {

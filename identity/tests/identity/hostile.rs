@@ -1,6 +1,6 @@
 //! Clients that stall in the handshake, use an old TLS version or try to resume a session.
 
-use crate::support::{Cluster, DAY_MS, Manager, eventually, now_ms, who_am_i};
+use crate::support::{Cluster, DAY_MS, Manager, eventually, who_am_i};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Cap, DialError, Limits, MANAGER_NAME, Subject, Validity};
 use swarm_model::Role;
+use swarm_os::now_ms;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};

@@ -1,9 +1,10 @@
 //! Credentials that are replaced while connections are open.
 
-use crate::support::{Cluster, DAY_MS, Manager, now_ms, who_am_i};
+use crate::support::{Cluster, DAY_MS, Manager, who_am_i};
 use std::net::SocketAddr;
 use swarm_identity::{Credentials, CredentialsError, DialError, Dialler, Subject, Validity};
 use swarm_model::Role;
+use swarm_os::now_ms;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

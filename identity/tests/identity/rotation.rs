@@ -1,6 +1,5 @@
 //! Root CAs of operators, and cross certificates between roots.
 
-use crate::support::now_ms;
 use rcgen::{
     CertificateParams, CertifiedIssuer, CustomExtension, DnType, DnValue, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256,
@@ -10,6 +9,7 @@ use swarm_identity::{
     CaDigest, Credentials, NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random,
 };
 use swarm_model::Role;
+use swarm_os::now_ms;
 
 const HOUR_MS: u64 = 3_600_000;
 

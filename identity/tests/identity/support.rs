@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_identity::{
     ConnectedPeer, Connections, Credentials, Dialler, Limits, Listener, NodeIdentity, RootCa, Served,
     Subject, UNAUTHENTICATED_BYTES, Validity, new_key_and_csr, random, serve,
 };
 use swarm_model::{ClusterId, NodeId, Role};
+use swarm_os::now_ms;
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::ca_client::CaClient;
 use swarm_proto::v1::ca_server::{Ca, CaServer};
@@ -20,10 +21,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 pub const DAY_MS: u64 = 24 * 3_600_000;
-
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64
-}
 
 pub struct Cluster {
     pub id: ClusterId,

@@ -4,9 +4,9 @@
 
 use super::method::{DeployerAccess, Proof, Roles};
 use crate::access::{Caller, CallingNode, Method};
-use crate::clock::now_ms;
 use swarm_deployer::StackScope;
 use swarm_model::{ClusterId, Node, NodeId, NodeState, Role, User, UserId, UserRole};
+use swarm_os::now_ms;
 use swarm_proto::v1::question;
 use swarm_services::SpecView;
 use swarm_state::State;

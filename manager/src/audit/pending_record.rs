@@ -4,11 +4,11 @@ use super::record::{CallerInfo, Outcome, Record, outcome};
 use super::rule::RecordedCalls;
 use super::summary::MAX_NAMED;
 use super::{Audit, StreamKind};
-use crate::clock::now_ms;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use swarm_os::now_ms;
 use tonic::Status;
 
 pub struct PendingRecord {

@@ -2,10 +2,10 @@
 
 use super::StreamKind;
 use crate::access::{ApiListener, CallOrigin, Caller};
-use crate::clock::now_ms;
 use crate::replica::StateReplica;
 use serde::Serialize;
 use swarm_model::{Role, escape_json, is_control_character, rfc3339};
+use swarm_os::now_ms;
 use tonic::transport::server::UdsConnectInfo;
 use tonic::{Code, Request, Status};
 

@@ -2,7 +2,6 @@
 
 use super::slow_election;
 use crate::access::{Authorized, FORWARDED};
-use crate::clock::now_ms;
 use crate::peers::{
     Leader, Links, NoLeaderReason, explain_missing_leader, leader_now, managers_below_level, survey,
     wait_for_leader, while_it_leads,
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_codec::{CodecError, Encoded};
 use swarm_model::RequestId;
+use swarm_os::now_ms;
 use swarm_proto::ErrorReason;
 use swarm_proto::v1;
 use swarm_raft::{Member, ProposeError, RaftNode};

@@ -1,6 +1,5 @@
 //! Lets tasks stop once no node sends them new connections, and expires their retired addresses a minute later.
 
-use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use crate::rpc::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
@@ -10,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::TaskId;
+use swarm_os::now_ms;
 use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;

@@ -4,11 +4,11 @@
 //! recovery, it does so at once, because `apply` has marked the newest generation as exposed.
 //! `core/model/src/secrets.rs` describes the two secrets of a generation.
 
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use std::time::{Duration, Instant};
 use swarm_identity::random;
 use swarm_model::{FIRST_RELEASED_LEVEL, SecretBytes};
+use swarm_os::now_ms;
 use swarm_state::{AddKeyGeneration, Command, State};
 
 /// The newest generation, and since when this leader has known it. The recorded time is not enough, because it may come

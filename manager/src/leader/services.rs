@@ -1,7 +1,6 @@
 //! The orchestrator loop, which reconciles the tasks of services. `swarm_planner` decides; this module asks it after each change, and when
 //! something is due, and proposes the commands.
 
-use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::{SERVICES_LEVEL, ServiceId};
+use swarm_os::now_ms;
 use swarm_planner::{Now, Timers, plan};
 use swarm_state::{Command, Reply};
 use tokio::time::Instant;

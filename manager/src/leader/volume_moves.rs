@@ -4,7 +4,6 @@
 //! A copy loads disks and links, which can cause elections. So a manager finishes its attempt even if it is no longer the leader, and a
 //! new leader begins another only when the progress reports stop.
 
-use crate::clock::now_ms;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use crate::rpc::streams::NodeVolume;
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use swarm_model::{RequestId, VolumeMove};
+use swarm_os::now_ms;
 use swarm_planner::{MAX_COPY_ATTEMPTS, MoveAction, next_move_action};
 use swarm_state::{AdvanceMove, Command, MoveStep};
 use tokio::time::{Instant, sleep, timeout};

@@ -1,11 +1,11 @@
 //! The values that the daemon exports as this manager's metrics.
 
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::health::FindingList;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_model::{NodeId, NodeState, Service, ServiceMode, SlotResult};
+use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_state::State;
 

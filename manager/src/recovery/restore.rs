@@ -7,13 +7,13 @@ use super::single_manager::{
     ExistingState, PreparedRecovery, RecoverError, Successor, build_single_manager_raft,
 };
 use crate::backup::{BackupError, Contents, Passphrase, open, summary};
-use crate::clock::now_ms;
 use crate::config::ManagerConfig;
 use crate::peers::Links;
 use crate::peers::survey::survey_manager;
 use swarm_codec::BackupHeader;
 use swarm_identity::{Credentials, Dialler};
 use swarm_model::{Epoch, ManagerPeer, SLOTS_LEVEL, SettingsChange};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_state::{Command, Entry, Reply, State};
 

@@ -3,7 +3,6 @@
 //! The new directory is built beside the existing one, and already contains the new epoch. The two are then exchanged
 //! in one step. Before this step nothing has changed. After it, this manager is the only one.
 
-use crate::clock::now_ms;
 use crate::config::ManagerConfig;
 use crate::replica::member_file;
 use crate::replica::member_file::MemberFileError;
@@ -12,6 +11,7 @@ use std::path::PathBuf;
 use swarm_codec::Encoded;
 use swarm_identity::{NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random};
 use swarm_model::{Availability, Cluster, Labels, ManagerInfo, MemberState, NodeId, Role};
+use swarm_os::now_ms;
 use swarm_raft::{Member, PreparedRaftDir, RaftConfig, Seed, SeedError, StartError};
 use swarm_state::{AdmitNode, Command, Entry, ReplaceManagers, Reply, State};
 

@@ -2,7 +2,6 @@
 
 use crate::access::{Authorized, CallingNode};
 use crate::audit::Audit;
-use crate::clock::now_ms;
 use crate::config::ReadRoutes;
 use crate::consensus::{Done, Linearizer, ProposeFailed, Proposer};
 use crate::peers::{FindingReports, NoAnswerReports, Peers};
@@ -17,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::{ClusterSettings, RequestId};
+use swarm_os::now_ms;
 use swarm_raft::RaftNode;
 use swarm_state::{Command, State};
 use tokio_util::task::TaskTracker;

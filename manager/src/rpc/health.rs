@@ -1,6 +1,5 @@
 //! Keeps the list of everything that is wrong in the cluster, from what nodes report and what this manager knows.
 
-use crate::clock::now_ms;
 use crate::peers::survey;
 use crate::rpc::ManagerContext;
 use crate::rpc::unhealthy_services::unhealthy_services;
@@ -14,6 +13,7 @@ use swarm_health::{
     ManagerFacts, NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, merge,
 };
 use swarm_model::{DnsName, Node, NodeId, NodeState};
+use swarm_os::now_ms;
 use swarm_state::State;
 use swarm_state::losses::Presence;
 use tokio::sync::watch;

@@ -5,13 +5,13 @@ use crate::poll::until;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_identity::{
     Connections, Credentials, Dialler, JoinToken, Limits, Listener, NodeIdentity, NodeKey, RootCa, Subject,
     Validity, admission, new_key_and_csr, random,
 };
 use swarm_manager::{FirstNode, Manager, ManagerConfig, NewCluster, StoreKey, Timing};
 use swarm_model::{Availability, ClusterSettings, HostRoutes, NodeId, Role};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_proto::v1::attachments_client::AttachmentsClient;
 use swarm_proto::v1::ca_client::CaClient;
@@ -24,10 +24,6 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 pub const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-
-pub fn now_ms() -> u64 {
-    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
-}
 
 pub fn request_id() -> String {
     random::new_id::<NodeId>().to_string()

@@ -1,12 +1,13 @@
 //! Replacing the root CA of a running cluster, and renewing expired certificates.
 
-use crate::harness::{Host, WorkerHost, admit, now_ms};
+use crate::harness::{Host, WorkerHost, admit};
 use crate::poll::until;
 use swarm_identity::{
     CaDigest, Credentials, Dialler, NodeIdentity, RootCa, Subject, UserIdentity, Validity, new_key_and_csr,
     random,
 };
 use swarm_model::{Cluster, Role};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_proto::v1::ca_client::CaClient;
 use swarm_proto::v1::worker_message::Message;

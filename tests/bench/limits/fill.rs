@@ -99,7 +99,7 @@ fn add_access(seed: &mut SeedState) -> Result<()> {
             expires_ms: None,
         }))?;
     }
-    let expires_ms = u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())? + 86_400_000;
+    let expires_ms = swarm_os::now_ms() + 86_400_000;
     (0..u32::try_from(MAX_USERS)?).try_for_each(|number| {
         let (user, name) = (id(USER, number, 0), format!("user-{number}"));
         seed.apply(Command::CreateUser(CreateUser {

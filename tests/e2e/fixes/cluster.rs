@@ -3,7 +3,6 @@
 use super::with_sandboxes;
 use anyhow::{Context, Result, ensure};
 use std::fs;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_health::commands;
 use swarm_identity::{RootCa, random};
 use swarm_tests::fix::{Fix, ensure_healthy, findings, run_as_operator, text};
@@ -179,7 +178,7 @@ fn expiring_root_ca_is_replaced() {
     scenario(Setup::hosts(2), |w| {
         w.form(&["worker"])?;
         let h1 = w.host(1);
-        let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+        let now_ms = swarm_os::now_ms();
         // A root CA is valid for twenty years.
         let old = RootCa::generate(random::new_id(), now_ms - (20 * 365 - 10) * DAY_MS)?;
         let file = w.dir().join("old.pem");

@@ -5,7 +5,7 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_health::{Area, Board, Finding, NodeRef};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -96,7 +96,7 @@ impl HealthBoard {
 
     /// Replaces the findings of one check. New ones get the current time.
     fn set(&self, area: Area, mut findings: Vec<Finding>) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = swarm_os::since_epoch();
         findings.iter_mut().for_each(|finding| finding.since_ms = ms(now));
         if self.board.lock().set(area, findings) {
             self.version.send_modify(|version| *version += 1);

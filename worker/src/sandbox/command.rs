@@ -12,11 +12,8 @@ const COMMAND: &str = "command";
 /// Stores a command, so that it is still shown after a restart of the daemon. Only root can read it.
 pub(crate) fn save(files: &Path, command: &[String]) -> io::Result<()> {
     std::fs::create_dir_all(files)?;
-    swarm_os::write_atomically(
-        &files.join(COMMAND),
-        &serde_json::to_vec(command).map_err(io::Error::other)?,
-        0o600,
-    )
+    let json = serde_json::to_vec(command).map_err(io::Error::other)?;
+    swarm_os::write_atomically(&files.join(COMMAND), &json, 0o600)
 }
 
 fn load(files: &Path) -> Vec<String> {

@@ -16,12 +16,13 @@ use super::request::WantedEndpoint;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::live::Live;
-use crate::store::{Link, Origin, Phase, Sandbox, find_network, now_ms};
+use crate::store::{Link, Origin, Phase, Sandbox, find_network};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{DnsName, EndpointId, NetworkLabels, Publication, SandboxId};
 use swarm_netns::{NetNs, Process};
+use swarm_os::now_ms;
 use swarm_overlay::gateway;
 
 /// How long the creation of a sandbox waits until an ended sandbox of the same name is removed.

@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use local_endpoints::{allocate_local, local_endpoints};
 pub(crate) use networks::{KnownNetworks, Networks, find_network};
-pub(crate) use sandbox::{EngineEndpoint, Link, Origin, Phase, Sandbox, Stage, now_ms};
+pub(crate) use sandbox::{EngineEndpoint, Link, Origin, Phase, Sandbox, Stage};
 pub(crate) use select::select_link;
 
 use crate::WorkerError;

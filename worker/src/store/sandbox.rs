@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_model::{
     DnsName, EndpointId, LocalAddresses, MacAddr, NetworkId, NetworkLabels, NodeAssignment, Publication,
     PublishedPort, SandboxId,
@@ -280,9 +279,4 @@ impl From<ProcessId> for StoredProcess {
     fn from(id: ProcessId) -> Self {
         Self { pid: id.pid, start_ticks: id.start_ticks }
     }
-}
-
-/// The time at which a record is made, in milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -183,7 +183,7 @@ fn faults_in_a_sandbox_are_found() {
 
         // A program that listens on loopback only is not reported in the first ten seconds of its sandbox.
         let local = ns.run(|| TcpListener::bind("127.0.0.1:80").unwrap()).unwrap();
-        let old_enough = || u128::from(sandbox.created_ms) + 10_000 < now_ms();
+        let old_enough = || sandbox.created_ms + 10_000 < swarm_os::now_ms();
         until("the sandbox is old enough", old_enough).await;
         let found = finds(&worker, "listens-elsewhere").await;
         assert!(found.what.contains("127.0.0.1") && found.object == "web 8080/tcp", "{found:?}");
@@ -253,8 +253,4 @@ fn rules_that_cannot_be_loaded_are_reported_until_a_retry_succeeds() {
         finds_nothing(&worker).await;
         worker.leave().await.unwrap();
     });
-}
-
-fn now_ms() -> u128 {
-    std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()
 }

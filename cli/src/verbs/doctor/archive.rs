@@ -3,7 +3,6 @@
 use crate::error::CliError;
 use crate::verbs::output::Output;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 const BLOCK: usize = 512;
 
@@ -15,8 +14,7 @@ pub struct Archive {
 
 impl Archive {
     pub fn new(file: Output) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { file, now_s: now.as_secs() }
+        Self { file, now_s: swarm_os::since_epoch().as_secs() }
     }
 
     /// `directory`: at most 154 bytes, may be empty. `name`: at most 99 bytes.

@@ -6,16 +6,15 @@ use crate::error::CliError;
 use crate::render::{Printer, job::JobRow, sort::natural};
 use crate::stdio::print;
 use crate::verbs::service::spec_of;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<JobRow>::list(&args.output)?;
     let services = Client::connect(target).await?.services("").await?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in &services {
         if service.job.is_some() {
-            rows.push(JobRow::new(service, u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
+            rows.push(JobRow::new(service, now_ms));
         } else if spec_of(service)?.mode.is_job() {
             return Err(CliError::Failed("this manager's release does not report the runs of jobs".into())
                 .with_help("upgrade it, or use `swarmctl service ls`"));

@@ -9,7 +9,6 @@ use crate::render::service::TaskRow;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::print;
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: ServicePsArgs) -> Result<(), CliError> {
@@ -26,8 +25,7 @@ pub async fn print_tasks(
 ) -> Result<(), CliError> {
     let printer = Printer::<TaskRow>::list(output)?;
     let hosts = hosts(client).await?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in services {
         let tasks = client.tasks(service).await?;

@@ -12,7 +12,7 @@ use crate::upkeep::certificate::clock_warning;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_identity::{
     Credentials, DialError, DialErrorKind, Dialler, JoinToken, NodeIdentity, NodeKey, admission, bind_port,
 };
@@ -211,8 +211,7 @@ async fn with_clock_skew(remote: &str, token: &JoinToken, error: &DialError) -> 
 
 /// How far this host's clock is ahead of the manager's. `None` if the manager did not report its time.
 fn ahead_ms(manager_ms: u64) -> Option<i64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (own, manager) = (i64::try_from(now.as_millis()).ok()?, i64::try_from(manager_ms).ok()?);
+    let (own, manager) = (i64::try_from(swarm_os::now_ms()).ok()?, i64::try_from(manager_ms).ok()?);
     (manager != 0).then(|| own.saturating_sub(manager))
 }
 

@@ -15,7 +15,7 @@ use decide::{CertificateStatus, Due, Step, next_step};
 use request::renew_for_same_role;
 pub use request::{RenewedCertificate, other_managers, refusal_reason, renew};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_identity::{CaDigest, random, renew_at};
 use tonic::Status;
 pub use warnings::{clock_warning, warnings};
@@ -178,10 +178,8 @@ fn check_new_root(due: Due, wanted: Option<CaDigest>, issued: Option<CaDigest>) 
 
 /// The current time by the clock of the manager with which this host had its last session.
 fn cluster_time_ms(running: &RunningNode) -> u64 {
-    let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let own = u64::try_from(own).unwrap_or(u64::MAX);
     let ahead = running.worker.status().clock_ahead_ms.unwrap_or(0);
-    own.saturating_add_signed(ahead.saturating_neg())
+    swarm_os::now_ms().saturating_add_signed(ahead.saturating_neg())
 }
 
 /// The root that issues certificates: the last one in the list.

@@ -3,10 +3,10 @@
 use super::freshness::barrier;
 use crate::access::Authorized;
 use crate::backup::{BackupError, Contents, Cost, Passphrase, Sealer, summary};
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use std::time::Duration;
 use swarm_codec::BackupHeader;
+use swarm_os::now_ms;
 use swarm_proto::v1::{BackupPart, BackupRequest, BackupSummary, backup_part::Part};
 use swarm_state::{Snapshot, State};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};

@@ -1,10 +1,10 @@
 //! Reports the progress of a node's drain.
 
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
 use swarm_model::{Purpose, ServiceId};
+use swarm_os::now_ms;
 use swarm_planner::{DrainPhase, DrainSlot, drain_status};
 use swarm_proto::v1;
 use tonic::Status;

@@ -1,7 +1,6 @@
 //! Streams the cluster's events to one watcher, until it disconnects or loses its permission.
 
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::peers::{Leader, leader};
 use crate::replica::{FeedItem, Watcher, leader_event};
 use crate::rpc::ManagerContext;
@@ -9,6 +8,7 @@ use crate::rpc::health::FindingList;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::{ClusterFinding, new_findings};
+use swarm_os::now_ms;
 use swarm_proto::v1::{ClusterEvent, WatchEventsRequest, WatchEventsResponse};
 use swarm_raft::Status as RaftStatus;
 use tokio::sync::broadcast::error::RecvError;

@@ -1,7 +1,6 @@
 //! Runs diagnostics on nodes, and forwards requests to them.
 
 use crate::access::{Authorized, Denied, permits_details, permits_question};
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::node;
 use crate::rpc::node_requests::{AskFailed, ask};
@@ -14,6 +13,7 @@ use swarm_health::{
     PRESENCE_MS, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
 };
 use swarm_model::{Node, NodeId, Purpose};
+use swarm_os::now_ms;
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;

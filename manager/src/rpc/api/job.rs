@@ -3,10 +3,10 @@
 use super::service::find;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::clock::now_ms;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_model::{JobRun, RunEnd, RunFailure, RunResult, Service, TaskState};
+use swarm_os::now_ms;
 use swarm_planner::{job_result, next_run_ms};
 use swarm_proto::v1::{self, RunState};
 use swarm_state::{ChangeRun, Command, Reply, RunChange, State};

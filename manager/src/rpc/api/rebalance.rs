@@ -3,8 +3,8 @@
 use super::service::find;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::clock::now_ms;
 use crate::rpc::{ManagerContext, request_id};
+use swarm_os::now_ms;
 use swarm_planner::{TaskMove, Unmovable, rebalance};
 use swarm_proto::v1::{self, RebalanceObstacle};
 use swarm_state::{Command, MoveTasks, State};

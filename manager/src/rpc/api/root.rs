@@ -1,13 +1,13 @@
 //! Changes the cluster's settings and replaces its root CA.
 
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::rpc::api::cluster::no_cluster;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_identity::RootCa;
 use swarm_model::pem::has_private_key;
 use swarm_model::{Cluster, Node, NodeState, SettingsChange};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_state::{Command, Refusal, Reply, RotateRoot, State, Verb, routes_to_avoid};
 use tonic::Status;

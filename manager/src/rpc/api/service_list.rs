@@ -3,13 +3,13 @@
 use super::job;
 use super::page::{PageBudget, invalid_page};
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use crate::rpc::unhealthy_services::has_earlier_container;
 use std::sync::Arc;
 use swarm_deployer::StackScope;
 use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
+use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
 use swarm_services::SpecView;

@@ -2,13 +2,13 @@
 //! its own.
 
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use crate::rpc::node_requests::{AskFailed, ask};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Node, NodeId, NodeState, Purpose, STATS_LEVEL, ServiceId, Task};
+use swarm_os::now_ms;
 use swarm_planner::is_task_lost;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Refusal, State};

@@ -3,7 +3,6 @@
 use super::page::{PageBudget, invalid_page};
 use super::task::{completed_without_task, failed_attempts, to_message, waiting_task};
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use prost::Message;
@@ -12,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use swarm_deployer::StackScope;
 use swarm_model::{NodeId, Purpose, Revision, Service, ServiceId, SlotId, TaskId};
+use swarm_os::now_ms;
 use swarm_planner::{Waiting, waiting};
 use swarm_proto::v1;
 use swarm_services::SpecView;

@@ -5,12 +5,12 @@
 
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::clock::now_ms;
 use crate::rpc::api::{ca_digest, no_cluster};
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_identity::{JoinToken, random, secret_digest};
 use swarm_model::{IssuedToken, Purpose, TokenId};
+use swarm_os::now_ms;
 use swarm_proto::{enum_field, v1};
 use swarm_state::{Command, CreateToken, Reply, State};
 use tonic::Status;

@@ -3,7 +3,6 @@
 
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::clock::now_ms;
 use crate::rpc::api::no_cluster;
 use crate::rpc::ca::issuing_ca;
 use crate::rpc::failure::{refusal, unexpected};
@@ -11,6 +10,7 @@ use crate::rpc::{ManagerContext, request_id};
 use std::sync::Arc;
 use swarm_identity::{UserSubject, Validity, random};
 use swarm_model::{Cluster, Grants, User, UserId, UserRole};
+use swarm_os::now_ms;
 use swarm_proto::{enum_field, v1};
 use swarm_state::{Command, CreateUser, Refusal, Reply, State};
 use tonic::Status;

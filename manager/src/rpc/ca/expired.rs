@@ -4,7 +4,6 @@
 //! without a certificate, sends the expired one with its request, and signs the request with the old key.
 
 use super::throttle::{self, Throttle};
-use crate::clock::now_ms;
 use crate::rpc::api::no_cluster;
 use crate::rpc::{Admitted, ManagerContext};
 use parking_lot::Mutex;
@@ -13,6 +12,7 @@ use std::time::Instant;
 use swarm_health::{NodeRef, certificate_too_old};
 use swarm_identity::{Peer, verify_renewal_proof};
 use swarm_model::{Cluster, ClusterId, NodeState};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use tonic::Status;
 

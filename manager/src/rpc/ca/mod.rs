@@ -6,7 +6,6 @@ mod throttle;
 mod token;
 
 use crate::access::{ApiListener, Method};
-use crate::clock::now_ms;
 use crate::peers::all_managers;
 use crate::rpc::api::no_cluster;
 use crate::rpc::{Admitted, ManagerContext, calling_node};
@@ -14,6 +13,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use swarm_identity::{RootCa, Subject, Validity};
 use swarm_model::{Cluster, Node, NodeId, NodeState};
+use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_proto::v1::ca_server::Ca;
 use throttle::Throttle;

@@ -7,7 +7,6 @@ use super::registration::{Registration, SessionValidity, session_validity};
 use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, Reports};
 use super::write_registration;
 use crate::access::Authorized;
-use crate::clock::now_ms;
 use crate::peers::NoAnswerReport;
 use crate::replica::{EndReason, Outbox};
 use crate::rpc::ManagerContext;
@@ -19,6 +18,7 @@ use swarm_model::{
     Assignment, Change, HAND_OVER_LEVEL, NodeId, NodeState, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
     STACK_NAMES_LEVEL, SessionId, Silence,
 };
+use swarm_os::now_ms;
 use swarm_proto::AssignmentEncoder;
 use swarm_proto::v1::manager_message::Message;
 use swarm_proto::v1::{self, worker_message};

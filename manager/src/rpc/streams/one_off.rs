@@ -4,7 +4,6 @@
 
 use super::relay::relay;
 use super::{Opener, open_to_node};
-use crate::clock::now_ms;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use swarm_identity::random;
 use swarm_model::{
     NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
 };
+use swarm_os::now_ms;
 use swarm_proto::stream::{Frame, Operation, Stream};
 use swarm_proto::v1;
 use swarm_services::{OneOffJob, OneOffOptions, one_off_job};

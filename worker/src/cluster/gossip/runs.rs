@@ -13,7 +13,7 @@
 use crate::files::two_slots::TwoSlots;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_gossip::{MAX_AHEAD_S, UsedRuns};
 use tokio::time::Instant;
 
@@ -26,8 +26,7 @@ pub(crate) type ClockAhead = Box<dyn Fn() -> Option<i64> + Send + Sync>;
 
 /// Seconds since 1970, by this host's clock.
 fn now_s() -> u32 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u32::try_from(now.as_secs()).unwrap_or(u32::MAX)
+    u32::try_from(swarm_os::since_epoch().as_secs()).unwrap_or(u32::MAX)
 }
 
 /// Begins the first run of this process, and further ones while it runs.

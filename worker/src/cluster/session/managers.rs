@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_model::{ManagerPeer, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -185,8 +185,7 @@ impl Managers {
     /// Compares this host's clock with the time that a manager has just sent. `manager_ms` is 0 if the manager's release is too old to send
     /// it.
     pub(crate) fn compare_clock(&self, manager_ms: u64) {
-        let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let own_ms = i64::try_from(own.as_millis()).unwrap_or(i64::MAX);
+        let own_ms = i64::try_from(swarm_os::now_ms()).unwrap_or(i64::MAX);
         if let Some(manager_ms) = i64::try_from(manager_ms).ok().filter(|ms| *ms != 0) {
             *self.clock_ahead_ms.lock() = Some(own_ms.saturating_sub(manager_ms));
         }

@@ -9,7 +9,6 @@ mod tests;
 
 pub(crate) use cleanup::NeededImages;
 
-use crate::store::now_ms;
 use cleanup::Urgency;
 use disk::Disk;
 use own_pulls::OwnPulls;
@@ -22,6 +21,7 @@ use std::time::{Duration, Instant};
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, RegistryLogin, ServiceId};
+use swarm_os::now_ms;
 use swarm_services::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, canonical_image};
 
 /// How long a check for a newer version of an image is valid.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use swarm_health::data_path::{AddressTest, DataPath, ETHERTYPE, Effect, Here, Life, Peer, Received};
 use swarm_health::{Area, Misconfiguration};
 use swarm_kernel::PathSocket;
@@ -125,9 +125,7 @@ impl DataPathTask {
             .read(|assigned| (assigned.settings.data_path_port, peers(assigned, &facts)));
         let interface = if peers.is_empty() { String::new() } else { interface(&facts).await };
         let here = here(&self.host, port, &facts, interface);
-        let (elapsed_ms, unix_ms) =
-            (self.now(), ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()));
-        let now = (elapsed_ms, unix_ms);
+        let now = (self.now(), swarm_os::now_ms());
         if peers.is_empty() {
             self.socket = None;
             self.path.follow(now, here, peers);

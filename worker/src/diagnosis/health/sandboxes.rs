@@ -10,7 +10,7 @@ use crate::context::health_board::{Due, ms};
 use crate::files::bounded::read_beginning;
 use crate::files::open_sockets::OpenSockets;
 use crate::sandbox::{RESOLV_CONF, publications};
-use crate::store::{Link, Origin, Sandbox, Stage, now_ms};
+use crate::store::{Link, Origin, Sandbox, Stage};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,6 +22,7 @@ use swarm_health::sandbox::{
 };
 use swarm_health::{Area, Finding, Interface};
 use swarm_model::{HostPort, NodeAssignment, SandboxId};
+use swarm_os::now_ms;
 use swarm_overlay::GATEWAY_IFNAME;
 use swarm_overlay::resolv_conf::ResolvConf;
 

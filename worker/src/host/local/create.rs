@@ -4,11 +4,12 @@ use super::list::host_network_id;
 use super::show::show;
 use crate::WorkerError;
 use crate::context::WorkerContext;
-use crate::store::{Networks, find_network, now_ms};
+use crate::store::{Networks, find_network};
 use ipnet::IpNet;
 use swarm_model::{
     DnsName, Driver, HOST_BRIDGE, HOST_NETWORKS, HostRoutes, LocalNetwork, NetworkId, NetworkSpec,
 };
+use swarm_os::now_ms;
 use swarm_overlay::local::{ExistingNetworks, LocalRefusal, NetworkRequest, plan};
 use swarm_proto::v1;
 

@@ -26,13 +26,14 @@ use super::links::{allocate, await_revision};
 use super::request::{self, WantedEndpoint};
 use crate::WorkerError;
 use crate::context::WorkerContext;
-use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage, now_ms};
+use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage};
 use release::engine_ifname;
 pub(super) use release::find_endpoint;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use swarm_model::{Endpoint, EndpointId, MacAddr, SandboxId};
+use swarm_os::now_ms;
 
 /// Allocates an endpoint before the engine has said which container it is for. With `refused_if_new`, the endpoint is only for a container
 /// that has run before, and the caller must check this before it makes the interface.

@@ -6,11 +6,12 @@ use super::release_if_unused;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::sandbox::request::WantedEndpoint;
-use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage, now_ms};
+use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Endpoint, NetworkId, SandboxId, TaskId};
+use swarm_os::now_ms;
 use swarm_services::{manual_start_error, mesh_endpoint};
 
 /// How long to wait until the task's last container has returned the endpoint.

@@ -2,12 +2,12 @@
 
 use super::node::{NodeVolume, await_end, receive};
 use super::{VolumeCall, find_node, with_help};
-use crate::clock::now_ms;
 use crate::rpc::failure::refusal;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_model::{MovePhase, RequestId, VolumeMove};
+use swarm_os::now_ms;
 use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, MoveStage, node_volume_request::Action};
