@@ -7,6 +7,7 @@ use crate::position::{Position, drop_tail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_model::doubled;
 use swarm_proto::stream::Operation;
 use swarm_proto::v1::{self, LogBatch, LogSource, log_message};
 use tokio::sync::{mpsc, watch};
@@ -104,7 +105,7 @@ impl NodeReader {
     /// Returns false as soon as the node has no more tasks.
     async fn pause(&mut self) -> bool {
         self.send(live()).await;
-        let pause = (FIRST_PAUSE * 2_u32.saturating_pow(self.failures.saturating_sub(1))).min(MAX_PAUSE);
+        let pause = doubled(FIRST_PAUSE, self.failures.saturating_sub(1), MAX_PAUSE);
         tokio::time::timeout(pause, self.tasks.wait_for(|tasks| tasks.are_gone)).await.is_err()
     }
 

@@ -72,7 +72,7 @@ pub use assignment::{
     Assignment, Change, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment, Peer,
     RevisionGapError, WorkerSettings,
 };
-pub use backoff::Backoff;
+pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};

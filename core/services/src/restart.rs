@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
+use swarm_model::doubled;
 use swarm_spec::{RestartCondition, RestartPolicy};
 
 /// The maximum backoff before a container that keeps failing is restarted.
@@ -99,9 +100,7 @@ pub fn pause(policy: &RestartPolicy, failures: u32) -> Duration {
     let delay = policy.delay();
     // A delay of 0 must not cause a busy loop.
     let first = if failures > 1 { delay.max(Duration::from_secs(1)) } else { delay };
-    // Sixteen doublings of a second are far above `LONGEST_PAUSE`. The limit keeps the shift from overflowing.
-    let grown = first.saturating_mul(1 << failures.saturating_sub(1).min(16));
-    grown.min(LONGEST_PAUSE.max(delay))
+    doubled(first, failures.saturating_sub(1), LONGEST_PAUSE.max(delay))
 }
 
 #[cfg(test)]

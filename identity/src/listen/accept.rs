@@ -15,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use swarm_model::ClusterId;
+use swarm_model::{ClusterId, doubled};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -219,15 +219,14 @@ fn spawn_handshake(
 /// whole CPU.
 pub fn pause_after(error: &io::Error, failures: u32) -> Duration {
     const OUT_OF_RESOURCES: [Errno; 4] = [Errno::EMFILE, Errno::ENFILE, Errno::ENOBUFS, Errno::ENOMEM];
-    const FIRST_PAUSE_MS: u64 = 10;
-    const MAX_DOUBLINGS: u32 = 6;
+    const FIRST_PAUSE: Duration = Duration::from_millis(10);
     const MAX_PAUSE: Duration = Duration::from_millis(500);
     let errno = error.raw_os_error().map(Errno::from_raw);
     let concerns_one_connection = errno.is_some_and(|errno| !OUT_OF_RESOURCES.contains(&errno));
     if concerns_one_connection {
         return Duration::ZERO;
     }
-    Duration::from_millis(FIRST_PAUSE_MS << failures.min(MAX_DOUBLINGS)).min(MAX_PAUSE)
+    doubled(FIRST_PAUSE, failures, MAX_PAUSE)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! second.
 
 use std::time::{Duration, Instant};
+use swarm_model::doubled;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
@@ -11,12 +12,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// `Inputs`: the values that the outcome depends on. When they change, the next attempt is made at once.
 pub struct Backoff<Inputs> {
     last: Option<(Inputs, Instant)>,
-    pause: Duration,
+    repeats: u32,
 }
 
 impl<Inputs> Default for Backoff<Inputs> {
     fn default() -> Self {
-        Self { last: None, pause: FIRST_PAUSE }
+        Self { last: None, repeats: 0 }
     }
 }
 
@@ -26,12 +27,12 @@ impl<Inputs: PartialEq> Backoff<Inputs> {
     pub fn try_begin(&mut self, inputs: Inputs, now: Instant) -> bool {
         match &self.last {
             Some((before, at)) if *before == inputs => {
-                if now.saturating_duration_since(*at) < self.pause {
+                if now.saturating_duration_since(*at) < doubled(FIRST_PAUSE, self.repeats, MAX_PAUSE) {
                     return false;
                 }
-                self.pause = (self.pause * 2).min(MAX_PAUSE);
+                self.repeats = self.repeats.saturating_add(1);
             }
-            Some(_) | None => self.pause = FIRST_PAUSE,
+            Some(_) | None => self.repeats = 0,
         }
         self.last = Some((inputs, now));
         true

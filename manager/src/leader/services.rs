@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
-use swarm_model::{SERVICES_LEVEL, ServiceId};
+use swarm_model::{SERVICES_LEVEL, ServiceId, doubled};
 use swarm_os::now_ms;
 use swarm_planner::{Now, Timers, plan};
 use swarm_state::{Command, Reply};
@@ -18,8 +18,6 @@ use tokio_util::sync::CancellationToken;
 const RETRY: Duration = Duration::from_millis(250);
 /// The pause stays that short for this many rejections in a row, and then doubles up to `RECHECK`.
 const QUICK_RETRIES: u32 = 16;
-/// Enough for `RETRY` to reach `RECHECK`.
-const MAX_DOUBLINGS: u32 = 8;
 /// How often all services are planned without a change, in case an event was lost.
 const RECHECK: Duration = Duration::from_secs(60);
 /// A service is not planned again for this multiple of the time that its last plan took. So the many reports of a large service share
@@ -55,8 +53,8 @@ impl Schedule {
         } else {
             tracing::debug!(service = %id, reason, "could not update the tasks of a service yet");
         }
-        let doublings = self.rejections.saturating_sub(QUICK_RETRIES).min(MAX_DOUBLINGS);
-        self.plan_at(Instant::now() + (RETRY * (1 << doublings)).min(RECHECK));
+        let doublings = self.rejections.saturating_sub(QUICK_RETRIES);
+        self.plan_at(Instant::now() + doubled(RETRY, doublings, RECHECK));
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use swarm_identity::random;
-use swarm_model::{Backoff, FEATURE_LEVEL, Silence};
+use swarm_model::{FEATURE_LEVEL, SessionBackoff, Silence};
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::{self, change, manager_message, worker_message};
 use tokio::sync::mpsc;
@@ -31,7 +31,7 @@ struct Memory {
 
 /// Keeps one session at a time, until the task is dropped.
 pub async fn follow(worker: Arc<Worker>) {
-    let (mut memory, mut backoff) = (Memory::default(), Backoff::default());
+    let (mut memory, mut backoff) = (Memory::default(), SessionBackoff::default());
     for manager in worker.managers.iter().cycle() {
         let worked = hold(&worker, manager, &mut memory).await;
         *worker.channel.lock() = None;

@@ -10,6 +10,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 use swarm_health::sandbox::RulePurpose;
 use swarm_kernel::{EventSocket, KernelError, LoadedRedirect, foreign_table_changed};
+use swarm_model::Backoff;
 use swarm_netns::NetNs;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
@@ -54,12 +55,11 @@ impl ServerUpkeep {
     }
 
     async fn retry_start(self, context: Context) {
-        let mut pause = FIRST_RETRY_PAUSE;
-        while self.stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
+        while self.stop.run_until_cancelled(sleep(backoff.next_wait())).await.is_some() {
             if let Ok(sockets) = self.open().await {
                 return self.serve(sockets, context).await;
             }
-            pause = next_pause(pause);
         }
     }
 
@@ -88,6 +88,7 @@ impl ServerUpkeep {
     /// Loads the redirect again when other programs flush the namespace's rules, as firewall scripts do before they load their own. Removes
     /// it when stopped.
     async fn keep(self, redirect: LoadedRedirect, rule_events: AsyncFd<EventSocket>) {
+        let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
         let mut retry_pause = None;
         while self.stop.run_until_cancelled(check_is_due(&rule_events, retry_pause)).await.is_some() {
             let reloaded = self.run(move || redirect.ensure()).await;
@@ -95,7 +96,10 @@ impl ServerUpkeep {
             if matches!(reloaded, Ok(true)) && redirect.uses_nat() {
                 self.forget_bypassing_queries_soon(redirect.nat_target());
             }
-            retry_pause = reloaded.is_err().then(|| retry_pause.map_or(FIRST_RETRY_PAUSE, next_pause));
+            if reloaded.is_ok() {
+                backoff.reset();
+            }
+            retry_pause = reloaded.is_err().then(|| backoff.next_wait());
         }
         if let Err(e) = self.run(move || redirect.remove()).await {
             tracing::warn!("could not remove the redirect to a sandbox's name server: {e}");
@@ -122,10 +126,6 @@ impl ServerUpkeep {
     ) -> Result<T, KernelError> {
         self.netns.run_async(work).await?
     }
-}
-
-fn next_pause(pause: Duration) -> Duration {
-    (pause * 2).min(MAX_RETRY_PAUSE)
 }
 
 /// Waits until another program has changed the rules, or until the pause before a retry is over.

@@ -2,18 +2,17 @@
 
 use super::{RECHECK, RETRY};
 use std::time::Duration;
+use swarm_model::Backoff;
 
 /// The longest pause. An engine sends no event when it leaves swarm mode, so this bounds how late that is noticed.
 const LONGEST: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(super) struct RetryPause {
-    next: Duration,
-}
+pub(super) struct RetryPause(Backoff);
 
 impl Default for RetryPause {
     fn default() -> Self {
-        Self { next: RETRY }
+        Self(Backoff::new(RETRY, LONGEST))
     }
 }
 
@@ -21,12 +20,10 @@ impl RetryPause {
     /// The pause after an attempt. It grows as long as the attempts fail.
     pub(super) fn after(&mut self, has_succeeded: bool) -> Duration {
         if has_succeeded {
-            *self = Self::default();
+            self.0.reset();
             return RECHECK;
         }
-        let pause = self.next;
-        self.next = (pause * 2).min(LONGEST);
-        pause
+        self.0.next_wait()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::context::WorkerContext;
 use crate::store::{Origin, Phase, Sandbox};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{ROUTER_PREFIX, SandboxId};
+use swarm_model::{Backoff, ROUTER_PREFIX, SandboxId};
 
 /// How long a router is kept after it was last needed, because published services are often restarted.
 const LINGER: Duration = Duration::from_secs(10);
@@ -20,13 +20,14 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs until the worker stops or the node leaves.
 pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
-    let (mut targets, mut pause) = (host.balancer.watch_target(), RETRY_FIRST);
+    let (mut targets, mut backoff) =
+        (host.balancer.watch_target(), Backoff::new(RETRY_FIRST, MAX_RETRY_PAUSE));
     loop {
         let needed = targets.borrow_and_update().needs_router();
         let existing = router(&host);
         // When the wait is over, a failed creation is tried again, or an unneeded router is removed.
         let wait = match (needed, existing) {
-            (true, None) => try_make_router(&host, &mut pause).await,
+            (true, None) => try_make_router(&host, &mut backoff).await,
             (false, Some(_)) => Some(LINGER),
             (true, Some(_)) => None,
             (false, None) => {
@@ -48,19 +49,17 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
     }
 }
 
-/// After a failure, returns when to try again. `pause` grows with each failure.
-async fn try_make_router(host: &Arc<WorkerContext>, pause: &mut Duration) -> Option<Duration> {
+/// After a failure, returns when to try again.
+async fn try_make_router(host: &Arc<WorkerContext>, backoff: &mut Backoff) -> Option<Duration> {
     let Err(e) = host.tasks.finish(make_router(host.clone())).await else {
         host.balancer.set_router_trouble(String::new());
-        *pause = RETRY_FIRST;
+        backoff.reset();
         return None;
     };
     host.balancer.set_router_trouble(format!(
         "this node cannot forward connections to published ports on other nodes: {e}"
     ));
-    let wait = *pause;
-    *pause = (wait * 2).min(MAX_RETRY_PAUSE);
-    Some(wait)
+    Some(backoff.next_wait())
 }
 
 /// Never returns if `wait` is `None`.

@@ -17,6 +17,7 @@ pub use request::{RenewedCertificate, other_managers, refusal_reason, renew};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{CaDigest, random, renew_at};
+use swarm_model::Backoff;
 use tonic::Status;
 pub use warnings::{clock_warning, warnings};
 
@@ -46,16 +47,6 @@ struct CertificateKeeper {
     last_renewal: Option<tokio::time::Instant>,
 }
 
-/// The failures in a row, and the pause after the next one.
-struct Backoff {
-    failures: u32,
-    pause: Duration,
-}
-
-impl Backoff {
-    const NONE: Self = Self { failures: 0, pause: FIRST_PAUSE };
-}
-
 fn seed() -> u32 {
     u32::from_ne_bytes(random::bytes())
 }
@@ -63,7 +54,7 @@ fn seed() -> u32 {
 impl CertificateKeeper {
     async fn run(mut self) {
         let mut roots_watch = self.running.worker.watch_roots();
-        let mut backoff = Backoff::NONE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let issuing_root = self.running.credentials.issuing_root();
             self.running.worker.set_trusted(issuing_root.map(|root| *root.as_bytes()));
@@ -71,9 +62,9 @@ impl CertificateKeeper {
             let step = next_step(&self.status(&cluster_roots));
             let result = match step {
                 Step::Wait { for_ms } => {
-                    if backoff.failures > 0 {
+                    if backoff.failures() > 0 {
                         // Nothing is due any more, for example because this host's clock is right again.
-                        backoff = Backoff::NONE;
+                        backoff.reset();
                         self.clear_error();
                     }
                     let wait = Duration::from_millis(for_ms).min(MAX_WAIT);
@@ -87,17 +78,16 @@ impl CertificateKeeper {
                 Step::Renew { due } => self.renew(due, last_root(&cluster_roots)).await,
             };
             let Err(status) = result else {
-                backoff = Backoff::NONE;
+                backoff.reset();
                 self.clear_error();
                 continue;
             };
-            backoff.failures = backoff.failures.saturating_add(1);
-            self.report_failure(step, &status, backoff.failures);
+            let pause = backoff.next_wait();
+            self.report_failure(step, &status, backoff.failures());
             tokio::select! {
-                () = tokio::time::sleep(backoff.pause) => {}
+                () = tokio::time::sleep(pause) => {}
                 changed = roots_watch.changed() => if changed.is_err() { return },
             }
-            backoff.pause = (backoff.pause * 2).min(LONGEST_PAUSE);
         }
     }
 

@@ -18,7 +18,7 @@ use crate::upkeep::certificate;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{Lineage, Role};
+use swarm_model::{Backoff, Lineage, Role};
 use tonic::{Code, Status};
 
 /// Time until the next attempt. The leader needs a moment to remove a manager from Raft.
@@ -88,14 +88,14 @@ struct RoleKeeper {
 impl RoleKeeper {
     async fn run(self) {
         let mut role_watch = self.running.worker.watch_role();
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(PAUSE, LONGEST_PAUSE);
         // True while this manager has to step down because the cluster continued without it, in a later epoch.
         let mut superseded = false;
         loop {
             let assigned = *role_watch.borrow_and_update();
             let step = self.decide(assigned, superseded);
             if step == Step::Nothing {
-                pause = PAUSE;
+                backoff.reset();
                 tokio::select! {
                     changed = role_watch.changed() => match changed {
                         Ok(()) => {}
@@ -125,7 +125,7 @@ impl RoleKeeper {
             }
             match self.perform(step).await {
                 Ok(()) => {
-                    pause = PAUSE;
+                    backoff.reset();
                     superseded = false;
                 }
                 Err(status) => {
@@ -133,8 +133,7 @@ impl RoleKeeper {
                     if superseded {
                         superseded = self.recheck_later_epoch().await;
                     }
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(LONGEST_PAUSE);
+                    tokio::time::sleep(backoff.next_wait()).await;
                 }
             }
         }

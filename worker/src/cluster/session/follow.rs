@@ -8,7 +8,7 @@ use super::stream::Session;
 use crate::cluster::assignment::{Assignments, ExpectedEpoch};
 use crate::config::NodeAddresses;
 use std::sync::Arc;
-use swarm_model::Backoff;
+use swarm_model::SessionBackoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +19,7 @@ pub(crate) async fn follow(
     registration: Registration,
     stop: CancellationToken,
 ) {
-    let (mut backoff, mut attempts) = (Backoff::default(), Attempts::default());
+    let (mut backoff, mut attempts) = (SessionBackoff::default(), Attempts::default());
     let mut behind = None;
     let mut assigned_at_level = 0;
     let mut interruptions = Interruptions::new(&managers, &registration, assignments.watch_expected());

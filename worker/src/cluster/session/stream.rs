@@ -8,7 +8,7 @@ use crate::cluster::assignment::Assignments;
 use futures::stream::select;
 use std::time::{Duration, Instant};
 use swarm_health::QUESTIONS_LEVEL;
-use swarm_model::{Assignment, Backoff, NodeAssignment, Silence};
+use swarm_model::{Assignment, NodeAssignment, SessionBackoff, Silence};
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::{self, manager_message::Message, worker_message};
 use swarm_proto::{AssignmentDecoder, ConvertError, MAX_WHOLE_BYTES, REPORT_ENDPOINTS};
@@ -30,7 +30,7 @@ pub struct Session<'a> {
     pub registration: &'a Registration,
     /// When managers began to send only assignments that are older than the current one.
     pub behind: &'a mut Option<Instant>,
-    pub backoff: &'a mut Backoff,
+    pub backoff: &'a mut SessionBackoff,
     /// The feature level of the session's manager.
     pub manager_level: u32,
     /// The feature level of the manager that sent the last complete assignment. The next session continues from the current one if
