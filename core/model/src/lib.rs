@@ -61,6 +61,7 @@ mod task;
 mod task_data;
 pub mod text;
 mod time;
+mod token_bucket;
 pub mod typed;
 mod volume;
 mod volume_move;
@@ -148,5 +149,6 @@ pub use task::{
 };
 pub use task_data::{AnonymousVolume, DataStatus, MissingData};
 pub use time::rfc3339;
+pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};
 pub use volume_move::{MovePhase, OutdatedCopy, VolumeMove};

@@ -4,6 +4,7 @@
 //! work. A limit for bytes also limits the number of these frames.
 
 use std::time::Duration;
+use swarm_model::{TokenBucket, TokenRate};
 use tokio::time::Instant;
 
 /// The number of bytes that can be sent at once, and in each further second.
@@ -16,35 +17,29 @@ pub struct ReceiveRate {
 /// Counts the bytes that one caller has sent.
 #[derive(Debug)]
 pub(super) struct ReceiveLimiter {
-    rate: ReceiveRate,
-    sent: usize,
-    /// The allowance for the time before this is already subtracted from `sent`.
-    refilled_at: Instant,
+    rate: TokenRate,
+    bytes: TokenBucket<Instant>,
 }
 
 impl ReceiveLimiter {
     pub(super) fn new(rate: ReceiveRate, now: Instant) -> Self {
-        Self { rate, sent: 0, refilled_at: now }
+        let rate = TokenRate::per_second(rate.burst as u64, rate.per_second as u64);
+        Self { rate, bytes: TokenBucket::full(now) }
     }
 
     /// Returns whether to read now. One read may exceed the allowance. The caller then waits longer.
     pub(super) fn allows_read(&mut self, now: Instant) -> bool {
-        let elapsed_ms = now.saturating_duration_since(self.refilled_at).as_millis();
-        let refill = elapsed_ms.saturating_mul(self.rate.per_second as u128) / 1_000;
-        if refill > 0 {
-            self.sent = self.sent.saturating_sub(usize::try_from(refill).unwrap_or(usize::MAX));
-            self.refilled_at = now;
-        }
-        self.sent < self.rate.burst
+        self.bytes.refill(self.rate, now);
+        self.bytes.used < self.rate.burst
     }
 
     pub(super) fn record_read(&mut self, bytes: usize) {
-        self.sent = self.sent.saturating_add(bytes);
+        self.bytes.used = self.bytes.used.saturating_add(bytes as u64);
     }
 
     /// When to check again after a read was postponed.
     pub(super) fn next_check(&self) -> Instant {
-        self.refilled_at + CHECK_INTERVAL
+        self.bytes.refilled_at + CHECK_INTERVAL
     }
 }
 

@@ -28,11 +28,12 @@ use crate::access::{ApiListener, Method};
 use crate::replica::StateReplica;
 use parking_lot::Mutex;
 use record::{CallerKind, Record};
-use refusal_limiter::{RefusalLimiter, RefusalRate};
+use refusal_limiter::{RefusalLimiter, refusal_rate};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use swarm_model::TokenRate;
 use tokio::sync::{mpsc, oneshot};
 use tonic::Request;
 use writer::Writer;
@@ -47,9 +48,9 @@ const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
 const OPERATORS: &str = "audit.log";
 const OTHERS: &str = "others.log";
 /// How many rejections are written for all callers without a certificate together.
-const UNAUTHENTICATED: RefusalRate = RefusalRate { burst: 200.0, per_second: 5.0 };
+const UNAUTHENTICATED: TokenRate = refusal_rate(200, 5);
 /// How many rejections are written for one node or user.
-const MEMBER: RefusalRate = RefusalRate { burst: 200.0, per_second: 1.0 };
+const MEMBER: TokenRate = refusal_rate(200, 1);
 
 /// Cheap to clone; all clones are the same log.
 #[derive(Clone)]

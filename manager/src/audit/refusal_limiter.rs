@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::time::Instant;
+use swarm_model::{TokenBucket, TokenRate};
+
+/// The tokens that one rejection takes. With so many, the fraction that a refill drops does not lower the rate.
+const COST: u64 = 1_000_000_000;
 
 /// Rejections that are written in a burst, and then in each second.
-#[derive(Debug, Clone, Copy)]
-pub struct RefusalRate {
-    pub burst: f64,
-    pub per_second: f64,
+pub const fn refusal_rate(burst: u64, per_second: u64) -> TokenRate {
+    TokenRate::per_second(burst * COST, per_second * COST)
 }
 
 /// Maximum number of callers that have a limit of their own. All others share one.
@@ -18,47 +20,34 @@ const SHARED_BUCKET: &str = "others";
 #[derive(Debug, Default)]
 pub struct RefusalLimiter(BTreeMap<String, Bucket>);
 
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug)]
 struct Bucket {
-    /// How much of the burst is used, as of `at`.
-    used: f64,
-    at: Option<Instant>,
+    tokens: TokenBucket<Instant>,
     /// Rejections that were not logged. The next logged line says how many there were.
     unreported: u64,
 }
 
 impl Bucket {
-    /// How much of the burst is still used.
-    fn still_used(&self, rate: RefusalRate, now: Instant) -> f64 {
-        let since = self.at.map_or(0.0, |at| now.saturating_duration_since(at).as_secs_f64());
-        (self.used - since * rate.per_second).max(0.0)
-    }
-
     /// Counts one rejection. Returns whether it is within the limit.
-    fn try_take(&mut self, rate: RefusalRate, now: Instant) -> bool {
-        self.used = self.still_used(rate, now);
-        self.at = Some(now);
-        let fits = self.used + 1.0 <= rate.burst;
-        if fits {
-            self.used += 1.0;
-        } else {
-            self.unreported += 1;
-        }
+    fn try_take(&mut self, rate: TokenRate, now: Instant) -> bool {
+        let fits = self.tokens.try_take(COST, rate, now);
+        self.unreported += u64::from(!fits);
         fits
     }
 }
 
 impl RefusalLimiter {
     /// Counts one more rejection of this caller, and returns whether to write it.
-    pub fn allows(&mut self, who: &str, rate: RefusalRate, now: Instant) -> bool {
+    pub fn allows(&mut self, who: &str, rate: TokenRate, now: Instant) -> bool {
         if let Some(bucket) = self.0.get_mut(who) {
             return bucket.try_take(rate, now);
         }
         if self.0.len() >= MAX_CALLERS {
-            self.0.retain(|_, bucket| bucket.unreported > 0 || bucket.still_used(rate, now) > 0.0);
+            self.0.retain(|_, bucket| bucket.unreported > 0 || bucket.tokens.used_at(rate, now) > 0);
         }
         let key = if self.0.len() < MAX_CALLERS { who } else { SHARED_BUCKET };
-        self.0.entry(key.to_owned()).or_default().try_take(rate, now)
+        let fresh = Bucket { tokens: TokenBucket::full(now), unreported: 0 };
+        self.0.entry(key.to_owned()).or_insert(fresh).try_take(rate, now)
     }
 
     /// The callers whose rejections are missing in the log, each with the number of rejections not reported yet.
@@ -82,7 +71,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    const RATE: RefusalRate = RefusalRate { burst: 20.0, per_second: 5.0 };
+    const RATE: TokenRate = refusal_rate(20, 5);
 
     #[test]
     fn many_rejections_are_limited_and_counted() {

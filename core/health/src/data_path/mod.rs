@@ -26,11 +26,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use core::time::Duration;
 use frame::{ETHERNET_HEADER, Frame, Kind, Message, SMALL};
 use loss::Arrivals;
 use path::{Path, Turn};
 use rounds::Rounds;
-use swarm_model::{MacAddr, NodeId, mac_for_id};
+use swarm_model::{MacAddr, NodeId, TokenBucket, TokenRate, mac_for_id};
 
 pub(crate) use findings::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
 pub use frame::ETHERTYPE;
@@ -54,6 +55,7 @@ const JITTER_MS: u64 = 500;
 const GRACE_MS: u64 = 10_000;
 /// The maximum number of hellos that are answered per second. It is also the largest burst.
 const MAX_ANSWERS: u64 = 512;
+const ANSWER_RATE: TokenRate = TokenRate::per_second(MAX_ANSWERS, MAX_ANSWERS);
 
 /// This node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,7 +129,7 @@ pub struct DataPath {
     /// When the probed nodes are chosen again.
     next_rotation_ms: u64,
     rounds: Rounds,
-    answers: AnswerLimit,
+    answers: TokenBucket<Duration>,
     random: Random,
 }
 
@@ -142,7 +144,7 @@ impl DataPath {
             paths: BTreeMap::new(),
             next_rotation_ms: 0,
             rounds: Rounds::new(),
-            answers: AnswerLimit::default(),
+            answers: TokenBucket::default(),
             random: Random(seed),
         }
     }
@@ -345,7 +347,7 @@ impl DataPath {
     /// Counts a hello, and returns the frame that answers it. `None` if the rate limit forbids an answer.
     fn answer_hello(&mut self, now: u64, from: NodeId, hello: &Frame) -> Option<Vec<u8>> {
         let Message { probe, turn, .. } = hello.message;
-        let may_answer = self.answers.take(now);
+        let may_answer = self.answers.try_take(1, ANSWER_RATE, Duration::from_millis(now));
         let arrived_hellos = self.nodes.get_mut(&from)?.arrivals.add(probe, may_answer);
         let message =
             Message { kind: Kind::Answer { arrived: hello.size }, probe, turn, unanswered: arrived_hellos };
@@ -493,31 +495,6 @@ impl Here {
     fn can_send_to(&self, peer: &Peer) -> bool {
         let is_host = !peer.addr.is_unspecified() && !peer.addr.is_multicast();
         is_host && peer.addr.is_ipv4() == self.addr.is_ipv4() && peer.addr != self.addr
-    }
-}
-
-/// A token bucket that limits answers to [`MAX_ANSWERS`] a second.
-struct AnswerLimit {
-    left: u64,
-    at_ms: u64,
-}
-
-impl Default for AnswerLimit {
-    fn default() -> Self {
-        Self { left: MAX_ANSWERS, at_ms: 0 }
-    }
-}
-
-impl AnswerLimit {
-    fn take(&mut self, now: u64) -> bool {
-        let more = now.saturating_sub(self.at_ms) * MAX_ANSWERS / 1000;
-        if more > 0 {
-            self.left = (self.left + more).min(MAX_ANSWERS);
-            self.at_ms = now;
-        }
-        let may_answer = self.left > 0;
-        self.left = self.left.saturating_sub(1);
-        may_answer
     }
 }
 

@@ -9,6 +9,7 @@ use std::fmt::{self, Write};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use swarm_model::{TokenBucket, TokenRate};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Metadata};
 use tracing_subscriber::layer::{Context, Filter};
@@ -17,10 +18,8 @@ use tracing_subscriber::layer::{Context, Filter};
 const WRITTEN_BEFORE_COUNTING: u32 = 10;
 /// Time between two reports of how many lines were left out.
 pub(super) const REPORT_EVERY: Duration = Duration::from_secs(60);
-/// A callsite may write this many lines without a pause, whatever their text.
-const LINES_PER_CALLSITE: u32 = 100;
-/// After these lines, the callsite may write one more line per interval of this length.
-const REFILL_EVERY: Duration = Duration::from_secs(10);
+/// How many lines a callsite may write, whatever their text.
+const CALLSITE_RATE: TokenRate = TokenRate { burst: 100, refill: 1, period: Duration::from_secs(10) };
 /// The maximum number of different lines that are remembered.
 const MAX_REMEMBERED: usize = 1024;
 /// Longest text of a line in a report.
@@ -44,10 +43,7 @@ struct Line {
 }
 
 struct Callsite {
-    /// How many more lines the callsite may write.
-    left: u32,
-    /// When `left` was last refilled.
-    since: Instant,
+    lines: TokenBucket<Instant>,
     suppressed: Suppressed,
 }
 
@@ -106,18 +102,11 @@ impl History {
         false
     }
 
-    /// A token bucket: each line takes one token, and `REFILL_EVERY` adds one. Returns false if the bucket is empty.
+    /// Returns false if the callsite has written too many lines.
     fn record_callsite(&mut self, hash: u64, now: Instant, describe: impl FnOnce() -> String) -> bool {
-        let fresh = Callsite { left: LINES_PER_CALLSITE, since: now, suppressed: Suppressed::default() };
+        let fresh = Callsite { lines: TokenBucket::full(now), suppressed: Suppressed::default() };
         let callsite = self.callsites.entry(hash).or_insert(fresh);
-        let refills = now.saturating_duration_since(callsite.since).as_millis() / REFILL_EVERY.as_millis();
-        if refills > 0 {
-            let more = u32::try_from(refills).unwrap_or(LINES_PER_CALLSITE);
-            callsite.left = callsite.left.saturating_add(more).min(LINES_PER_CALLSITE);
-            callsite.since = now;
-        }
-        if let Some(left) = callsite.left.checked_sub(1) {
-            callsite.left = left;
+        if callsite.lines.try_take(1, CALLSITE_RATE, now) {
             return true;
         }
         callsite.suppressed.add(describe);

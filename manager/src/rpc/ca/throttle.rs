@@ -10,31 +10,20 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
+use swarm_model::{TokenBucket, TokenRate};
 use tonic::{Code, Status};
 
 /// Failures that an address may have in a row. A person who mistypes a token stays below this.
-const BURST: u32 = 20;
+const BURST: u64 = 20;
 /// An address gets one attempt back in this time.
 const REFILL: Duration = Duration::from_secs(3);
+const RATE: TokenRate = TokenRate { burst: BURST, refill: 1, period: REFILL };
 /// Maximum number of addresses that are remembered. A new one evicts the address whose last failure is the oldest.
 const MAX_ADDRESSES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct Throttle {
-    failed: BTreeMap<IpAddr, Bucket>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Bucket {
-    failures: u32,
-    last: Instant,
-}
-
-impl Bucket {
-    fn failures_at(self, now: Instant) -> u32 {
-        let refilled = now.saturating_duration_since(self.last).as_secs() / REFILL.as_secs();
-        self.failures.saturating_sub(u32::try_from(refilled).unwrap_or(u32::MAX))
-    }
+    failed: BTreeMap<IpAddr, TokenBucket<Instant>>,
 }
 
 /// Runs `check` on this manager's records, and again once they are current. A request that fails the first check needs
@@ -82,7 +71,7 @@ fn is_refusal(status: &Status) -> bool {
 impl Throttle {
     /// Takes one attempt of this address. False: it has none left.
     fn take_attempt(&mut self, addr: IpAddr, now: Instant) -> bool {
-        let allowed = self.failed.get(&key(addr)).is_none_or(|bucket| bucket.failures_at(now) < BURST);
+        let allowed = self.failed.get(&key(addr)).is_none_or(|bucket| bucket.used_at(RATE, now) < BURST);
         if allowed {
             self.count_failure(addr, now);
         }
@@ -92,7 +81,7 @@ impl Throttle {
     /// Gives the attempt back, because the request did not fail.
     fn return_attempt(&mut self, addr: IpAddr) {
         if let Some(bucket) = self.failed.get_mut(&key(addr)) {
-            bucket.failures = bucket.failures.saturating_sub(1);
+            bucket.used = bucket.used.saturating_sub(1);
         }
     }
 
@@ -101,16 +90,17 @@ impl Throttle {
         if self.failed.len() >= MAX_ADDRESSES && !self.failed.contains_key(&addr) {
             self.make_room(now);
         }
-        let failures = self.failed.get(&addr).map_or(0, |bucket| bucket.failures_at(now));
-        self.failed.insert(addr, Bucket { failures: failures.saturating_add(1).min(BURST), last: now });
+        let failures = self.failed.get(&addr).map_or(0, |bucket| bucket.used_at(RATE, now));
+        // Each failure restarts the wait for the next attempt.
+        self.failed.insert(addr, TokenBucket { used: (failures + 1).min(BURST), refilled_at: now });
     }
 
     fn make_room(&mut self, now: Instant) {
-        self.failed.retain(|_, bucket| bucket.failures_at(now) > 0);
+        self.failed.retain(|_, bucket| bucket.used_at(RATE, now) > 0);
         if self.failed.len() < MAX_ADDRESSES {
             return;
         }
-        let oldest = self.failed.iter().min_by_key(|(_, bucket)| bucket.last).map(|(addr, _)| *addr);
+        let oldest = self.failed.iter().min_by_key(|(_, bucket)| bucket.refilled_at).map(|(addr, _)| *addr);
         if let Some(addr) = oldest {
             self.failed.remove(&addr);
         }
