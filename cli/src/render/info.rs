@@ -382,7 +382,7 @@ impl ClusterView {
     }
 
     fn tolerated_losses(&self) -> String {
-        let majority = self.managers / 2 + 1;
+        let majority = swarm_model::majority(self.managers);
         if self.reachable_managers < majority {
             return "quorum is lost; no changes are possible until a majority of managers is back".to_owned();
         }

@@ -5,8 +5,14 @@ use crate::{ClusterId, Epoch, Lineage, RootRotation, SecretRing, UnlockSecret, p
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+use core::ops::{Add, Div};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
+
+/// The number of votes that a decision needs.
+pub fn majority<N: From<u8> + Add<Output = N> + Div<Output = N>>(voters: N) -> N {
+    voters / N::from(2) + N::from(1)
+}
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {

@@ -75,7 +75,7 @@ pub use assignment::{
 };
 pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use ca::{Issuer, RootRotation};
-pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError};
+pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};

@@ -3,10 +3,9 @@
 use crate::peers::Links;
 use crate::peers::survey::survey_manager;
 use std::time::Duration;
-use swarm_model::ManagerPeer;
+use swarm_model::{ManagerPeer, majority};
 use swarm_proto::v1;
 use swarm_raft::{Member, RaftNode};
-use swarm_state::losses::majority;
 
 /// How much longer a request should wait that found no leader in the usual time.
 ///

@@ -23,7 +23,7 @@ pub use members::{all_managers, managers_below_level, next_leader, stays_manager
 pub use no_answer_reports::{NoAnswerReport, NoAnswerReports};
 pub use no_leader::{NoLeaderReason, explain_missing_leader};
 pub use own_files::{check_files, wait_until_replaceable};
-pub use quorum::{Quorum, leads_with_majority, majority, others_have_quorum};
+pub use quorum::{Quorum, leads_with_majority, others_have_quorum};
 pub use reachability::{
     ManagerReachability, describe_problem, quorum, quorum_and_leader, quorum_and_losses, reachabilities,
     reachability_without_survey,

@@ -4,13 +4,13 @@
 //! manager waits only briefly for the rest, because managers that restart together must soon have a leader.
 
 use super::survey::{lineage_of, survey_manager, survey_others, survey_request};
-use super::{Peers, epochs, majority};
+use super::{Peers, epochs};
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::ManagerPeer;
+use swarm_model::{ManagerPeer, majority};
 use swarm_raft::FileStatus;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Counts managers: how many vote, how many respond, and how many more may be lost.
 
-use swarm_model::NodeId;
+use swarm_model::{NodeId, majority};
 use swarm_proto::v1;
 use swarm_raft::{Role, Status};
 
@@ -20,11 +20,6 @@ impl Quorum {
     pub fn survives(&self) -> u32 {
         self.reachable.saturating_sub(majority(self.voters))
     }
-}
-
-/// The number of votes that a decision needs.
-pub fn majority(voters: u32) -> u32 {
-    voters / 2 + 1
 }
 
 /// Whether the remaining voters have a quorum after one voter has been removed. `others_reachable`: the remaining

@@ -1,10 +1,10 @@
 //! Finds out which managers respond, from the leader's view and by asking them.
 
 use super::last_answers::Answers;
-use crate::peers::{Leader, Peers, Quorum, leader, majority, survey};
+use crate::peers::{Leader, Peers, Quorum, leader, survey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use swarm_model::NodeId;
+use swarm_model::{NodeId, majority};
 use swarm_proto::v1::{self, Reachability};
 use swarm_raft::{Member, Status};
 use swarm_state::losses::Presence;

@@ -8,9 +8,8 @@ use crate::peers::survey::{
 use crate::peers::{Links, Peers, quorum};
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
-use swarm_model::{LineageRelation, ManagerPeer};
+use swarm_model::{LineageRelation, ManagerPeer, majority};
 use swarm_proto::v1;
-use swarm_state::losses::majority;
 use tokio::time::Instant;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(100);

@@ -133,8 +133,7 @@ impl ManagerFacts {
         let unable: BTreeSet<&NodeId> =
             [&self.away, &self.full, &self.hanging, &self.outdated].into_iter().flatten().collect();
         let able = self.voters.saturating_sub(unable.len());
-        let majority = self.voters / 2 + 1;
-        able.checked_sub(majority)
+        able.checked_sub(swarm_model::majority(self.voters))
     }
 
     /// Also true if no voters are known, because nothing shows a loss then.

@@ -5,12 +5,11 @@
 
 use super::node::{active_node, check_features, put};
 use super::{Step, key_generations};
-use crate::losses::majority;
 use crate::size;
 use crate::{Refusal, Reply, UpdateNode};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, NodeUpdate, Role, check_label_limits};
+use swarm_model::{Node, NodeId, NodeState, NodeUpdate, Role, check_label_limits, majority};
 
 pub fn update(step: &mut Step<'_>, command: &UpdateNode) -> Result<Reply, Refusal> {
     let before = active_node(step, command.node)?;

@@ -17,16 +17,11 @@ use alloc::vec::Vec;
 use domains::{FailureDomain, FailureDomains, compare_hosts, participant};
 use promotion::propose_promotion;
 use replacement::propose_replacement;
-use swarm_model::Node;
+use swarm_model::{Node, majority};
 
 /// The recommended maximum. More managers are allowed, but then each change waits for more of them, and few clusters need to
 /// survive the loss of four.
 pub const RECOMMENDED_MAX_MANAGERS: usize = 7;
-
-/// How many votes a decision needs.
-pub fn majority(voters: usize) -> usize {
-    voters / 2 + 1
-}
 
 /// The consequences of losing managers or zones. Managers are listed by host name. [`Losses::warnings`] turns this into
 /// sentences.

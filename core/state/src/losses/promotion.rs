@@ -1,10 +1,11 @@
 //! Proposes workers to promote. Does not consider which managers can be reached: a manager that does not respond should be started
 //! again, not replaced.
 
+use super::RECOMMENDED_MAX_MANAGERS;
 use super::domains::{DomainMembers, FailureDomain, FailureDomains, compare_hosts};
-use super::{RECOMMENDED_MAX_MANAGERS, majority};
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::majority;
 
 /// Workers whose promotion improves the number of managers, their distribution over zones, or both.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,10 +1,11 @@
 //! Proposes workers to promote in place of managers, where promotions alone do not help. Does not consider which managers can be
 //! reached or which one leads.
 
+use super::RECOMMENDED_MAX_MANAGERS;
 use super::domains::{DomainMembers, FailureDomain, FailureDomains, compare_hosts};
-use super::{RECOMMENDED_MAX_MANAGERS, majority};
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::majority;
 
 /// The fewest managers that survive the loss of one.
 const MIN_MANAGERS: usize = 3;

@@ -2,10 +2,11 @@
 
 use super::promotion::Promotion;
 use super::replacement::Replacement;
-use super::{Losses, RECOMMENDED_MAX_MANAGERS, majority};
+use super::{Losses, RECOMMENDED_MAX_MANAGERS};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use swarm_model::majority;
 
 impl Losses {
     /// Warnings for operators; none if all is well. A single manager is the operator's choice and causes no warning.

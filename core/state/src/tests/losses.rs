@@ -1,12 +1,11 @@
 //! Compares the analysis of losses with trying all combinations, and tests each of its warnings.
 
-use crate::losses::{
-    Participant, ParticipantKind, Presence, RECOMMENDED_MAX_MANAGERS, find_losses, majority,
-};
+use crate::losses::{Participant, ParticipantKind, Presence, RECOMMENDED_MAX_MANAGERS, find_losses};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use proptest::prelude::*;
+use swarm_model::majority;
 
 const ANSWERS: ParticipantKind = ParticipantKind::Voter { presence: Presence::Answers };
 const NO_ANSWER: ParticipantKind = ParticipantKind::Voter { presence: Presence::NoAnswer };
