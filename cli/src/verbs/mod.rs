@@ -11,6 +11,7 @@ mod node;
 mod output;
 mod passphrase;
 mod policy;
+mod poller;
 mod sandbox;
 mod service;
 mod shell;

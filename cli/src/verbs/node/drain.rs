@@ -1,15 +1,15 @@
 //! Says what a drain will do, and waits for it. The manager judges each slot (`core/planner/src/drain.rs`).
 
 use crate::client::{Client, call};
-use crate::error::{CliError, exit, list_help};
+use crate::error::{CliError, list_help};
 use crate::render::service::slot_name;
 use crate::render::words::some_of;
 use crate::stdio::{print, say};
+use crate::verbs::poller::Poller;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_model::duration;
 use swarm_proto::v1::{self, DrainPhase};
-use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A slot can look stuck for a moment, until the scheduler tries another node or a stopping task frees its resources.
@@ -61,10 +61,11 @@ impl Drain {
 
     /// Succeeds once the node has no task left, and each replica runs elsewhere.
     pub async fn wait(mut self, client: &Client, timeout: Option<Duration>) -> Result<(), CliError> {
-        let (began, mut limits, mut printed) = (Instant::now(), WaitLimits::new(timeout), BTreeMap::new());
+        let poller = Poller::every(POLL_INTERVAL);
+        let (mut limits, mut printed) = (WaitLimits::new(timeout), BTreeMap::new());
         loop {
             let max_outage =
-                timeout.map_or(MAX_OUTAGE, |timeout| timeout.saturating_sub(began.elapsed()).min(MAX_OUTAGE));
+                timeout.map_or(MAX_OUTAGE, |timeout| timeout.saturating_sub(poller.waited()).min(MAX_OUTAGE));
             self.refresh(client, max_outage).await?;
             let host = &self.0.hostname;
             if !self.0.is_drained {
@@ -73,12 +74,12 @@ impl Drain {
                 )));
             }
             self.print_changes(&mut printed)?;
-            match limits.check(&self.0.slots, began.elapsed()) {
-                None => sleep(POLL_INTERVAL).await,
+            match limits.check(&self.0.slots, poller.waited()) {
+                None => poller.pause().await,
                 Some(WaitEnd::Drained) => return print(&format!("{host} is drained\n")),
                 Some(WaitEnd::Stuck) => return Err(self.failure().with_help("the node stays drained; fix the causes above, or undo the drain with `--availability active`")),
                 Some(WaitEnd::TimedOut) => {
-                    let waited = duration::exact(Duration::from_secs(began.elapsed().as_secs()));
+                    let waited = duration::exact(Duration::from_secs(poller.waited().as_secs()));
                     let error = CliError::Failed(format!("timed out after {waited}: {}", self.failure()));
                     return Err(error.with_help("the drain continues; repeat the command to wait again"));
                 }
@@ -93,14 +94,14 @@ impl Drain {
             .iter()
             .map(|slot| v1::DrainSlotRef { service: slot.service.clone(), slot: slot.slot });
         let request = v1::GetDrainRequest { node: self.0.node.clone(), followed: followed.collect() };
-        let (began, mut has_warned) = (Instant::now(), false);
+        let (poller, mut has_warned) = (Poller::every(POLL_INTERVAL), false);
         loop {
             match call(client.control().get_drain(request.clone())).await {
-                Err(error) if error.exit_code() == exit::UNAVAILABLE && began.elapsed() < max_outage => {
+                Err(error) if poller.may_retry(&error, max_outage) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         say("warning: the managers are unavailable; retrying");
                     }
-                    sleep(POLL_INTERVAL).await;
+                    poller.pause().await;
                 }
                 result => return result.map(|response| self.0 = response),
             }

@@ -6,10 +6,10 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print, say};
+use crate::verbs::poller::Poller;
 use std::time::Duration;
 use swarm_model::Role;
 use swarm_proto::v1;
-use tokio::time::Instant;
 
 /// Time for a node to be Ready again after its daemon was restarted.
 const READY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -76,14 +76,14 @@ async fn change(client: &Client, reference: &str, role: Role) -> Result<String, 
 
 /// Whether the node is ready, or becomes ready within `READY_TIMEOUT`.
 async fn becomes_ready(client: &Client, mut node: v1::Node) -> bool {
-    let until = Instant::now() + READY_TIMEOUT;
+    let poller = Poller::every(POLL_INTERVAL);
     loop {
         match node.status.as_ref().map(v1::NodeStatus::state) {
             Some(v1::NodeState::Ready) => return true,
-            Some(v1::NodeState::Unknown | v1::NodeState::Pending) if Instant::now() < until => {}
+            Some(v1::NodeState::Unknown | v1::NodeState::Pending) if poller.waited() < READY_TIMEOUT => {}
             _ => return false,
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poller.pause().await;
         let request = v1::GetNodeRequest { reference: node.id.clone() };
         match call(client.control().get_node(request)).await {
             Ok(v1::GetNodeResponse { node: Some(now), .. }) => node = now,

@@ -4,10 +4,11 @@ use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::render::words::some_of;
 use crate::stdio::say;
+use crate::verbs::poller::Poller;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, NodeState, TaskState};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The list of nodes can be long, so it is read less often than tasks are.
@@ -97,7 +98,7 @@ pub async fn wait_until_removed(
     let is_removed_now = |task: &v1::Task| removed_ids.contains(task.service.as_str());
     let timeout =
         STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
-    let (begun, mut next_report) = (Instant::now(), Duration::ZERO);
+    let (poller, mut next_report) = (Poller::every(POLL_INTERVAL), Duration::ZERO);
     let mut nodes = Nodes::read(client).await?;
     loop {
         let mut tasks = client.tasks("").await?;
@@ -116,7 +117,7 @@ pub async fn wait_until_removed(
             return Ok(());
         }
         let remaining = nodes.describe(&awaited);
-        if begun.elapsed() > timeout {
+        if poller.waited() > timeout {
             let error = CliError::Unavailable(format!(
                 "{remaining} did not exit within {} min",
                 timeout.as_secs() / 60
@@ -125,11 +126,11 @@ pub async fn wait_until_removed(
                 "containers exit when their node and its Docker engine are back; then run this command again",
             ));
         }
-        if begun.elapsed() >= next_report {
+        if poller.waited() >= next_report {
             next_report += REPORT_INTERVAL;
             say(&format!("waiting for {remaining} to exit"));
         }
-        sleep(POLL_INTERVAL).await;
+        poller.pause().await;
     }
 }
 

@@ -7,7 +7,8 @@ use crate::error::{CliError, exit, list_help};
 use crate::render::volume::{move_plan, move_stage};
 use crate::signals::Signals;
 use crate::stdio::{print, say};
-use std::time::{Duration, Instant};
+use crate::verbs::poller::Poller;
+use std::time::Duration;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::{self, volume_request::Action};
 
@@ -27,7 +28,7 @@ pub async fn run(target: &Target, args: VolumeMoveArgs) -> Result<(), CliError> 
         return print(&format!("Canceled the move of volume {name}.\n"));
     };
     let request = v1::MoveVolume { target: node, dry_run: args.dry_run, request_id: request_id()? };
-    let mut follower = Follower { args: &args, request, last: None, heard: Instant::now() };
+    let mut follower = Follower { args: &args, request, last: None, poller: Poller::every(RECONNECT_PAUSE) };
     let help = format!("repeat the command to follow it, or run `swarmctl volume move --cancel {name}`");
     let mut signals = Signals::catch()?;
     let result = tokio::select! {
@@ -57,19 +58,15 @@ struct Follower<'a> {
     args: &'a VolumeMoveArgs,
     request: v1::MoveVolume,
     last: Option<v1::MoveProgress>,
-    heard: Instant,
+    poller: Poller,
 }
 
 impl Follower<'_> {
     async fn follow(&mut self, target: &Target) -> Result<(), CliError> {
         loop {
             match self.follow_one_stream(target).await {
-                Err(e)
-                    if e.exit_code() == exit::UNAVAILABLE
-                        && self.last.is_some()
-                        && self.heard.elapsed() < RECONNECT_FOR =>
-                {
-                    tokio::time::sleep(RECONNECT_PAUSE).await;
+                Err(e) if self.last.is_some() && self.poller.may_retry(&e, RECONNECT_FOR) => {
+                    self.poller.pause().await;
                 }
                 result => return result,
             }
@@ -106,7 +103,8 @@ impl Follower<'_> {
                 say(&stage);
             }
             self.request.request_id.clone_from(&progress.id);
-            (self.last, self.heard) = (Some(progress), Instant::now());
+            self.last = Some(progress);
+            self.poller.note_progress();
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use super::stopping::{Nodes, grace_period, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::{print, print_error, print_warnings, say};
+use crate::verbs::poller::Poller;
 use baseline::Baseline;
 pub use help::undo_or_retry;
 use help::{for_missing_volume, next_step};
@@ -18,7 +19,6 @@ use status::{Status, has_started, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
-use tokio::time::{Instant, sleep};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
@@ -103,7 +103,7 @@ impl<'c> Watch<'c> {
         if self.failed.contains(name) {
             return Ok(Outcome::Failed);
         }
-        let mut last_progress = Instant::now();
+        let mut poller = Poller::every(POLL_INTERVAL);
         loop {
             let found = self.client.services(name).await?;
             let Some(mut service) = found.into_iter().next() else {
@@ -135,21 +135,20 @@ impl<'c> Watch<'c> {
                 Status::Waiting(text) => {
                     let has_progressed = self.print_if_changed(name, text.clone())?;
                     if has_progressed {
-                        last_progress = Instant::now();
+                        poller.note_progress();
                     }
-                    if last_progress.elapsed() > MISSING_VOLUME_TIMEOUT
+                    if poller.waited() > MISSING_VOLUME_TIMEOUT
                         && let Some(help) = for_missing_volume(&tasks, &self.nodes)
                     {
                         return Ok(self.fail(name, &text, help));
                     }
                     let timeout = STALL_TIMEOUT + grace_period(&service);
-                    if last_progress.elapsed() > timeout {
-                        let reason = format!("no progress for {} min: {text}", timeout.as_secs() / 60);
+                    if let Some(reason) = poller.stall_reason(timeout, &text) {
                         return Ok(self.fail(name, &reason, next_step(&service, &tasks)));
                     }
                 }
             }
-            sleep(POLL_INTERVAL).await;
+            poller.pause().await;
         }
     }
 
