@@ -124,6 +124,7 @@ fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
         let mut seen = vec![("a rejection".to_owned(), provoke_leaks(host)?)];
         for words in [
             "service ls --format json",
+            "service inspect s_crashes",
             "stack ps --all s --format json",
             "doctor",
             "info --format json",
@@ -137,6 +138,9 @@ fn secrets_of_services_reach_no_viewer_log_report_or_locked_disk() {
             })?;
             seen.push((format!("a viewer's `{words}`"), shown));
         }
+        let redacted = "service inspect --format {{.Redacted}} s_crashes";
+        ensure!(host.ctl(&format!("{viewer} {redacted}"))?.ok()?.trim() == "true");
+        ensure!(host.ctl(redacted)?.ok()?.trim() == "false");
         let tasks = host.ctl("stack ps --all s")?.ok()?;
         ensure!(!tasks.contains("canary-template"), "{tasks}");
         host.ctl("doctor --bundle /run/bundle")?.ok()?;

@@ -22,20 +22,19 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["logs", "log"], "use `swarmctl service logs SERVICE` or `swarmctl stack logs STACK`"),
     (&["", "stack"], &["scale"], "use `swarmctl service scale SERVICE=NUMBER`"),
     (&["", "stack"], &["rollback"], "use `swarmctl service rollback SERVICE`"),
-    (&["", "stack"], &["services"], "use `swarmctl service ls`"),
+    (&["", "stack"], &["services"], "use `swarmctl service ls --filter stack=STACK`"),
     (&["", "service"], &["task", "tasks"], "use `swarmctl service ps SERVICE`"),
     (&["", "stack"], &["restart"], "use `swarmctl service restart SERVICE`"),
-    (&["job"], &["logs", "ps", "rm"], "a job is a service: use `swarmctl service logs`, `service ps` or `service rm`"),
+    (&["job"], &["logs", "ps", "inspect", "rm"], "a job is a service: use `swarmctl service logs`, `service ps`, `service inspect` or `service rm`"),
     (TOP_OR_SERVICE, &["start"], "to start a stopped service, use `swarmctl service scale SERVICE=NUMBER`"),
     (TOP_OR_SERVICE, &["stop", "kill"], "to stop a service, use `swarmctl service scale SERVICE=0`"),
     (&["service", "stack"], &["attach"], EXEC),
     (&["stack"], &["exec"], EXEC),
-    (&["service"], &["create"], "use `swarmctl stack deploy`, or `docker -H unix:///run/swarmd/docker.sock service create`"),
-    (&["service"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock service inspect`"),
-    (&["secret"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock secret inspect`"),
-    (&["config"], &["inspect"], "use `docker -H unix:///run/swarmd/docker.sock config inspect`"),
+    (&["service"], &["create"], "describe the service in a Compose file, and use `swarmctl stack deploy -c FILE STACK`"),
+    (&["stack"], &["inspect"], "use `swarmctl service ls --filter stack=STACK` and `service inspect SERVICE`"),
     (&["secret", "config"], &["update"], "to change the content, edit the stack's file and deploy again, or create one with a new name"),
-    (&["volume"], &["create", "inspect", "prune"], "run `docker volume` on the node that holds the volume; see `swarmctl volume ls`"),
+    (&["volume"], &["create"], "a volume is created when a task first mounts it, or by `swarmctl volume import`"),
+    (&["volume"], &["prune"], "use `swarmctl volume ls --filter dangling=true` and `volume rm NAME`"),
     // Nodes and networks
     (TOP, &["promote"], "use `swarmctl node promote NODE`"),
     (TOP, &["demote"], "use `swarmctl node demote NODE`"),
@@ -48,11 +47,11 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["docker"], "omit `docker`, as in `swarmctl service ls`"),
     (TOP, &["swarm"], "omit `swarm`, as in `swarmctl init` or `swarmctl join`"),
     (TOP, &["ls", "list"], "use `swarmctl service ls`, `stack ls`, `node ls` or `network ls`"),
-    (TOP, &["inspect"], "use `swarmctl node inspect`, `network inspect` or `service ps`"),
+    (TOP, &["inspect"], "name the kind of object, as in `swarmctl service inspect` or `node inspect`"),
     (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
-    (TOP, &["cp"], "use `docker -H unix:///run/swarmd/docker.sock cp` on a manager"),
+    (TOP, &["cp"], "use `swarmctl service exec SERVICE -- cat FILE` for a file, or `volume export` and `volume import` for a volume"),
     (TOP, &["container", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
-    (TOP, &["image", "images", "pull", "build"], "use `docker` to manage images; nodes pull a service's image when they need it"),
+    (TOP, &["image", "images", "pull", "build"], "use `docker` on your own machine to build and push images; nodes pull a service's image when they need it"),
     (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
@@ -80,23 +79,26 @@ const FLAG_HINTS: &[Hint] = &[
     (&["network create"], &["--config-only"], "run `docker network create --config-only` on each node"),
     (&["network create"], &["--ingress"], "omit this flag; every cluster already has an `ingress` network"),
     (&["network create"], &["--ipam-driver"], "use `--subnet`, `--gateway` and `--ip-range`"),
-    (&["init", "update"], &["--task-history-limit"], "use `docker -H unix:///run/swarmd/docker.sock swarm update --task-history-limit N`"),
+    (&["init"], &["--task-history-limit"], "run `swarmctl update --task-history-limit N` after `init`"),
     (&["init", "update", "ca"], &["--external-ca"], "to use your own root CA, run `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"),
     (&["update"], &["--image", "--replicas", "--force", "--env-add", "--env-rm"], "to update a service, use `swarmctl service update`"),
     (&["service update"], &["--rollback"], "use `swarmctl service rollback SERVICE`"),
     (&["service update"], &["--label-rm"], UPDATE_ELSEWHERE),
+    (LISTS, &["-f"], "use `--filter KEY=VALUE`"),
+    (&["service ps", "stack ps"], &["--no-trunc"], "use `--format json` for full IDs"),
+    (&["service ps", "stack ps", "service logs"], &["--no-resolve"], "omit this flag; `--format json` of `service ps` and `node ls` shows the IDs"),
 ];
-const UPDATE_ELSEWHERE: &str = "change the stack file and deploy again, or use `docker -H unix:///run/swarmd/docker.sock service update FLAGS SERVICE`";
+const UPDATE_ELSEWHERE: &str = "change the stack file and run `swarmctl stack deploy`, or log in to a manager and run `docker service update` on its Docker API socket";
+#[rustfmt::skip]
+const LISTS: &[&str] = &[
+    "stack ls", "stack ps", "service ls", "service ps", "job ls", "secret ls", "config ls", "volume ls", "node ps",
+];
 const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 
 /// Tips for any other unknown argument of a command. They apply only if clap finds no flag with a similar spelling.
 #[rustfmt::skip]
 const FALLBACK_HINTS: &[(&[&str], &str)] = &[
     (&["ps"], "to list a service's tasks, use `swarmctl service ps SERVICE`"),
-    (&["service ls"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service ls`"),
-    (&["service ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service ps SERVICE`"),
-    (&["service logs"], "for more options, use `docker -H unix:///run/swarmd/docker.sock service logs SERVICE`"),
-    (&["stack ps"], "for more options, use `docker -H unix:///run/swarmd/docker.sock stack ps STACK`"),
     (&["service update"], UPDATE_ELSEWHERE),
 ];
 const STACK_FILE: &str = "the only argument is the stack's name; pass each stack file with `-c FILE`";
@@ -187,14 +189,23 @@ mod tests {
             ("logs web", "service logs"),
             ("-H unix:///x.sock stack restart web", "service restart"),
             ("stack exec web sh", "service exec"),
-            ("service update --mount a web", "docker.sock service"),
-            ("service update --publish-add 80:80 web", "docker.sock service update"),
-            ("stack ps --no-trunc shop", "docker.sock stack ps"),
+            ("service update --mount a web", "stack deploy"),
+            ("service update --publish-add 80:80 web", "log in to a manager"),
+            ("stack ps --no-trunc shop", "--format json"),
             ("stack deploy ok.yml shop", "-c FILE"),
             ("stack up --rm shop", "unexpected argument"),
         ] {
             let error = error_for(line);
             assert!(error.contains(hint) && !error.contains("sandbox"), "{line}: {error}");
+        }
+    }
+
+    /// A remote user has no socket of a node.
+    #[test]
+    fn no_hint_names_a_socket_path() {
+        let hints = COMMAND_HINTS.iter().chain(FLAG_HINTS).map(|(_, _, hint)| hint);
+        for hint in hints.chain(FALLBACK_HINTS.iter().map(|(_, hint)| hint)) {
+            assert!(!hint.contains(".sock") && !hint.contains("unix://"), "{hint}");
         }
     }
 

@@ -1,13 +1,14 @@
 //! Arguments of `events`.
 
+use super::filter;
 use super::output::{Format, format};
-use super::values::{filter, past_time_ns};
+use super::values::{self, past_time_ns};
 use clap::Args;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::EVENTS.define(arg)))]
 pub struct EventsArgs {
-    /// Filter by type, event, id, name, node, network or service (repeatable). Types: node, network, endpoint, service, task, secret, config, cluster, finding
-    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
+    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = values::filter)]
     pub filters: Vec<(String, String)>,
     /// First show past events since a time (2026-01-02T13:23:37Z; UTC unless it has an offset) or for a duration (42m). Events of endpoints, findings and leaders are not kept
     #[arg(long, value_name = "TIME", value_parser = past_time_ns)]

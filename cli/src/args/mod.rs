@@ -7,6 +7,7 @@ pub mod corrections;
 pub mod docker_hints;
 pub mod doctor;
 pub mod events;
+pub mod filter;
 pub mod job;
 pub mod network;
 pub mod node;
@@ -74,6 +75,7 @@ pub enum Command {
     #[command(
         subcommand,
         mut_subcommand("ls", |ls| ls.about("List secrets")),
+        mut_subcommand("inspect", |inspect| inspect.about("Display detailed information on one or more secrets, without their content")),
         mut_subcommand("create", |create| create.about("Create a secret from a file or stdin")),
         mut_subcommand("rm", |rm| rm.about("Remove one or more secrets that no service uses"))
     )]
@@ -82,6 +84,7 @@ pub enum Command {
     #[command(
         subcommand,
         mut_subcommand("ls", |ls| ls.about("List configs")),
+        mut_subcommand("inspect", |inspect| inspect.about("Display detailed information on one or more configs, with their content")),
         mut_subcommand("create", |create| create.about("Create a config from a file or stdin")),
         mut_subcommand("rm", |rm| rm.about("Remove one or more configs that no service uses"))
     )]

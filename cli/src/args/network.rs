@@ -1,9 +1,8 @@
 //! Arguments of `network …`.
 
+use super::filter;
 use super::output::{InspectOutput, ListOutput};
-use super::values::{
-    aux_address, driver, filter, ipv4_subnet, ipv6, label, path, reference, trimmed, yes_or_no,
-};
+use super::values::{aux_address, driver, ipv4_subnet, ipv6, label, path, reference, trimmed, yes_or_no};
 use clap::{ArgAction, Args, Subcommand};
 use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv6Addr};
@@ -79,10 +78,8 @@ pub struct NetworkCreateArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::NETWORKS.define(arg.short('f'))))]
 pub struct NetworkLsArgs {
-    /// Filter by id, name, driver, scope or label (repeatable)
-    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
-    pub filters: Vec<(String, String)>,
     /// Do not truncate IDs
     #[arg(long)]
     pub no_trunc: bool,

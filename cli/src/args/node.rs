@@ -1,8 +1,9 @@
 //! Arguments of `node …`.
 
+use super::filter;
 use super::output::{FORMAT_LONG_NODES, InspectOutput, ListOutput};
 use super::swarm::{AvailabilityArg, RoleArg};
-use super::values::{duration_ms, filter, label, reference, trimmed, whole_number};
+use super::values::{duration_ms, label, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -21,7 +22,7 @@ pub enum NodeCommand {
     Rm(NodeRmArgs),
     /// Update a node's availability, labels or role
     Update(NodeUpdateArgs),
-    /// List network endpoints on nodes (for tasks, see `service ps` or `docker node ps`)
+    /// List network endpoints on nodes (for tasks, see `service ps`)
     Ps(NodePsArgs),
 }
 
@@ -83,6 +84,7 @@ impl NodeUpdateArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::ENDPOINTS.define(arg)))]
 pub struct NodePsArgs {
     #[command(flatten)]
     pub output: ListOutput,
@@ -93,10 +95,8 @@ pub struct NodePsArgs {
 
 #[derive(Debug, Args)]
 #[command(mut_arg("format", |format| format.long_help(FORMAT_LONG_NODES)))]
+#[command(mut_arg("filters", |arg| filter::NODES.define(arg.short('f'))))]
 pub struct NodeLsArgs {
-    /// Filter by id, name, role, label or membership (repeatable)
-    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
-    pub filters: Vec<(String, String)>,
     #[command(flatten)]
     pub output: ListOutput,
 }

@@ -1,5 +1,6 @@
-//! The output flags `--format` and `-q`, which are the same for all lists and `inspect` commands.
+//! The output flags `--filter`, `--format` and `-q`, which are the same for all lists and `inspect` commands.
 
+use super::values::filter;
 use clap::Args;
 
 /// The value of `--format`.
@@ -42,9 +43,11 @@ Templates use a subset of Go's syntax and the field names of the JSON output, su
 '{{.Labels.KEY}}' for a label, and '{{json .}}' or '{{json .Field}}' for JSON. \\t is a tab and \\n a newline. Start the template \
 with 'table ' to print aligned columns with a header. An unknown field is an error.";
 
-/// For lists.
+/// For lists. Each list names its filter keys with `filter::Keys::define`.
 #[derive(Debug, Args)]
 pub struct ListOutput {
+    #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
+    pub filters: Vec<(String, String)>,
     #[arg(long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP, long_help = FORMAT_LONG)]
     pub format: Option<Format>,
     /// Only display IDs

@@ -1,5 +1,6 @@
 //! Arguments of `policy …`.
 
+use super::filter;
 use super::output::ListOutput;
 use super::values::trimmed;
 use clap::{Args, Subcommand};
@@ -15,6 +16,7 @@ pub enum PolicyCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::POLICIES.define(arg)))]
 pub struct PolicyLsArgs {
     #[command(flatten)]
     pub output: ListOutput,

@@ -1,5 +1,6 @@
 //! Arguments of `run`, `attach`, `detach`, `ps`, `rm` and `exec`.
 
+use super::filter;
 use super::output::ListOutput;
 use super::values::{env, hostname, ipv6, label, path, positive, reference, trimmed};
 use clap::Args;
@@ -105,6 +106,7 @@ pub struct DetachArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::SANDBOXES.define(arg)))]
 pub struct PsArgs {
     /// Show all sandboxes, not just running ones
     #[arg(short, long)]

@@ -1,6 +1,7 @@
 //! Arguments of `service …`, `secret …` and `config …`.
 
-use super::output::ListOutput;
+use super::filter;
+use super::output::{InspectOutput, ListOutput};
 use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs, task_reference};
 use super::values::{env, label, past_time_ns, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
@@ -11,6 +12,8 @@ pub enum ServiceCommand {
     /// List services
     #[command(visible_alias = "list")]
     Ls(ServiceLsArgs),
+    /// Display detailed information on one or more services
+    Inspect(ServiceInspectArgs),
     /// List the tasks of one or more services
     Ps(ServicePsArgs),
     /// Show the CPU and memory usage of tasks, and their limits
@@ -25,7 +28,7 @@ pub enum ServiceCommand {
     PortForward(PortForwardArgs),
     /// Scale one or more services and wait for the replicas to run
     Scale(ScaleArgs),
-    /// Update a service and wait for the rollout (other settings: stack file or Docker CLI)
+    /// Update a service and wait for the rollout (for other settings, use `stack deploy`)
     Update(UpdateArgs),
     /// Roll a service back to its last stable version and wait for the rollout
     Rollback(ServiceArgs),
@@ -39,18 +42,32 @@ pub enum ServiceCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::SERVICES.define(arg)))]
 pub struct ServiceLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::TASKS.define(arg)))]
 pub struct ServicePsArgs {
     #[command(flatten)]
     pub output: ListOutput,
     /// Also show tasks that have stopped
     #[arg(short, long)]
     pub all: bool,
+    /// Service names or IDs
+    #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceInspectArgs {
+    /// Print in a human-friendly format instead of JSON
+    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    pub pretty: bool,
+    #[command(flatten)]
+    pub output: InspectOutput,
     /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
     pub services: Vec<String>,
@@ -86,6 +103,7 @@ pub struct LogsArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "100% CPU is one busy core. For a live view, use `swarmctl top`.")]
+#[command(mut_arg("filters", |arg| filter::STATS.define(arg)))]
 pub struct StatsArgs {
     #[command(flatten)]
     pub output: ListOutput,
@@ -181,15 +199,29 @@ pub struct RebalanceArgs {
 pub enum SecretOrConfigCommand {
     #[command(visible_alias = "list")]
     Ls(SecretOrConfigLsArgs),
+    Inspect(SecretOrConfigInspectArgs),
     Create(SecretOrConfigCreateArgs),
     #[command(visible_alias = "remove")]
     Rm(SecretOrConfigRmArgs),
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::SECRETS_AND_CONFIGS.define(arg)))]
 pub struct SecretOrConfigLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
+}
+
+#[derive(Debug, Args)]
+pub struct SecretOrConfigInspectArgs {
+    /// Print in a human-friendly format instead of JSON
+    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    pub pretty: bool,
+    #[command(flatten)]
+    pub output: InspectOutput,
+    /// Names or IDs
+    #[arg(value_name = "NAME", required = true, value_parser = reference)]
+    pub names: Vec<String>,
 }
 
 #[derive(Debug, Args)]

@@ -1,5 +1,6 @@
 //! Arguments of `stack …`.
 
+use super::filter;
 use super::output::ListOutput;
 use super::service::LogFlags;
 use super::values::{path, trimmed};
@@ -89,6 +90,7 @@ pub enum ResolveImage {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::STACKS.define(arg)))]
 pub struct StackLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
@@ -104,6 +106,7 @@ pub struct StackLogsArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::TASKS.define(arg)))]
 pub struct StackPsArgs {
     #[command(flatten)]
     pub output: ListOutput,

@@ -1,9 +1,10 @@
 //! Arguments of `init`, `join`, `join-token`, `leave`, `rejoin`, `backup`, `restore`, `unlock`, `unlock-key`, `update` and `info`.
 
+use super::filter;
 use super::output::{ListOutput, OneOutput};
 use super::values::{
     address, count, duration_ms, ipv4_subnet, label, manager, path, positive, prefix_length, reference,
-    udp_port, yes_or_no,
+    udp_port, whole_number, yes_or_no,
 };
 use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use ipnet::Ipv4Net;
@@ -145,6 +146,7 @@ pub struct TokenCreateArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::JOIN_TOKENS.define(arg)))]
 pub struct TokenLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
@@ -263,6 +265,9 @@ pub struct UpdateArgs {
     /// Number of old Raft snapshots to retain on each manager, 0 to 100 (initially 0)
     #[arg(long, value_name = "N", value_parser = count::<u32>("0 to 100"))]
     pub max_snapshots: Option<u32>,
+    /// Number of stopped tasks to retain for each slot; a negative number retains all (initially 5)
+    #[arg(long, value_name = "N", value_parser = whole_number::<i64>, allow_negative_numbers = true)]
+    pub task_history_limit: Option<i64>,
     /// Pause or resume scheduling; while paused, containers keep running but no tasks are started or replaced
     #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
     pub scheduling: Option<SchedulingArg>,

@@ -13,6 +13,41 @@ fn definition_passes_claps_own_checks() {
     Cli::command().debug_assert();
 }
 
+/// Every command that prints a list, with its words.
+fn lists(command: &clap::Command, path: &str) -> Vec<(String, clap::Command)> {
+    let is_list = matches!(command.get_name(), "ls" | "ps" | "stats");
+    let below =
+        command.get_subcommands().flat_map(|below| lists(below, &format!("{path} {}", below.get_name())));
+    is_list.then(|| (path.to_owned(), command.clone())).into_iter().chain(below).collect()
+}
+
+#[test]
+fn every_list_has_format_and_a_filter_that_names_its_keys() {
+    let lists = lists(&Cli::command(), "");
+    assert!(lists.len() > 10);
+    for (path, list) in lists {
+        let flag = |name: &str| list.get_arguments().find(|arg| arg.get_long() == Some(name));
+        assert!(flag("format").is_some(), "{path} lacks --format");
+        let help = flag("filter").and_then(clap::Arg::get_help).map(ToString::to_string).unwrap_or_default();
+        assert!(help.starts_with("Filter by "), "{path} lacks --filter or its keys");
+        let error = parse(&format!("{path} --filter nope=1")).unwrap_err();
+        assert!(error.to_string().contains("unknown key \"nope\"; expected one of"), "{path}: {error}");
+    }
+}
+
+#[test]
+fn impossible_filter_value_is_rejected_with_the_valid_ones() {
+    for (line, valid) in [
+        ("node ls -f name=a -f role=", "worker, manager"),
+        ("network ls -f driver=ipvlan", "overlay, bridge, macvlan"),
+        ("events -f type=volume", "node, network, endpoint"),
+        ("service ls --filter mode=daemon", "replicated, global"),
+    ] {
+        let error = parse(line).unwrap_err();
+        assert!(error.exit_code() == 2 && error.to_string().contains(valid), "{line}: {error}");
+    }
+}
+
 #[test]
 fn documented_command_lines_are_accepted() {
     for line in [
@@ -31,6 +66,11 @@ fn documented_command_lines_are_accepted() {
         "info --format json",
         "node ls -f name=a -f role=worker --format {{.ID}}",
         "node ls -q",
+        "service ps --filter Desired-State=Running --filter node=n1 web",
+        "service inspect web db -f {{.Spec.Name}}",
+        "secret inspect --pretty a b",
+        "volume inspect a b",
+        "update --task-history-limit -1",
         "node inspect self --pretty",
         "node inspect n1 n2 -f {{.ID}}",
         "network create -d overlay --attachable --internal --ipv6 --subnet 10.1.0.0/24 --gateway 10.1.0.1 n",

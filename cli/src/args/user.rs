@@ -1,5 +1,6 @@
 //! Arguments of `user …`.
 
+use super::filter;
 use super::output::ListOutput;
 use super::values::{duration_ms, path, reference, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
@@ -61,6 +62,7 @@ pub enum UserRoleArg {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::USERS.define(arg)))]
 pub struct UserLsArgs {
     #[command(flatten)]
     pub output: ListOutput,

@@ -1,6 +1,7 @@
 //! Arguments of `volume …`.
 
-use super::output::ListOutput;
+use super::filter;
+use super::output::{InspectOutput, ListOutput};
 use super::values::reference;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -10,6 +11,8 @@ pub enum VolumeCommand {
     /// List the local volumes of services, with their nodes and sizes
     #[command(visible_alias = "list")]
     Ls(VolumeLsArgs),
+    /// Display detailed information on one or more volumes
+    Inspect(VolumeInspectArgs),
     /// Move a volume and its tasks to another node
     ///
     /// The tasks are stopped while the data is copied. Other volumes that they mount move too. The old copy is kept and marked as
@@ -37,9 +40,23 @@ pub enum VolumeCommand {
 
 #[derive(Debug, Args)]
 #[command(mut_arg("quiet", |arg| arg.help("Only display volume names")))]
+#[command(mut_arg("filters", |arg| filter::VOLUMES.define(arg)))]
 pub struct VolumeLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("quiet", |arg| arg.help("Only display volume names")))]
+pub struct VolumeInspectArgs {
+    /// Print in a human-friendly format instead of JSON
+    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    pub pretty: bool,
+    #[command(flatten)]
+    pub output: InspectOutput,
+    /// Volume names, as shown by `volume ls`
+    #[arg(value_name = "NAME", required = true, value_parser = reference)]
+    pub names: Vec<String>,
 }
 
 #[derive(Debug, Args)]

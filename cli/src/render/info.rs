@@ -113,6 +113,8 @@ struct ClusterView {
     dispatcher_heartbeat: String,
     snapshot_interval: u64,
     max_snapshots: u32,
+    /// Stopped tasks that are retained for each slot; negative for all. `None` if the manager's release does not report it.
+    task_history_limit: Option<i64>,
     /// Time between two renewals of the secrets of encrypted networks and gossip; empty if the manager's release does not report it.
     key_rotation: String,
     /// No task is started or replaced.
@@ -236,6 +238,7 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         dispatcher_heartbeat: duration::exact_ms(settings.heartbeat_ms),
         snapshot_interval: settings.snapshot_interval,
         max_snapshots: settings.max_snapshots,
+        task_history_limit: settings.task_history,
         key_rotation: settings.key_rotation_ms.map(duration::exact_ms).unwrap_or_default(),
         scheduling_paused: settings.is_scheduling_paused,
         autolock: settings.autolock,
@@ -379,6 +382,10 @@ impl ClusterView {
             kept => format!(", {kept} retained"),
         };
         lines.indented(1, "Snapshots", format!("every {} entries{kept}", self.snapshot_interval));
+        if let Some(limit) = self.task_history_limit {
+            let limit = if limit < 0 { "unlimited".to_owned() } else { format!("{limit} per slot") };
+            lines.indented(1, "Task history", limit);
+        }
     }
 
     fn tolerated_losses(&self) -> String {

@@ -5,6 +5,7 @@ pub mod context;
 pub mod event;
 pub mod finding;
 pub mod info;
+pub mod inspect;
 pub mod job;
 pub mod manual;
 pub mod network;

@@ -6,7 +6,7 @@ use std::fmt;
 use swarm_model::escape_json;
 
 /// Fields that are maps with arbitrary keys, such as labels. A missing key in them is not an error.
-const MAPS: [&str; 5] = ["Labels", "Attributes", "Options", "AuxiliaryAddresses", "Containers"];
+const MAPS: [&str; 6] = ["Labels", "Attributes", "Options", "AuxiliaryAddresses", "Containers", "Sysctls"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Template {

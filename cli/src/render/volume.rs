@@ -1,7 +1,8 @@
 //! The printed form of volume records and moves.
 
+use super::pretty::Lines;
 use super::words::{binary_size, capital};
-use super::{Row, View};
+use super::{Object, Row, View};
 use serde::Serialize;
 use swarm_proto::v1::{self, MoveStage, VolumeStatus};
 
@@ -24,21 +25,25 @@ pub struct VolumeRow {
 
 impl VolumeRow {
     pub fn new(volume: v1::Volume) -> Self {
-        let status = match volume.status() {
-            VolumeStatus::InUse => "in use",
-            VolumeStatus::Unused => "unused",
-            VolumeStatus::Reserved => "reserved",
-            VolumeStatus::NodeDown => "node down",
-            VolumeStatus::NodeGone => "node gone",
-            VolumeStatus::Moving => "moving",
-            VolumeStatus::Outdated => "outdated",
-            VolumeStatus::Missing => "missing",
-            VolumeStatus::Unspecified => "unknown",
-        };
+        let status = status(&volume);
         let v1::Volume { name, service, slot, node, hostname, size, moving_to, .. } = volume;
         let size_bytes = size.filter(|size| !size.is_partial).map(|size| size.bytes);
         let size = size.map_or("-".into(), size_text);
         Self { name, node_id: node, node: hostname, service, slot, status, moving_to, size, size_bytes }
+    }
+}
+
+pub fn status(volume: &v1::Volume) -> &'static str {
+    match volume.status() {
+        VolumeStatus::InUse => "in use",
+        VolumeStatus::Unused => "unused",
+        VolumeStatus::Reserved => "reserved",
+        VolumeStatus::NodeDown => "node down",
+        VolumeStatus::NodeGone => "node gone",
+        VolumeStatus::Moving => "moving",
+        VolumeStatus::Outdated => "outdated",
+        VolumeStatus::Missing => "missing",
+        VolumeStatus::Unspecified => "unknown",
     }
 }
 
@@ -66,6 +71,50 @@ impl Row for VolumeRow {
 
     fn id(&self, _: bool) -> &str {
         &self.name
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeObject {
+    name: String,
+    /// Always `local`, because the cluster does not track the volumes of plugins.
+    driver: &'static str,
+    /// The rows of `volume ls` that have this name.
+    locations: Vec<VolumeRow>,
+}
+
+impl VolumeObject {
+    pub fn new(name: &str, records: Vec<v1::Volume>) -> Self {
+        let locations = records.into_iter().map(VolumeRow::new).collect();
+        Self { name: name.to_owned(), driver: "local", locations }
+    }
+}
+
+impl View for VolumeObject {
+    fn example() -> Self {
+        Self::default()
+    }
+}
+
+impl Object for VolumeObject {
+    fn id(&self) -> &str {
+        &self.name
+    }
+
+    fn pretty(&self) -> String {
+        let mut lines = Lines::default();
+        lines.put("Name", &self.name).put("Driver", self.driver);
+        for location in &self.locations {
+            lines.heading("Location").indented(1, "Node", &location.node);
+            lines.indented(1, "Node ID", &location.node_id).indented(1, "Service", &location.service);
+            if location.slot > 0 {
+                lines.indented(1, "Slot", location.slot);
+            }
+            lines.indented(1, "Status", capital(location.status));
+            lines.indented(1, "Moving to", &location.moving_to).indented(1, "Size", &location.size);
+        }
+        lines.finish()
     }
 }
 

@@ -1,81 +1,151 @@
-//! Filters lists by `-f KEY=VALUE`. Several values of one key are alternatives, except for labels; different keys must all match.
+//! Matches objects against `--filter KEY=VALUE`. Several values of one key are alternatives, except for labels; different keys must all
+//! match. `args/filter.rs` has the keys of each list. As in Docker, `name` is a prefix for the objects of stacks, and any part of the name
+//! for nodes, networks, volumes and containers.
 
-use crate::error::CliError;
 use crate::render::event::EventObject;
 use crate::render::network::NetworkRow;
-use crate::render::node::NodeRow;
+use crate::render::node::{EndpointRow, NodeRow};
+use crate::render::sandbox::SandboxRow;
+use crate::render::service::{labels, slot_name, task_name};
+use crate::render::{volume, words};
 use std::collections::BTreeMap;
-use swarm_model::is_same_text;
+use swarm_model::{is_same_text, stack_name};
+use swarm_proto::v1::{self, TaskState, VolumeStatus};
+use swarm_spec::ServiceSpec;
 
-type Filters = [(String, String)];
+pub type Filters = [(String, String)];
 
-pub const NODE_KEYS: [&str; 5] = ["id", "name", "role", "label", "membership"];
-pub const EVENT_KEYS: [&str; 7] = ["type", "event", "id", "name", "node", "network", "service"];
-pub const NETWORK_KEYS: [&str; 5] = ["id", "name", "driver", "scope", "label"];
+pub fn has_key(filters: &Filters, keys: &[&str]) -> bool {
+    filters.iter().any(|(key, _)| keys.contains(&key.as_str()))
+}
 
-/// Rejects keys that are not in `known`. Called before any request is sent.
-pub fn check(filters: &Filters, known: &[&str]) -> Result<(), CliError> {
-    match filters.iter().find(|(key, _)| !known.contains(&key.as_str())) {
-        Some((key, _)) => Err(CliError::Usage(format!(
-            "invalid filter {key:?}: expected one of {}, as in `-f {}=VALUE`",
-            known.join(", "),
-            known.first().unwrap_or(&"id"),
-        ))),
-        None => Ok(()),
+pub fn stack(name: &str, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| key == "name" && has_prefix(name, value))
+}
+
+pub fn service(service: &v1::Service, filters: &Filters) -> bool {
+    if filters.is_empty() {
+        return true;
+    }
+    let spec = ServiceSpec::parse(&service.document).unwrap_or_default();
+    all_keys(filters, |key, value| match key {
+        "id" => service.id.starts_with(value),
+        "name" => has_prefix(&service.name, value),
+        "label" => label(&spec.labels, value),
+        "stack" => is_in_stack(&spec.labels, value),
+        "mode" => spec.mode.name() == value,
+        _ => false,
+    })
+}
+
+/// The values of the filter `node` must be node IDs.
+pub fn task(task: &v1::Task, hostname: &str, filters: &Filters) -> bool {
+    let (state, desired_state) = task_states(task);
+    all_keys(filters, |key, value| match key {
+        "id" => task.id.starts_with(value),
+        "name" => has_prefix(&task_name(task, hostname), value),
+        "node" => task.node == value,
+        "state" => state == value,
+        "desired-state" => desired_state == value,
+        _ => false,
+    })
+}
+
+/// The last reported state, and the desired state.
+fn task_states(task: &v1::Task) -> (&'static str, &'static str) {
+    let desired = if task.wanted { "running" } else { "shutdown" };
+    match task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default() {
+        TaskState::Pending => ("pending", desired),
+        TaskState::Starting => ("starting", desired),
+        TaskState::Running if !task.wanted => ("stopping", desired),
+        TaskState::Running => ("running", desired),
+        TaskState::Complete if task.wanted => ("complete", "complete"),
+        TaskState::Complete => ("complete", "shutdown"),
+        TaskState::Failed => ("failed", "shutdown"),
+        TaskState::Shutdown => ("shutdown", "shutdown"),
     }
 }
 
-/// Rejects values that no node can have. Otherwise a typo would show an empty list.
-pub fn check_node_values(filters: &Filters) -> Result<(), CliError> {
-    let allowed: [(&str, &[&str]); 2] =
-        [("role", &["worker", "manager"]), ("membership", &["accepted", "pending"])];
-    check_values("node", filters, &allowed)
+pub fn stats(task: &v1::TaskStats, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => task.task.starts_with(value),
+        "name" => has_prefix(&slot_name(&task.service_name, task.slot, &task.hostname), value),
+        "node" => task.hostname.eq_ignore_ascii_case(value),
+        _ => false,
+    })
 }
 
-pub fn check_network_values(filters: &Filters) -> Result<(), CliError> {
-    let allowed: [(&str, &[&str]); 2] =
-        [("driver", &["overlay", "bridge", "macvlan", "host", "null"]), ("scope", &["swarm", "local"])];
-    check_values("network", filters, &allowed)
+pub fn secret_or_config(file: &v1::ServiceFile, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => file.id.starts_with(value),
+        "name" => has_prefix(&file.name, value),
+        "names" => file.name.eq_ignore_ascii_case(value),
+        "label" => label(&labels(&file.document), value),
+        "stack" => is_in_stack(&labels(&file.document), value),
+        _ => false,
+    })
 }
 
-/// Rejects values that no event can have. Otherwise `swarmctl` would wait forever after a typo.
-pub fn check_event_values(filters: &Filters) -> Result<(), CliError> {
-    let actions = &[
-        "create",
-        "update",
-        "remove",
-        "rename",
-        "ready",
-        "starting",
-        "unhealthy",
-        "paused",
-        "stopping",
-        "trouble",
-        "trouble-over",
-        "lock",
-        "leader",
-        "no-leader",
-        "begin",
-        "end",
-        "fail",
-        "oom",
-    ];
-    let types = &["node", "network", "endpoint", "service", "task", "secret", "config", "cluster", "finding"];
-    let allowed: [(&str, &[&str]); 2] = [("type", types), ("event", actions)];
-    check_values("event", filters, &allowed)
+pub fn volume(record: &v1::Volume, filters: &Filters) -> bool {
+    let is_dangling = matches!(record.status(), VolumeStatus::Unused | VolumeStatus::Outdated);
+    all_keys(filters, |key, value| match key {
+        "name" => contains(&record.name, value),
+        "node" => record.hostname.eq_ignore_ascii_case(value) || record.node == value,
+        "service" => record.service.eq_ignore_ascii_case(value),
+        "driver" => value == "local",
+        "dangling" => is_dangling == matches!(value, "true" | "1"),
+        "status" => is_phrase(volume::status(record), value),
+        _ => false,
+    })
 }
 
-fn check_values(what: &str, filters: &Filters, allowed: &[(&str, &[&str])]) -> Result<(), CliError> {
-    for (key, value) in filters {
-        let Some((_, allowed)) = allowed.iter().find(|(known, _)| known == key) else { continue };
-        if !allowed.contains(&value.as_str()) {
-            return Err(CliError::Usage(format!(
-                "invalid value {value:?} for {what} filter `{key}`: expected one of {}",
-                allowed.join(", ")
-            )));
-        }
-    }
-    Ok(())
+pub fn policy(policy: &v1::NetworkPolicy, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "name" => has_prefix(&policy.name, value),
+        "mode" => policy.is_audit == (value == "audit"),
+        _ => false,
+    })
+}
+
+pub fn user(user: &v1::User, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => user.id.starts_with(value),
+        "name" => has_prefix(&user.name, value),
+        "stack" => user.grants.as_ref().is_some_and(|grants| grants.stack.eq_ignore_ascii_case(value)),
+        "role" => words::user_role(user.role) == value,
+        "state" => is_phrase(words::token_state(user.state), value),
+        _ => false,
+    })
+}
+
+pub fn join_token(token: &v1::IssuedToken, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => token.id.starts_with(value),
+        "label" => label(&token.labels, value),
+        "role" => words::role(token.role) == value,
+        "state" => is_phrase(words::token_state(token.state), value),
+        _ => false,
+    })
+}
+
+pub fn sandbox(row: &SandboxRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => row.id.starts_with(value),
+        "name" => contains(&row.name, value),
+        "network" => row.networks.iter().any(|network| network.eq_ignore_ascii_case(value)),
+        "kind" => row.kind == value,
+        "status" => row.status.eq_ignore_ascii_case(value),
+        _ => false,
+    })
+}
+
+pub fn endpoint(row: &EndpointRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "id" => row.id.starts_with(value),
+        "name" => contains(&row.name, value),
+        "network" => row.network.eq_ignore_ascii_case(value),
+        _ => false,
+    })
 }
 
 pub fn node(row: &NodeRow, filters: &Filters) -> bool {
@@ -119,7 +189,7 @@ pub fn event(row: &EventObject, filters: &Filters) -> bool {
 
 /// Whether an object matches the filters: for each key, one of the given values must match. Labels are an exception: an object can have
 /// many labels, so it must have all that are given.
-fn all_keys(filters: &Filters, matches: impl Fn(&str, &str) -> bool) -> bool {
+pub fn all_keys(filters: &Filters, matches: impl Fn(&str, &str) -> bool) -> bool {
     let is_satisfied = |key: &str, value: &str| match key {
         "label" => matches(key, value),
         _ => filters.iter().any(|(other_key, alternative)| other_key == key && matches(key, alternative)),
@@ -127,7 +197,20 @@ fn all_keys(filters: &Filters, matches: impl Fn(&str, &str) -> bool) -> bool {
     filters.iter().all(|(key, value)| is_satisfied(key, value))
 }
 
-fn contains(name: &str, part: &str) -> bool {
+fn has_prefix(name: &str, prefix: &str) -> bool {
+    name.to_ascii_lowercase().starts_with(&prefix.to_ascii_lowercase())
+}
+
+/// A filter writes `in use` as `in-use`, so that it needs no quotes.
+fn is_phrase(phrase: &str, value: &str) -> bool {
+    phrase.replace(' ', "-") == value
+}
+
+fn is_in_stack(labels: &BTreeMap<String, String>, stack: &str) -> bool {
+    stack_name(labels).is_some_and(|name| name.eq_ignore_ascii_case(stack))
+}
+
+pub fn contains(name: &str, part: &str) -> bool {
     name.to_ascii_lowercase().contains(&part.to_ascii_lowercase())
 }
 
@@ -178,19 +261,37 @@ mod tests {
     }
 
     #[test]
-    fn impossible_values_are_rejected() {
-        for (key, value) in [("role", "nope"), ("role", ""), ("membership", "x")] {
-            let error = check_node_values(&filters(&[("name", "a"), (key, value)])).unwrap_err();
-            assert_eq!(error.exit_code(), 2);
+    fn services_are_filtered_by_name_prefix_mode_and_stack() {
+        let document = r#"{"Labels": {"com.docker.stack.namespace": "shop"}, "Mode": {"Global": {}}}"#.into();
+        let web = v1::Service { name: "shop_web".into(), document, ..Default::default() };
+        for (pair, expected) in [
+            (("name", "Shop_"), true),
+            (("name", "web"), false),
+            (("mode", "global"), true),
+            (("mode", "replicated"), false),
+            (("stack", "shop"), true),
+            (("stack", "sho"), false),
+            (("label", "com.docker.stack.namespace=shop"), true),
+        ] {
+            assert_eq!(service(&web, &filters(&[pair])), expected, "{pair:?}");
         }
-        let said = check_node_values(&filters(&[("role", "nope")])).unwrap_err().to_string();
-        assert!(said.contains("worker, manager"), "{said}");
-        let said = check_network_values(&filters(&[("driver", "ipvlan")])).unwrap_err().to_string();
-        assert!(said.contains("overlay, bridge, macvlan"), "{said}");
-        assert!(check_event_values(&filters(&[("event", "start")])).is_err());
-        assert!(check_event_values(&filters(&[("type", "finding"), ("event", "end")])).is_ok());
-        let fine = [("role", "manager"), ("membership", "pending"), ("label", "x"), ("id", "y")];
-        assert!(check_node_values(&filters(&fine)).is_ok());
+    }
+
+    #[test]
+    fn replaced_task_that_still_runs_is_desired_to_shut_down() {
+        let status = v1::TaskStatus { state: TaskState::Running.into(), ..Default::default() };
+        let old = v1::Task { status: Some(status), ..Default::default() };
+        assert!(task(&old, "h1", &filters(&[("desired-state", "shutdown"), ("state", "stopping")])));
+        assert!(!task(&old, "h1", &filters(&[("desired-state", "running")])));
+    }
+
+    #[test]
+    fn volume_on_a_down_node_is_not_dangling() {
+        let record = |status: VolumeStatus| v1::Volume { status: status.into(), ..Default::default() };
+        let dangling = filters(&[("dangling", "true")]);
+        assert!(volume(&record(VolumeStatus::Unused), &dangling));
+        assert!(!volume(&record(VolumeStatus::NodeDown), &dangling));
+        assert!(volume(&record(VolumeStatus::NodeDown), &filters(&[("status", "node-down")])));
     }
 
     #[test]
@@ -222,15 +323,5 @@ mod tests {
                 "{pairs:?}"
             );
         }
-        assert_eq!(check_event_values(&filters(&[("type", "volume")])).unwrap_err().exit_code(), 2);
-        assert!(check_event_values(&filters(&[("type", "service"), ("event", "unhealthy")])).is_ok());
-    }
-
-    #[test]
-    fn unknown_key_is_rejected_by_name() {
-        let error = check(&filters(&[("driver", "overlay")]), &NODE_KEYS).unwrap_err();
-        assert_eq!(error.exit_code(), 2);
-        assert!(error.to_string().contains("\"driver\"") && error.to_string().contains("membership"));
-        assert!(check(&filters(&[("driver", "overlay")]), &NETWORK_KEYS).is_ok());
     }
 }

@@ -5,6 +5,7 @@ use crate::client::{Client, Target, allowing_stale, call_allowing_stale};
 use crate::error::{CliError, list_help};
 use crate::render::{Printer, policy::PolicyRow};
 use crate::stdio::{print, print_warnings};
+use crate::verbs::filter;
 use swarm_proto::v1::{self, PolicyVerdict};
 
 pub async fn dispatch(target: &Target, command: PolicyCommand) -> Result<(), CliError> {
@@ -21,7 +22,9 @@ async fn list(target: &Target, args: PolicyLsArgs) -> Result<(), CliError> {
         call_allowing_stale(client.control().list_policies(allowing_stale(v1::ListPoliciesRequest {})))
             .await?;
     print_warnings(&response.warnings);
-    let rows: Vec<PolicyRow> = response.policies.into_iter().map(PolicyRow::new).collect();
+    let policies =
+        response.policies.into_iter().filter(|policy| filter::policy(policy, &args.output.filters));
+    let rows: Vec<PolicyRow> = policies.map(PolicyRow::new).collect();
     let full_ids = false;
     print(&printer.rows(&rows, full_ids)?)
 }

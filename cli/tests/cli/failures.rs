@@ -159,7 +159,7 @@ async fn bad_input_fails_before_any_request() {
         ("join --token '' 192.0.2.1", 5, "empty"),
         ("join --token SWMKEY-1-a 192.0.2.1", 5, "unlock key"),
         ("service update web", 2, "--image"),
-        ("service create web", 2, "docker -H unix:///run/swarmd/docker.sock"),
+        ("service create web", 2, "swarmctl stack deploy"),
     ] {
         let outcome = daemon.run(line).await;
         assert_eq!(outcome.code, code, "{line}: {outcome:?}");

@@ -5,11 +5,11 @@ use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::render::{Printer, job::JobRow, sort::natural};
 use crate::stdio::print;
-use crate::verbs::service::spec_of;
+use crate::verbs::service::{ls::matching, spec_of};
 
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<JobRow>::list(&args.output)?;
-    let services = Client::connect(target).await?.services("").await?;
+    let services = matching(&Client::connect(target).await?, &args.output.filters).await?;
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in &services {

@@ -9,12 +9,10 @@ use crate::verbs::filter;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NetworkLsArgs) -> Result<(), CliError> {
-    filter::check(&args.filters, &filter::NETWORK_KEYS)?;
-    filter::check_network_values(&args.filters)?;
     let printer = Printer::<NetworkRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let rows = networks(&client).await?.into_iter().map(NetworkRow::new);
-    let mut rows: Vec<_> = rows.filter(|row| filter::network(row, &args.filters)).collect();
+    let mut rows: Vec<_> = rows.filter(|row| filter::network(row, &args.output.filters)).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
     print(&printer.rows(&rows, args.no_trunc)?)
 }

@@ -10,8 +10,6 @@ use std::collections::BTreeMap;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NodeLsArgs) -> Result<(), CliError> {
-    filter::check(&args.filters, &filter::NODE_KEYS)?;
-    filter::check_node_values(&args.filters)?;
     let printer = Printer::<NodeRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let mut control = client.control();
@@ -24,7 +22,7 @@ pub async fn run(target: &Target, args: NodeLsArgs) -> Result<(), CliError> {
         print_warnings(&nodes.warnings);
     }
     let rows = nodes.nodes.into_iter().map(|node| NodeRow::new(node, &own_id));
-    let mut rows: Vec<_> = rows.filter(|row| filter::node(row, &args.filters)).collect();
+    let mut rows: Vec<_> = rows.filter(|row| filter::node(row, &args.output.filters)).collect();
     rows.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
     let full_ids = true;
     print(&printer.rows(&rows, full_ids)?)?;

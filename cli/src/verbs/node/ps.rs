@@ -6,6 +6,7 @@ use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
 use crate::error::{CliError, exit, list_help};
 use crate::render::{Printer, node::EndpointRow, sort::natural};
 use crate::stdio::{ErrorReport, print};
+use crate::verbs::filter;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> {
@@ -27,6 +28,7 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
             rows.extend(of_node.map(|endpoint| EndpointRow::new(endpoint, &host, &networks)));
         }
     }
+    rows.retain(|row| filter::endpoint(row, &args.output.filters));
     rows.sort_by(|a, b| natural(&a.node, &b.node).then_with(|| natural(&a.name, &b.name)));
     rows.dedup_by(|a, b| a.id == b.id);
     print(&printer.rows(&rows, false)?)?;

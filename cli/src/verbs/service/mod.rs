@@ -2,9 +2,10 @@
 
 pub mod data;
 pub mod images;
+mod inspect;
 pub mod logins;
 pub mod logs;
-mod ls;
+pub mod ls;
 pub mod poll;
 mod port_forward;
 mod process;
@@ -31,6 +32,7 @@ use swarm_spec::ServiceSpec;
 pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
     match command {
         ServiceCommand::Ls(args) => ls::run(target, args).await,
+        ServiceCommand::Inspect(args) => inspect::run(target, args).await,
         ServiceCommand::Ps(args) => ps::run(target, args).await,
         ServiceCommand::Logs(args) => logs::run(target, args).await,
         ServiceCommand::Stats(args) => stats::run(target, args).await,

@@ -4,10 +4,12 @@ use super::scale::find;
 use crate::args::output::ListOutput;
 use crate::args::service::ServicePsArgs;
 use crate::client::{Client, Target, call};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use crate::render::service::TaskRow;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::print;
+use crate::verbs::filter::{self, Filters};
+use crate::verbs::node;
 use std::collections::BTreeMap;
 use swarm_proto::v1;
 
@@ -16,7 +18,7 @@ pub async fn run(target: &Target, args: ServicePsArgs) -> Result<(), CliError> {
     print_tasks(&client, &args.services, args.all, &args.output).await
 }
 
-/// With `all`, tasks that have ended are listed too.
+/// With `all`, tasks that have ended are listed too. A filter by ID or state also searches them.
 pub async fn print_tasks(
     client: &Client,
     services: &[String],
@@ -25,6 +27,8 @@ pub async fn print_tasks(
 ) -> Result<(), CliError> {
     let printer = Printer::<TaskRow>::list(output)?;
     let hosts = hosts(client).await?;
+    let filters = with_node_ids(client, &hosts, &output.filters).await?;
+    let all = all || filter::has_key(&filters, &["id", "state", "desired-state"]);
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in services {
@@ -34,14 +38,47 @@ pub async fn print_tasks(
             !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
         let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
         let listed = tasks.into_iter().filter(|task| all || is_listed_by_default(task, paused));
-        rows.extend(listed.map(|task| {
+        for task in listed {
             let host = hosts.get(&task.node).cloned().unwrap_or_default();
-            TaskRow::new(task, &host, now_ms)
-        }));
+            if filter::task(&task, &host, &filters) {
+                rows.push(TaskRow::new(task, &host, now_ms));
+            }
+        }
     }
     sort(&mut rows);
     let full_ids = false;
     print(&printer.rows(&rows, full_ids)?)
+}
+
+/// Replaces the hostname, ID prefix or `self` of each `node` filter with the IDs of the nodes that it names.
+async fn with_node_ids(
+    client: &Client,
+    hosts: &BTreeMap<String, String>,
+    filters: &Filters,
+) -> Result<Vec<(String, String)>, CliError> {
+    let mut resolved = Vec::new();
+    for (key, value) in filters {
+        if key != "node" {
+            resolved.push((key.clone(), value.clone()));
+            continue;
+        }
+        let ids = node_ids(hosts, &node::resolve(client, value).await?);
+        if ids.is_empty() {
+            return Err(CliError::NotFound(format!("node \"{value}\" not found")).with_help(list_help::NODES));
+        }
+        resolved.extend(ids.into_iter().map(|id| (key.clone(), id)));
+    }
+    Ok(resolved)
+}
+
+/// A hostname takes precedence, because a short one can also begin another node's ID.
+fn node_ids(hosts: &BTreeMap<String, String>, reference: &str) -> Vec<String> {
+    let named = hosts.iter().filter(|(_, hostname)| hostname.eq_ignore_ascii_case(reference));
+    let named: Vec<String> = named.map(|(id, _)| id.clone()).collect();
+    if !named.is_empty() || reference.is_empty() {
+        return named;
+    }
+    hosts.keys().filter(|id| id.starts_with(reference)).cloned().collect()
 }
 
 /// By slot, and within a slot the newest task first.

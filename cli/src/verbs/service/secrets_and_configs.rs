@@ -1,14 +1,17 @@
-//! `secret` and `config`: list, create and remove secrets and configs.
+//! `secret` and `config`: list, inspect, create and remove secrets and configs.
 
 use crate::args::service::{
-    SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigLsArgs, SecretOrConfigRmArgs,
+    SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigInspectArgs, SecretOrConfigLsArgs,
+    SecretOrConfigRmArgs,
 };
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, list_help};
+use crate::render::inspect::SecretOrConfigObject;
 use crate::render::service::SecretOrConfigRow;
 use crate::render::words::changed;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::{ErrorReport, print};
+use crate::verbs::filter;
 use crate::verbs::input::read_argument;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -22,6 +25,7 @@ pub async fn dispatch(
 ) -> Result<(), CliError> {
     match command {
         SecretOrConfigCommand::Ls(args) => list(target, kind, args).await,
+        SecretOrConfigCommand::Inspect(args) => inspect(target, kind, args).await,
         SecretOrConfigCommand::Create(args) => create(target, kind, args).await,
         SecretOrConfigCommand::Rm(args) => remove(target, kind, args).await,
     }
@@ -35,10 +39,37 @@ async fn list(
     let printer = Printer::<SecretOrConfigRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
-    let files = call(client.control().list_files(request)).await?.files;
+    let mut files = call(client.control().list_files(request)).await?.files;
+    files.retain(|file| filter::secret_or_config(file, &args.output.filters));
     let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
     print(&printer.rows(&rows, false)?)
+}
+
+async fn inspect(
+    target: &Target,
+    kind: v1::SecretOrConfigKind,
+    args: SecretOrConfigInspectArgs,
+) -> Result<(), CliError> {
+    let printer = Printer::<SecretOrConfigObject>::inspect(&args.output, args.pretty)?;
+    let client = Client::connect(target).await?;
+    let (mut found, mut errors) = (Vec::new(), error_report(kind));
+    for reference in args.names {
+        if errors.should_stop() {
+            break;
+        }
+        let request = v1::ListFilesRequest { kind: kind.into(), reference };
+        if let Some(response) = errors.ok(call(client.control().list_files(request)).await) {
+            found.extend(response.files.into_iter().map(|file| SecretOrConfigObject::new(kind, file)));
+        }
+    }
+    print(&printer.objects(&found)?)?;
+    errors.finish()
+}
+
+fn error_report(kind: v1::SecretOrConfigKind) -> ErrorReport {
+    let help = if kind == v1::SecretOrConfigKind::Secret { list_help::SECRETS } else { list_help::CONFIGS };
+    ErrorReport::with_not_found_help(help)
 }
 
 async fn create(
@@ -86,8 +117,7 @@ async fn remove(
     args: SecretOrConfigRmArgs,
 ) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let help = if kind == v1::SecretOrConfigKind::Secret { list_help::SECRETS } else { list_help::CONFIGS };
-    let mut errors = ErrorReport::with_not_found_help(help);
+    let mut errors = error_report(kind);
     for reference in &args.names {
         if errors.should_stop() {
             break;

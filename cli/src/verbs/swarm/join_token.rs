@@ -8,6 +8,7 @@ use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale, r
 use crate::error::{CliError, list_help};
 use crate::render::{Printer, access::TokenRow};
 use crate::stdio::{ErrorReport, print, say};
+use crate::verbs::filter;
 use swarm_model::IssuedToken;
 use swarm_proto::v1;
 
@@ -97,7 +98,8 @@ async fn list(target: &Target, args: TokenLsArgs) -> Result<(), CliError> {
     let response =
         call_allowing_stale(client.control().list_join_tokens(allowing_stale(v1::ListJoinTokensRequest {})))
             .await?;
-    let rows: Vec<_> = response.tokens.into_iter().map(TokenRow::new).collect();
+    let tokens = response.tokens.into_iter().filter(|token| filter::join_token(token, &args.output.filters));
+    let rows: Vec<_> = tokens.map(TokenRow::new).collect();
     let full_ids = true;
     print(&printer.rows(&rows, full_ids)?)
 }

@@ -54,6 +54,7 @@ fn settings_change(args: &UpdateArgs) -> SettingsChange {
         key_rotation_ms: args.key_rotation,
         snapshot_interval: args.snapshot_interval,
         max_snapshots: args.max_snapshots,
+        task_history: args.task_history_limit,
         is_scheduling_paused: args.scheduling.map(|scheduling| scheduling == SchedulingArg::Pause),
         added_addr_pools: args.added_addr_pools.clone(),
         ..SettingsChange::default()
@@ -74,6 +75,7 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         key_rotation_ms: wanted.key_rotation_ms,
         snapshot_interval: wanted.snapshot_interval,
         max_snapshots: wanted.max_snapshots,
+        task_history: wanted.task_history,
         is_scheduling_paused: wanted.is_scheduling_paused,
         request_id: request_id()?,
         ..Default::default()
@@ -85,6 +87,8 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         "pause scheduling"
     } else if pools.iter().any(|pool| !settings.default_addr_pools.contains(pool)) {
         "add an address pool"
+    } else if wanted.task_history.is_some() && settings.task_history.is_none() {
+        "set the task history limit"
     } else {
         return Ok(());
     };

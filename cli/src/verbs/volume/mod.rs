@@ -4,6 +4,7 @@ mod adopt;
 mod export;
 mod forget;
 mod import;
+mod inspect;
 mod ls;
 mod move_to;
 mod rm;
@@ -18,6 +19,7 @@ use tonic::Status;
 pub async fn dispatch(target: &Target, command: VolumeCommand) -> Result<(), CliError> {
     match command {
         VolumeCommand::Ls(args) => ls::run(target, args).await,
+        VolumeCommand::Inspect(args) => inspect::run(target, args).await,
         VolumeCommand::Move(args) => move_to::run(target, args).await,
         VolumeCommand::Export(args) => export::run(target, args).await,
         VolumeCommand::Import(args) => import::run(target, args).await,

@@ -121,6 +121,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
     v1::Service {
         id: service.id.to_string(),
         name: spec.name.to_string(),
+        is_redacted: Some(!has_details),
         revision: service.revision,
         version: service.version,
         created_ms: service.created_ms,

@@ -23,8 +23,6 @@ const HISTORY_DEADLINE: Duration = Duration::from_secs(15);
 type EventStream = Streaming<v1::WatchEventsResponse>;
 
 pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
-    filter::check(&args.filters, &filter::EVENT_KEYS)?;
-    filter::check_event_values(&args.filters)?;
     if let Some(Format::TableTemplate(_)) = args.format {
         return Err(CliError::Usage("events cannot be shown as a table".into())
             .with_help("use `--format json` or a template"));
