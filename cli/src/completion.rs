@@ -119,7 +119,7 @@ async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
     let services = async || client.services("").await;
     Ok(match kind {
         Kind::Nodes => {
-            let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+            let nodes = client.nodes().await?;
             nodes.into_iter().map(|node| node.hostname).collect()
         }
         Kind::Networks => {

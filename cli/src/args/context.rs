@@ -1,5 +1,6 @@
 //! Arguments of `context …`.
 
+use super::filter;
 use super::output::{InspectOutput, ListOutput};
 use clap::{Args, Subcommand};
 use std::fmt;
@@ -42,6 +43,7 @@ pub struct ContextUseArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::CONTEXTS.define(arg)))]
 pub struct ContextLsArgs {
     #[command(flatten)]
     pub output: ListOutput,

@@ -61,6 +61,7 @@ pub const USERS: Keys = Keys(&[
     ("role", &["viewer", "operator", "admin", "deployer"]),
     ("state", &["valid", "expired", "old-root"]),
 ]);
+pub const CONTEXTS: Keys = Keys(&[("name", ANY)]);
 pub const JOIN_TOKENS: Keys = Keys(&[
     ("id", ANY),
     ("label", ANY),

@@ -10,6 +10,7 @@ use crate::error::CliError;
 use crate::render::Printer;
 use crate::render::context::ContextView;
 use crate::stdio::{ErrorReport, print, say};
+use crate::verbs::filter;
 use swarm_model::rfc3339;
 use swarm_proto::v1;
 
@@ -80,7 +81,9 @@ fn list(contexts: &Contexts, selection: &Selection, args: &ContextLsArgs) -> Res
     let printer = Printer::<ContextView>::list(&args.output)?;
     let current = current(contexts, selection)?;
     let mut rows = Vec::new();
-    for name in contexts.names()? {
+    for name in
+        contexts.names()?.into_iter().filter(|name| filter::name(&name.to_string(), &args.output.filters))
+    {
         rows.push(match contexts.load(&name) {
             Ok(context) => view(contexts, &name, &context, current.as_ref()),
             Err(error) => ContextView { error: error.to_string(), ..bare_view(&name, current.as_ref()) },

@@ -19,7 +19,8 @@ pub fn has_key(filters: &Filters, keys: &[&str]) -> bool {
     filters.iter().any(|(key, _)| keys.contains(&key.as_str()))
 }
 
-pub fn stack(name: &str, filters: &Filters) -> bool {
+/// For stacks and contexts, which have only a name.
+pub fn name(name: &str, filters: &Filters) -> bool {
     all_keys(filters, |key, value| key == "name" && has_prefix(name, value))
 }
 

@@ -269,7 +269,7 @@ async fn find_node(client: &Client, host: &str) -> Result<Tracer, CliError> {
             return Ok(Tracer::Local);
         }
     }
-    let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+    let nodes = client.nodes().await?;
     let is_node =
         |node: &&v1::Node| [&node.hostname, &node.id, &node.addr, &node.data_path_addr].iter().any(is_host);
     match nodes.iter().find(is_node) {

@@ -143,16 +143,13 @@ async fn user_channel_reconnects_to_a_fallback_when_its_manager_is_lost() {
     let chain = cluster.ca.sign_user(&csr, &subject, Validity::starting(now_ms(), DAY_MS)).expect("signed");
     let user = UserIdentity::new(key, &chain).expect("an identity");
     let channel = user.channel_with_fallbacks(&first.at(), &[second.at()]).await.expect("a channel");
-    assert_eq!(second.connections.counts(), OpenCounts::default());
+    assert_eq!(second.connections.counts().accepted, 0);
 
     let connections = first.connections.clone();
     drop(first);
     connections.close_all();
     let answered = async {
-        // An error with a source comes from the lost connection, not from a manager.
-        while who_am_i(&channel).await.is_err_and(|status| std::error::Error::source(&status).is_some())
-            || second.connections.counts() == OpenCounts::default()
-        {
+        while who_am_i(&channel).await.is_err() || second.connections.counts().accepted == 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

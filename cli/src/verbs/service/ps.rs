@@ -107,7 +107,7 @@ fn is_listed_by_default(task: &v1::Task, paused: Option<u64>) -> bool {
 
 /// The names of the nodes by their ids.
 pub async fn hosts(client: &Client) -> Result<BTreeMap<String, String>, CliError> {
-    let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+    let nodes = client.nodes().await?;
     Ok(nodes.into_iter().map(|node| (node.id, node.hostname)).collect())
 }
 

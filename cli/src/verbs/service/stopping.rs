@@ -26,7 +26,7 @@ pub struct Nodes {
 
 impl Nodes {
     pub async fn read(client: &Client) -> Result<Self, CliError> {
-        Ok(Self::new(call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes))
+        Ok(Self::new(client.nodes().await?))
     }
 
     pub fn new(nodes: Vec<v1::Node>) -> Self {

@@ -17,7 +17,7 @@ pub async fn run(target: &Target, args: StackLsArgs) -> Result<(), CliError> {
     for stack in client.services("").await?.iter().filter_map(|service| stack_of(&service.document)) {
         *stacks.entry(stack).or_default() += 1;
     }
-    stacks.retain(|name, _| filter::stack(name, &args.output.filters));
+    stacks.retain(|name, _| filter::name(name, &args.output.filters));
     let rows: Vec<StackRow> =
         stacks.into_iter().map(|(name, services)| StackRow { name, services }).collect();
     print(&printer.rows(&rows, true)?)

@@ -217,7 +217,7 @@ async fn find_volumes(client: &Client, stack: &Stack) -> Result<Vec<DeployedVolu
     }
     let kind =
         Some(question::Kind::FindVolumes(v1::FindVolumes { names: names.into_iter().cloned().collect() }));
-    let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+    let nodes = client.nodes().await?;
     let can_respond = |node: &v1::Node| {
         node.engine.is_some() && node.status.as_ref().is_some_and(|status| status.state() == NodeState::Ready)
     };

@@ -13,7 +13,7 @@ use crate::verbs::filter;
 use period::Period;
 use std::error::Error;
 use std::time::Duration;
-use swarm_logs::timestamp::now_ns;
+use swarm_os::now_ns;
 use swarm_proto::v1;
 use tonic::{Status, Streaming};
 
@@ -115,7 +115,7 @@ async fn with_names(
                     "self" => Some(call(client.local()?.info(v1::InfoRequest {})).await?.node),
                     _ => None,
                 };
-                let nodes = call(client.control().list_nodes(v1::ListNodesRequest {})).await?.nodes;
+                let nodes = client.nodes().await?;
                 let matching = nodes
                     .into_iter()
                     .filter(|node| has_id_prefix(&node.id) || own_id.as_ref() == Some(&node.id));
