@@ -186,7 +186,7 @@ fn notifications_neither_delay_a_new_target_nor_get_lost() {
 }
 
 fn check_notifications_before_a_target(apply_limit: Duration, repair_limit: Duration) {
-    let mut pair = Pair { repair_limit, ..pair() };
+    let mut pair = pair();
     let b = pair.world.hosts[1].sandboxes[0].id;
     let overlay = pair.world.hosts[0].overlay(pair.network);
     let took = (10..15).map(|number| {
@@ -199,10 +199,13 @@ fn check_notifications_before_a_target(apply_limit: Duration, repair_limit: Dura
     let fastest = took.min().unwrap();
     assert!(fastest < apply_limit, "{fastest:?}");
     pair.world.endpoint(1, pair.network, b, &["10.0.1.20/24"]);
-    pair.assert_repaired("damage right before a new target", |p| {
-        must(&overlay, "bridge fdb delete 02:42:0a:00:01:03 dev vxlan0 self");
-        p.world.apply(0).unwrap();
-    });
+    must(&overlay, "bridge fdb delete 02:42:0a:00:01:03 dev vxlan0 self");
+    pair.world.apply(0).unwrap();
+    // The pass for the new target may restore the entry, and `repairs` does not count the operations of that pass.
+    let is_entry = |line: &str| line.starts_with("02:42:0a:00:01:03") && line.contains("self");
+    let is_restored = || must(&overlay, "bridge fdb show dev vxlan0").lines().any(is_entry);
+    let took = eventually("damage right before a new target", || is_restored() && pair.reaches());
+    assert!(took < repair_limit, "repaired only after {took:?}");
 }
 
 #[test]
