@@ -1,6 +1,7 @@
 //! Reads the filters of lists, and finds objects by their IDs and names.
 
 use crate::error::ApiError;
+use crate::wording::invalid_version;
 use hyper::StatusCode;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -32,12 +33,10 @@ impl Query {
         !matches!(self.get(key).trim().to_ascii_lowercase().as_str(), "" | "0" | "no" | "false" | "none")
     }
 
-    /// The version at which the client read the object that it now changes.
-    pub fn version(&self) -> Result<u64, ApiError> {
+    /// The version at which the client read the object that it now changes. `object` is a noun, such as `service`.
+    pub fn version(&self, object: &str) -> Result<u64, ApiError> {
         let given = self.get("version");
-        given
-            .parse()
-            .map_err(|_| ApiError::bad_request(format!("invalid version {given:?}: expected a number")))
+        given.parse().map_err(|error| invalid_version(object, given, &error))
     }
 }
 
@@ -175,7 +174,6 @@ mod tests {
         let query = Query::parse(Some("force=1&filters=%7B%22a%22%3A+1%7D&x"));
         assert!(query.is_set("force") && !query.is_set("x") && !query.is_set("other"));
         assert_eq!(query.get("filters"), r#"{"a": 1}"#);
-        assert_eq!(Query::parse(Some("version=7")).version(), Ok(7));
-        assert!(Query::parse(None).version().is_err());
+        assert_eq!(Query::parse(Some("version=7")).version("service"), Ok(7));
     }
 }

@@ -41,6 +41,7 @@ mod swarm;
 mod tasks;
 mod timestamp;
 mod version;
+mod wording;
 
 pub use calls::LocalCalls;
 pub use catalog::Catalog;

@@ -7,6 +7,7 @@ use crate::filter::Filters;
 use crate::scheduled_jobs::Placeholders;
 use crate::services::{document, published, spec_of};
 use crate::timestamp;
+use crate::wording::no_suitable_node;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{self as pb, PublishMode, RolloutPhase, TaskState};
@@ -73,7 +74,12 @@ impl<'a> TaskContext<'a> {
 
     pub fn show(&self, task: &pb::Task) -> Value {
         let is_job = self.service(task).is_some_and(|service| service.is_job);
-        let status = task.status.clone().unwrap_or_default();
+        let mut status = task.status.clone().unwrap_or_default();
+        if let Some(nodes) = &task.unsuitable_nodes
+            && let Some(message) = no_suitable_node(nodes, &status.message)
+        {
+            status.message = message;
+        }
         let template = self.templates.get(&(task.service.as_str(), task.version)).cloned();
         // Docker's client reads the image without checking that there is one. The service may be gone already.
         let template = template.unwrap_or_else(|| json!({ "ContainerSpec": { "Image": "" } }));

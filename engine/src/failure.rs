@@ -89,7 +89,8 @@ impl DockerError {
             "denied",
             "incorrect username",
         ];
-        phrases.iter().any(|phrase| text.contains(phrase))
+        // A local firewall makes a connection fail with "permission denied".
+        !text.contains("dial tcp") && phrases.iter().any(|phrase| text.contains(phrase))
     }
 }
 
@@ -130,6 +131,7 @@ mod tests {
             ),
             ("Get \"https://registry.example/v2/\": no basic auth credentials", true),
             ("manifest for web:9 not found", false),
+            ("dial tcp 10.0.0.1:5000: connect: permission denied", false),
             ("dial tcp 10.0.0.1:5000: connection refused", false),
         ] {
             let error = DockerError::Refused { status: 500, message: message.into() };

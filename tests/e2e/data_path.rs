@@ -285,8 +285,8 @@ fn busy_hosts_are_no_finding() {
             for output in [sent, served] {
                 output.join().ok().context("a thread panicked")??;
             }
-            let doctor = w.host(1).ctl("doctor")?;
-            ensure!(doctor.code == 0, "{doctor}");
+            let doctor = w.host(1).ctl("doctor --format {{.Code}}")?;
+            ensure!(doctor.stdout.trim() == "two-managers", "{doctor}");
             Ok(())
         })
     });

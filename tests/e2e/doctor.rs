@@ -9,7 +9,7 @@ use std::time::Duration;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Output, Setup, World, eventually, scenario, view};
 
-/// Time for the examination of three hosts, with some room for a busy machine.
+/// Time for the examination of four hosts, with some room for a busy machine.
 const QUICK: Duration = Duration::from_secs(4);
 
 fn doctor(host: &Host) -> Result<(Output, Vec<Value>)> {
@@ -62,19 +62,19 @@ fn healthy_host_is_silent_from_its_first_second() {
 
 #[test]
 fn healthy_cluster_is_silent_and_examined_quickly() {
-    scenario(Setup::hosts(3), |w| {
-        w.form(&["manager", "worker"])?;
+    scenario(Setup::hosts(4), |w| {
+        w.form(&["manager", "manager", "worker"])?;
         with_sandboxes(w)?;
         for host in &w.hosts()[..2] {
             let output = ensure_silent(host)?;
-            ensure!(output.stderr.contains("3 nodes") && output.took < QUICK, "{output}");
+            ensure!(output.stderr.contains("4 nodes") && output.took < QUICK, "{output}");
         }
         // A restart is no problem, and neither is a node that leaves.
-        w.host(3).restart()?;
+        w.host(4).restart()?;
         ensure_silent(w.host(1))?;
-        w.host(3).ctl("leave")?.ok()?;
-        let only_two = ensure_silent(w.host(1))?;
-        ensure!(only_two.stderr.contains("2 nodes") && only_two.took < QUICK, "{only_two}");
+        w.host(4).ctl("leave")?.ok()?;
+        let remaining = ensure_silent(w.host(1))?;
+        ensure!(remaining.stderr.contains("3 nodes") && remaining.took < QUICK, "{remaining}");
         Ok(())
     });
 }
@@ -106,7 +106,7 @@ fn dead_host_is_one_finding_until_it_is_back() {
 #[test]
 fn host_that_died_a_moment_ago_is_named_at_once() {
     scenario(Setup::hosts(3), |w| {
-        w.form(&["manager", "worker"])?;
+        w.form(&["worker", "worker"])?;
         let (h1, h3) = (w.host(1), w.host(3));
         for _ in 0..3 {
             h3.sh("ip link set eth0 down")?.ok()?;

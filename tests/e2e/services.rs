@@ -241,7 +241,7 @@ volumes: {data: }
             Ok(tasks)
         })?;
         ensure!(
-            waiting.contains("no suitable node (h1, h2 do not satisfy node.labels.disk==ssd"),
+            waiting.contains("no suitable node (scheduling constraints not satisfied on 2 nodes) (h1, h2 do not satisfy node.labels.disk==ssd"),
             "{waiting}"
         );
         swarm(h1, "docker node update --label-add disk=ssd h2")?.ok()?;

@@ -263,6 +263,15 @@ pub fn remove_manager(node: &str) -> String {
     format!("swarmctl node demote {node} && sleep 5 && swarmctl node rm {node}")
 }
 
+pub fn promote_nodes(nodes: &[&str]) -> String {
+    let nodes: Vec<String> = nodes.iter().copied().map(quote).collect();
+    format!("swarmctl node promote {}", nodes.join(" "))
+}
+
+pub fn show_manager_token() -> String {
+    "swarmctl join-token manager".into()
+}
+
 pub fn force_new_cluster() -> String {
     "swarmctl init --force-new-cluster".into()
 }

@@ -24,15 +24,18 @@ pub mod firewall;
 pub mod host;
 mod interface;
 mod listing;
+mod logins;
 mod membership;
 mod merge;
 mod misconfiguration;
+mod recovery;
 mod report;
 pub mod sandbox;
 mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+mod two_managers;
 
 pub use area::Area;
 pub use board::Board;
@@ -47,14 +50,17 @@ pub use examination::{ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, PRESENCE_MS, Un
 pub use finding::{Finding, NodeRef, Severity};
 pub use interface::Interface;
 pub use listing::name_some;
+pub use logins::{LoginChecks, LoginResult, StoredLogin};
 pub use membership::{NoSession, certificate_too_old, check_membership};
 pub use merge::both_ends::join_both_ends;
 pub use merge::cluster_finding::{ClusterFinding, new_findings};
 pub use merge::merge;
 pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
+pub use recovery::RestartedTask;
 pub use report::accept_report;
 pub use socket_mount::outdated_socket_mount;
+pub use two_managers::two_managers;
 
 /// The first feature level at which nodes check themselves, and respond to requests from managers.
 pub const QUESTIONS_LEVEL: u32 = 8;

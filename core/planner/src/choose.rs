@@ -261,6 +261,12 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.view.state.node(&best.node)
     }
 
+    /// True if any node can run a new task. It stops at the first such node.
+    pub fn has_suitable_node(&mut self, spec: &ServiceSpec) -> bool {
+        let state = self.view.state;
+        state.nodes().any(|node| self.obstacle(spec, node, &[]).is_none())
+    }
+
     pub fn why_none(&mut self, version: Revision, spec: &ServiceSpec) -> Blocked {
         if let Some(known) = self.rankings.get(&version).and_then(|ranking| ranking.exhausted.clone()) {
             return known;

@@ -53,7 +53,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use lost::is_task_lost;
 pub use move_result::{MoveResult, move_result};
-pub use obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
+pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 use replace::Pass;
 pub use runs::{job_result, next_run_ms};
@@ -62,7 +62,7 @@ use swarm_model::Service;
 use swarm_state::State;
 pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
-pub use waiting::waiting;
+pub use waiting::{next_run_obstacle, waiting};
 
 /// Returns the next step. `timers` belongs to this service and lives as long as the leadership. `random` returns the bytes for an id.
 pub fn plan(

@@ -54,7 +54,48 @@ pub struct Waiting {
     pub prospect: Prospect,
     /// One sentence for operators.
     pub reason: String,
+    pub unsuitable: UnsuitableNodes,
     pub since_ms: u64,
+}
+
+/// How many nodes cannot run a task, by the kinds of reasons that Docker's scheduler has. All are 0 if the task waits for something else.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct UnsuitableNodes {
+    pub unavailable: u32,
+    pub resources: u32,
+    pub constraints: u32,
+    pub platform: u32,
+    pub host_port: u32,
+    pub max_replicas: u32,
+}
+
+impl UnsuitableNodes {
+    fn count(obstacles: &[(&str, Obstacle)]) -> Self {
+        let mut nodes = Self::default();
+        for (_, obstacle) in obstacles {
+            let count = match obstacle {
+                Obstacle::State(_)
+                | Obstacle::Restarting
+                | Obstacle::Availability(_)
+                | Obstacle::NoEngine
+                | Obstacle::EngineAway => &mut nodes.unavailable,
+                Obstacle::Cpus | Obstacle::Memory | Obstacle::Endpoints(_) => &mut nodes.resources,
+                Obstacle::Constraint(_)
+                | Obstacle::HostRights(_)
+                | Obstacle::CannotBindPorts
+                | Obstacle::NoReadSocket
+                | Obstacle::NoOneOffs
+                | Obstacle::NoNetworkLabels
+                | Obstacle::NoConfigNetwork(_)
+                | Obstacle::OutdatedCopy(_) => &mut nodes.constraints,
+                Obstacle::Platform => &mut nodes.platform,
+                Obstacle::Port(_) => &mut nodes.host_port,
+                Obstacle::Full(_) => &mut nodes.max_replicas,
+            };
+            *count += 1;
+        }
+        nodes
+    }
 }
 
 /// The reason why a task is missing.
@@ -95,21 +136,23 @@ pub struct Blocked {
     pub prospect: Prospect,
     /// One sentence for operators.
     pub reason: String,
+    pub unsuitable: UnsuitableNodes,
 }
 
 impl Blocked {
     pub fn new(cause: WaitCause, prospect: Prospect, reason: impl Into<String>) -> Self {
-        Self { cause, prospect, reason: reason.into() }
+        Self { cause, prospect, reason: reason.into(), unsuitable: UnsuitableNodes::default() }
     }
 
     /// As in `no suitable node (h1 is drained; h2, h3 already have 2 tasks of the service)`. Scripts look for the first words.
     pub fn by_nodes(obstacles: &[(&str, Obstacle)]) -> Self {
         let prospect = obstacles.iter().map(|(_, obstacle)| obstacle.prospect()).min();
-        Self::new(
-            WaitCause::NoSuitableNode,
-            prospect.unwrap_or(Prospect::NoMatch),
-            no_node_message(obstacles),
-        )
+        Self {
+            cause: WaitCause::NoSuitableNode,
+            prospect: prospect.unwrap_or(Prospect::NoMatch),
+            reason: no_node_message(obstacles),
+            unsuitable: UnsuitableNodes::count(obstacles),
+        }
     }
 
     pub fn by_predecessor(task: &Task) -> Self {

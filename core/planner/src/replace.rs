@@ -432,8 +432,16 @@ impl<'v, 'a> Pass<'v, 'a> {
         {
             let blocked = self.candidates.why_none(service.version, &service.spec);
             let (cause, reason, since_ms) = (blocked.cause, blocked.reason.clone(), service.updated_ms);
-            let prospect = blocked.prospect;
-            self.steps.waiting.push(Waiting { slot: None, task: None, cause, prospect, reason, since_ms });
+            let (prospect, unsuitable) = (blocked.prospect, blocked.unsuitable);
+            self.steps.waiting.push(Waiting {
+                slot: None,
+                task: None,
+                cause,
+                prospect,
+                reason,
+                unsuitable,
+                since_ms,
+            });
             self.steps.statuses.push(SlotStatus::Skipped(blocked));
         }
     }
@@ -446,6 +454,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             cause,
             prospect: blocked.prospect,
             reason,
+            unsuitable: blocked.unsuitable,
             since_ms,
         });
     }

@@ -446,6 +446,10 @@ fn waiting_tasks_say_why_for_all_nodes_together() {
     let reason = "no suitable node (h4 is down; h0 does not satisfy node.role==worker; \
                   h1, h2, h3 already have 1 task of the service)";
     assert_eq!(cluster.reasons(1), [reason, reason]);
+    assert_eq!(
+        crate::waiting(&cluster.state, &cluster.service(1), cluster.now_ms)[0].unsuitable,
+        UnsuitableNodes { unavailable: 1, constraints: 1, max_replicas: 3, ..UnsuitableNodes::default() }
+    );
     cluster.connect(4);
     cluster.settle();
     assert_eq!((cluster.hosts(1).as_str(), cluster.reasons(1).len()), ("h1 h2 h3 h4", 1));

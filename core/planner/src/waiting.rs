@@ -1,11 +1,14 @@
 //! Finds out why tasks are pending, with a pass of the scheduler whose changes are discarded.
 
-use crate::obstacle::Waiting;
+use crate::choose::{Candidates, Request};
+use crate::load::Loads;
+use crate::obstacle::{Prospect, Waiting};
 use crate::replace::Pass;
 use crate::slots::ServiceView;
 use crate::timers::{Now, Timers};
+use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::Service;
+use swarm_model::{Service, SlotId};
 use swarm_state::State;
 
 /// The tasks that the service should have and that cannot be placed or started now.
@@ -14,4 +17,26 @@ pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
     let (view, mut timers) = (ServiceView::new(state, &service, now_ms), Timers::default());
     timers.observe(&view, Now { wall_ms: now_ms, steady_ms: 0 });
     Pass::run(&view, &timers, &mut || [0; 16]).waiting
+}
+
+/// Why no node could run the first task of a scheduled job now. `None` during a run, which [`waiting`] explains, and while a suitable
+/// node is only restarting.
+pub fn next_run_obstacle(state: &State, service: &Service, now_ms: u64) -> Option<String> {
+    if !service.is_scheduled() || service.runs.open().is_some() {
+        return None;
+    }
+    let view = ServiceView::new(state, service, now_ms);
+    let mut candidates = Candidates::new(&view, Loads::new(&view));
+    let (version, spec) = (service.version, &*service.spec);
+    let may_be_tied_to_volume = !spec.mode.is_global() && !spec.local_volumes.is_empty();
+    let blocked = if may_be_tied_to_volume {
+        let slot = SlotId::Replica(1);
+        let request = Request { slot, version, spec, replaces: &[], stops_first: false, destination: None };
+        candidates.choose(&request).err()?
+    } else if candidates.has_suitable_node(spec) {
+        return None;
+    } else {
+        candidates.why_none(version, spec)
+    };
+    (blocked.prospect != Prospect::Soon).then_some(blocked.reason)
 }

@@ -46,7 +46,7 @@ pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
 pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages, is_replaced};
-pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for};
+pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for, login_to_check};
 pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;
 pub use one_off::{OneOffJob, OneOffOptions, one_off_job};

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::prelude::{BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 use swarm_model::{RegistryLogin, Service, ServiceSpec as StoredSpec};
+use swarm_spec::image::{digest, without_digest};
 use swarm_spec::{Registry, TaskTemplate};
 
 const SERVER: &str = "serveraddress";
@@ -64,6 +65,18 @@ pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<Strin
 /// The service's login, if it is for the registry of `image`.
 pub fn login_for<'s>(spec: &'s StoredSpec, image: &str) -> Option<&'s RegistryLogin> {
     if login_registry(spec)? == Registry::of_image(image) { spec.login.as_deref() } else { None }
+}
+
+/// The service's login and its image without a digest, if the image is known to come from a registry. Any other image may exist only on
+/// the nodes, and Docker Hub responds to an unknown name as it does to a wrong login.
+pub fn login_to_check(spec: &StoredSpec) -> Option<(&RegistryLogin, String)> {
+    // Most services have no login, so their templates are not parsed.
+    spec.login.as_ref()?;
+    let image = TaskTemplate::parse(&spec.template).ok()?.container.image;
+    let docker_hub = Registry::of_image("library/image");
+    let is_from_registry = digest(&image).is_some() || Registry::of_image(&image) != docker_hub;
+    let login = login_for(spec, &image).filter(|_| is_from_registry)?;
+    Some((login, without_digest(&image).to_string()))
 }
 
 /// The registry that the spec's login belongs to. A login that names none is for the spec's own image.
@@ -156,6 +169,17 @@ mod tests {
             assert_eq!(updated(&current, &[], "app"), (None, true));
         }
         assert_eq!(updated(&spec("app", None), &[], "b.example/app"), (None, false));
+    }
+
+    #[test]
+    fn login_is_checked_only_with_an_image_from_its_registry() {
+        let checked = |image: &str, server: &str| {
+            login_to_check(&spec(image, Some(login(server)))).map(|(_, image)| image)
+        };
+        assert_eq!(checked("a.example/app:1", "a.example").as_deref(), Some("a.example/app:1"));
+        assert_eq!(checked(&format!("team/app:1@sha256:{:064}", 0), "").as_deref(), Some("team/app:1"));
+        assert_eq!(checked("built-here:1", ""), None);
+        assert_eq!(checked("b.example/app:1", "a.example"), None);
     }
 
     #[test]

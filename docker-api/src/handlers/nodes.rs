@@ -36,7 +36,8 @@ pub async fn inspect(api: &Api, reference: &str) -> Result<ApiResponse, ApiError
 
 pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (nodes, _) = read(api, reference).await?;
-    let request = difference(find(&nodes, reference)?, api_request.query.version()?, &api_request.body)?;
+    let request =
+        difference(find(&nodes, reference)?, api_request.query.version("node")?, &api_request.body)?;
     api.calls.control().update_node(request).await.map_err(ApiError::of_change)?;
     Ok(response::empty(StatusCode::OK))
 }

@@ -57,7 +57,7 @@ pub async fn update(
     reference: &str,
     api_request: &ApiRequest,
 ) -> Result<ApiResponse, ApiError> {
-    let version = api_request.query.version()?;
+    let version = api_request.query.version(kind.as_str())?;
     require_manager(&api.calls.info().await?)?;
     let reference = api.calls.file(kind, reference).await?.id;
     let (document, data) = split(parse::<Value>(&api_request.body)?)?;

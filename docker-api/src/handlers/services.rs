@@ -76,7 +76,7 @@ pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, 
 }
 
 pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
-    let version = api_request.query.version()?;
+    let version = api_request.query.version("service")?;
     let rollback = is_rollback(api_request.query.get("rollback"))?;
     require_manager(&api.calls.info().await?)?;
     let current = api.calls.service(reference).await?;

@@ -59,7 +59,7 @@ pub async fn inspect(api: &Api) -> Result<ApiResponse, ApiError> {
 
 pub async fn update(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     let (shown, settings) = read(api).await?;
-    if *at(&shown, "/Version/Index") != api_request.query.version()? {
+    if *at(&shown, "/Version/Index") != api_request.query.version("swarm")? {
         return Err(ApiError::out_of_sequence());
     }
     // docker-py sends `null` if only tokens are to be rotated.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use swarm_health::host::MANAGER_DISK_FULL;
 use swarm_health::{
     AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding,
-    ManagerFacts, NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, merge,
+    LoginChecks, ManagerFacts, NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, merge,
 };
 use swarm_model::{DnsName, Node, NodeId, NodeState};
 use swarm_os::now_ms;
@@ -32,6 +32,7 @@ pub struct ClusterHealth {
     findings: watch::Sender<FindingList>,
     /// The nodes that are dead according to [`Self::findings`].
     dead: Mutex<BTreeSet<NodeId>>,
+    pub logins: Mutex<LoginChecks>,
 }
 
 impl ClusterHealth {

@@ -2,12 +2,13 @@
 
 use swarm_health::JobProblem;
 use swarm_model::{JobRun, RunResult, SCHEDULE_LABEL, Service};
-use swarm_planner::next_run_ms;
+use swarm_planner::{next_run_ms, next_run_obstacle};
+use swarm_state::State;
 
 /// A run may delay the next one this long before that is reported.
 const OVERDUE_MS: u64 = 10_000;
 
-pub fn job_problems(service: &Service, now_ms: u64) -> Vec<JobProblem> {
+pub fn job_problems(state: &State, service: &Service, now_ms: u64) -> Vec<JobProblem> {
     if !service.is_scheduled() {
         let has_label = service.spec.mode.is_job() && service.spec.labels.contains_key(SCHEDULE_LABEL);
         return has_label.then_some(JobProblem::ScheduleInactive).into_iter().collect();
@@ -18,7 +19,8 @@ pub fn job_problems(service: &Service, now_ms: u64) -> Vec<JobProblem> {
         let is_overdue = now_ms.saturating_sub(next_run_ms(service)?) >= OVERDUE_MS;
         is_overdue.then_some(JobProblem::Overdue { started_ms: run.started_ms })
     });
-    failed.into_iter().chain(overdue).collect()
+    let unplaced = next_run_obstacle(state, service, now_ms).map(JobProblem::NoSuitableNode);
+    failed.into_iter().chain(overdue).chain(unplaced).collect()
 }
 
 /// The last run that has succeeded or failed. Stopping a run does not clear an earlier failure.

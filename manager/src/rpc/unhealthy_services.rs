@@ -2,7 +2,7 @@
 
 use super::unhealthy_jobs::{job_problems, last_result};
 use std::time::Duration;
-use swarm_health::{ServiceFacts, ServiceTrouble};
+use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble};
 use swarm_model::{
     FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus,
 };
@@ -29,7 +29,7 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         if problems.is_empty() {
             problems.extend(paused(service));
         }
-        problems.extend(job_problems(service, now_ms).into_iter().map(ServiceTrouble::Job));
+        problems.extend(job_problems(state, service, now_ms).into_iter().map(ServiceTrouble::Job));
         facts.extend(problems.into_iter().map(|problem| ServiceFacts {
             name: service.spec.name.to_string(),
             wanted: count_wanted(state, service, now_ms),
@@ -92,7 +92,9 @@ fn failing_task<'s>(state: &'s State, service: &Service, now_ms: u64) -> Option<
     let is_unhealthy = |task: &&Task| {
         let status = &task.status;
         let is_given_up = status.state.is_final() && given_up.contains(&task.slot_id());
-        task.wanted && (is_given_up || keeps_failing(status, task.earlier_failures, now_ms))
+        let is_failing =
+            keeps_failing(status, task.earlier_failures, now_ms) && !has_recovered_early(task, now_ms);
+        task.wanted && (is_given_up || is_failing)
     };
     state
         .tasks_of(&service.id)
@@ -141,6 +143,15 @@ fn keeps_failing(status: &TaskStatus, earlier_failures: u32, now_ms: u64) -> boo
     let since = Duration::from_millis(now_ms.saturating_sub(status.since_ms));
     let has_recovered = status.state == TaskState::Running && since >= RESET_FAILURES_AFTER;
     !status.state.is_final() && !has_recovered && failures(status, earlier_failures) >= threshold
+}
+
+/// True if the task is healthy again, although its node has not reset its count of failures yet.
+fn has_recovered_early(task: &Task, now_ms: u64) -> bool {
+    let failed_ms =
+        task.failed_attempts.last_chunk::<2>().map(|[earlier, last]| [earlier.ended_ms, last.ended_ms]);
+    let restarted =
+        RestartedTask { last_failure: task.status.failure(), failed_ms, started_ms: task.status.since_ms };
+    task.status.state == TaskState::Running && restarted.has_recovered(now_ms)
 }
 
 fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {

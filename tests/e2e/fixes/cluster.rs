@@ -10,8 +10,8 @@ use swarm_tests::{Host, Setup, eventually, scenario, view};
 
 #[test]
 fn nodes_that_are_gone_are_removed() {
-    scenario(Setup::hosts(4).quick_elections(), |w| {
-        w.form(&["manager", "manager", "worker"])?;
+    scenario(Setup::hosts(5).quick_elections(), |w| {
+        w.form(&["manager", "manager", "worker", "worker"])?;
         let (h1, h3, h4) = (w.host(1), w.host(3), w.host(4));
         h4.kill()?;
         // `doctor` notices the death a few seconds before the managers record it, and they remove no node that may be running.
@@ -22,8 +22,9 @@ fn nodes_that_are_gone_are_removed() {
         })?;
         Fix::new("node-down", commands::remove_node("h4")).clears_finding(h1, h1)?;
         h3.kill()?;
-        Fix::new("node-down", commands::remove_manager("h3")).clears_finding(h1, h1)?;
-        ensure!(h1.nodes()?.len() == 2, "{:?}", h1.nodes()?);
+        Fix::new("node-down", commands::remove_manager("h3")).run(h1, h1)?;
+        Fix::new("two-managers", commands::promote_nodes(&["h5"])).clears_finding(h1, h1)?;
+        ensure!(h1.nodes()?.len() == 3, "{:?}", h1.nodes()?);
         h1.ctl("network create still_decides")?.ok().map(drop)
     });
 }
@@ -55,7 +56,8 @@ fn nodes_with_one_name_are_removed_by_their_ids() {
         eventually("the node is gone", || {
             ensure!(h1.nodes()?.len() == 2);
             Ok(())
-        })
+        })?;
+        Fix::new("two-managers", commands::show_manager_token()).run(h1, h1).map(drop)
     });
 }
 

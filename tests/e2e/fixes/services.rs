@@ -42,6 +42,14 @@ fn services_that_do_not_run_are_named_and_repaired() {
         );
         h1.ctl("service rm lost app")?.ok()?;
 
+        let job = "--mode replicated-job --label swarm.schedule=manual --constraint node.labels.disk==ssd";
+        swarm(h1, &format!("docker service create -d --no-resolve-image --name dump {job} {IMAGE} true"))?
+            .ok()?;
+        finding(h1, "job-unplaced")?;
+        h1.ctl("node update --label-add disk=ssd h1")?.ok()?;
+        eventually("a node can run the job", || ensure_healthy(h1))?;
+        h1.ctl("service rm dump")?.ok()?;
+
         h1.ctl("update --scheduling pause")?.ok()?;
         swarm(h1, &format!("{create} --name db --mount src=data,dst=/data {IMAGE} sleep 1000"))?.ok()?;
         Fix::new("scheduling-paused", commands::resume_scheduling()).clears_finding(h1, h1)?;

@@ -14,6 +14,8 @@ pub enum JobProblem {
     Failed { started_ms: u64, why: String },
     /// The open run delays the next one.
     Overdue { started_ms: u64 },
+    /// No node could run the next run. Contains the scheduler's reason.
+    NoSuitableNode(String),
     /// A release without schedules has accepted the label.
     ScheduleInactive,
 }
@@ -41,6 +43,13 @@ pub(super) fn unhealthy_job(name: &str, problem: &JobProblem) -> Finding {
                 "Limit the time of a run with the label swarm.schedule.timeout. To stop this run: `{}`",
                 stop_job(name)
             ),
+        ),
+        JobProblem::NoSuitableNode(reason) => (
+            "job-unplaced",
+            format!("No node can run job \"{name}\": {reason}."),
+            "Its next run will wait until a node can run it.",
+            "Make a suitable node available, or change the job's placement constraints or reservations."
+                .into(),
         ),
         JobProblem::ScheduleInactive => (
             "job-unscheduled",

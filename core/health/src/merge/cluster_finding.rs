@@ -20,6 +20,12 @@ pub struct ClusterFinding {
     pub also: Vec<NodeRef>,
 }
 
+impl From<Finding> for ClusterFinding {
+    fn from(finding: Finding) -> Self {
+        Self { finding, also: Vec::new() }
+    }
+}
+
 impl ClusterFinding {
     /// All nodes that the finding is about.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeRef> {

@@ -215,3 +215,16 @@ fn run_that_succeeded_without_a_leader_does_not_time_out() {
     cluster.complete_tasks();
     assert_eq!(cluster.run_results(), [Some(RunResult::Succeeded)]);
 }
+
+#[test]
+fn job_without_a_suitable_node_has_an_obstacle_between_its_runs() {
+    let obstacle = |cluster: &Cluster| next_run_obstacle(&cluster.state, &cluster.service(1), cluster.now_ms);
+    for mode in [ONCE, ServiceMode::GlobalJob] {
+        let mut cluster = Cluster::with_job(mode, "30 2 * * *");
+        assert_eq!(obstacle(&cluster), None);
+        (0..NODES).for_each(|node| cluster.set_availability(node, Availability::Drain));
+        assert_eq!(obstacle(&cluster).unwrap(), "no suitable node (h0, h1, h2 and 2 more are drained)");
+        cluster.set_availability(3, Availability::Active);
+        assert_eq!(obstacle(&cluster), None);
+    }
+}

@@ -2,6 +2,7 @@
 
 use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::rpc::ManagerContext;
+use crate::rpc::api::logins::check_logins;
 use crate::rpc::api::node;
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::unhealthy_services::details_of_failure;
@@ -10,13 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
-    PRESENCE_MS, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
+    PRESENCE_MS, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report, two_managers,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
+use swarm_state::losses::Presence;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -54,10 +56,14 @@ pub async fn examine(
         let to_ref = |node: &Node| NodeRef { id: node.id, hostname: node.hostname.clone() };
         state.nodes().filter(|node| is_asked(&node.id)).map(to_ref).collect()
     });
-    let Examination { results, mut findings, dead } = examine_nodes(ctx, nodes, is_asked).await;
+    let sees_details = permits_details(permit.caller_role());
+    let (Examination { results, mut findings, dead }, (rejected_logins, login_note)) =
+        tokio::join!(examine_nodes(ctx, nodes, is_asked), check_logins(ctx, !sees_details));
+    let manager_count = ctx.replica.read(|state| check_manager_count(state, &findings));
+    findings.extend(rejected_logins.into_iter().chain(manager_count).map(ClusterFinding::from));
     let Results { reports, not_possible, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
-    let mut notes = Vec::new();
+    let mut notes: Vec<String> = login_note.into_iter().collect();
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
         // The nodes get a finding of their own, or only a note if another finding already explains why they were not examined.
@@ -71,10 +77,18 @@ pub async fn examine(
         merged.finding.node.is_none() || merged.nodes().any(|node| is_wanted(&node.id))
     };
     let mut findings: Vec<v1::Finding> = findings.iter().filter(is_shown).map(Into::into).collect();
-    if permits_details(permit.caller_role()) {
+    if sees_details {
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
     Ok(v1::ExamineResponse { findings, examined, notes })
+}
+
+fn check_manager_count(state: &State, others: &[ClusterFinding]) -> Option<Finding> {
+    // Neither the number of managers nor the proposed promotion depends on which managers respond.
+    let losses = state.losses(|_| Presence::Answers);
+    let workers = losses.promotion.iter().flat_map(|promotion| &promotion.workers);
+    let to_promote: Vec<&str> = workers.map(|(host, _)| host.as_str()).collect();
+    Some(Finding { since_ms: now_ms(), ..two_managers(losses.voters, &to_promote, others)? })
 }
 
 /// The responses of the nodes, and what follows from them.

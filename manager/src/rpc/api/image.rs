@@ -28,25 +28,35 @@ pub async fn resolve(
     if let Some(login) = &login {
         check_login(login, &image).map_err(|e| Status::invalid_argument(e.to_string()))?;
     }
+    Ok(look_up(ctx, image, login.as_ref(), REGISTRY_DEADLINE_MS).await)
+}
+
+/// Asks the registry through this host's engine, or else through another node's. The login must belong to the image's registry.
+pub async fn look_up(
+    ctx: &ManagerContext,
+    image: String,
+    login: Option<&RegistryLogin>,
+    deadline_ms: u64,
+) -> v1::ImageResolution {
     let registry_login = login.map(|login| login.0.clone()).unwrap_or_default();
     let kind = Some(question::Kind::ResolveImage(v1::ResolveImage { image, registry_login }));
-    let question = v1::Question { number: 0, deadline_ms: REGISTRY_DEADLINE_MS, kind };
+    let question = v1::Question { number: 0, deadline_ms, kind };
     let me = ctx.me().node;
     let others = ctx.replica.read(|state| other_engines(state, me));
     let mut error = "no node has a Docker engine to look up the image".to_owned();
     for node in [me].into_iter().chain(others) {
         match ask(ctx, node, question.clone()).await {
-            Ok(answer::Kind::ImageResolution(resolution)) => return Ok(resolution),
+            Ok(answer::Kind::ImageResolution(resolution)) => return resolution,
             // The deadline has passed once, and the client would not wait for a second node.
             Err(silent @ AskFailed::Silent { .. }) => {
-                return Ok(v1::ImageResolution { error: silent.to_string(), ..Default::default() });
+                return v1::ImageResolution { error: silent.to_string(), ..Default::default() };
             }
             Err(failed) if node != me => error = format!("no node could look up the image: {failed}"),
             // This host usually fails because it has no engine, which the first error text already says.
             Ok(_) | Err(_) => {}
         }
     }
-    Ok(v1::ImageResolution { error, ..Default::default() })
+    v1::ImageResolution { error, ..Default::default() }
 }
 
 fn stored_login(state: &State, scope: &StackScope, service: &str, image: &str) -> Option<RegistryLogin> {

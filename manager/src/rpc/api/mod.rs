@@ -13,6 +13,7 @@ mod image;
 mod job;
 mod liveness;
 mod lock;
+mod logins;
 mod network;
 mod node;
 mod page;

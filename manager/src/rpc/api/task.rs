@@ -5,7 +5,7 @@ use swarm_model::{
     AttemptEnd, FailedAttempt, FailureReason, NodeState, Service, SlotId, SlotResult, Task, TaskId,
     TaskState, TaskStatus,
 };
-use swarm_planner::{Waiting, finished_slots};
+use swarm_planner::{UnsuitableNodes, Waiting, finished_slots};
 use swarm_proto::v1;
 use swarm_state::State;
 
@@ -50,6 +50,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         last_failure: last_failure.to_owned(),
         last_failure_ms,
         is_node_down: is_node_down && !task.status.state.is_final(),
+        unsuitable_nodes: None,
     }
 }
 
@@ -113,7 +114,11 @@ pub fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
         since_ms: waiting.since_ms,
         ..v1::TaskStatus::default()
     };
-    task_without_record(service, waiting.slot, status)
+    let UnsuitableNodes { unavailable, resources, constraints, platform, host_port, max_replicas } =
+        waiting.unsuitable;
+    let nodes =
+        v1::UnsuitableNodes { unavailable, resources, constraints, platform, host_port, max_replicas };
+    v1::Task { unsuitable_nodes: Some(nodes), ..task_without_record(service, waiting.slot, status) }
 }
 
 /// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.

@@ -1,0 +1,61 @@
+//! Tries the stored registry logins for `doctor`. [`swarm_health::LoginChecks`] decides which of them are due.
+
+use crate::rpc::ManagerContext;
+use crate::rpc::api::image::look_up;
+use futures::future::join_all;
+use ring::digest::{SHA256, digest};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use swarm_health::{Finding, LoginResult, StoredLogin};
+use swarm_model::RegistryLogin;
+use swarm_os::now_ms;
+use swarm_services::login_to_check;
+use swarm_state::State;
+use tokio::time::timeout;
+
+/// How long a registry may take.
+const REGISTRY_DEADLINE_MS: u64 = 5_000;
+/// How long an attempt may take, including the search for a node with an engine.
+const ATTEMPT_DEADLINE: Duration = Duration::from_secs(6);
+
+/// The stored logins and their credentials, by fingerprint.
+type Logins = BTreeMap<Vec<u8>, (StoredLogin, RegistryLogin)>;
+
+/// Returns the findings about rejected logins, and a note about those that could not be checked.
+pub async fn check_logins(ctx: &ManagerContext, is_viewer: bool) -> (Vec<Finding>, Option<String>) {
+    let stored = ctx.replica.read(stored_logins);
+    let logins: Vec<StoredLogin> = stored.values().map(|(login, _)| login.clone()).collect();
+    let due = ctx.health.logins.lock().begin(&logins, is_viewer, now_ms());
+    let mut attempts = Vec::new();
+    for login in &due {
+        if let Some((_, credentials)) = stored.get(&login.fingerprint) {
+            attempts.push(try_login(ctx, login, credentials));
+        }
+    }
+    join_all(attempts).await;
+    let checks = ctx.health.logins.lock();
+    (checks.findings(&logins), checks.note(&logins))
+}
+
+fn stored_logins(state: &State) -> Logins {
+    let mut logins = Logins::new();
+    for service in state.services() {
+        let Some((credentials, image)) = login_to_check(&service.spec) else { continue };
+        let fingerprint = digest(&SHA256, credentials.0.as_bytes()).as_ref().to_vec();
+        let first = StoredLogin { fingerprint: fingerprint.clone(), image, services: Vec::new() };
+        let (login, _) = logins.entry(fingerprint).or_insert_with(|| (first, credentials.clone()));
+        login.services.push(service.spec.name.to_string());
+    }
+    logins
+}
+
+/// Discards the registry's error message, which may quote the credentials.
+async fn try_login(ctx: &ManagerContext, login: &StoredLogin, credentials: &RegistryLogin) {
+    let lookup = look_up(ctx, login.image.clone(), Some(credentials), REGISTRY_DEADLINE_MS);
+    let result = match timeout(ATTEMPT_DEADLINE, lookup).await {
+        Ok(resolution) if resolution.needs_login => LoginResult::Rejected,
+        Ok(resolution) if !resolution.digest.is_empty() => LoginResult::Accepted,
+        Ok(_) | Err(_) => LoginResult::Unknown,
+    };
+    ctx.health.logins.lock().finish(login, result);
+}
