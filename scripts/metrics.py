@@ -4,7 +4,7 @@ import re
 import sys
 from pathlib import Path
 
-MANUAL = Path("docs/guides/operations.md")
+MANUAL = Path("docs/reference/metrics.md")
 USERS = [MANUAL, Path("docs/guides/monitoring.md"), Path("docs/guides/security.md"), *Path("deploy/monitoring").iterdir()]
 
 
