@@ -29,10 +29,10 @@ FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_f
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack
 
-.PHONY: help proto bpf build package demo quick lint check advisories test test-full test-engines test-vm bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
+.PHONY: help proto bpf build package demo quick lint check advisories test test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 proto: ## generate the Rust code of the .proto files again
 	cargo run --locked --manifest-path proto/generate/Cargo.toml --target-dir target/proto
@@ -111,6 +111,12 @@ test-vm: ## test encrypted networks in virtual machines (root, ten minutes)
 	cargo build --locked --workspace --bins
 	cargo test --locked --workspace --no-run --test kernel_esp --test kernel_guard --test kernel_slice
 	bash tests/vm/run.sh
+
+test-arm64: ## build for ARM64 Linux, and run the unit tests under qemu-user (root)
+	scripts/cross.sh arm64
+
+build-macos: ## build swarmctl for macOS on Apple silicon, without running it (needs zig)
+	scripts/cross.sh macos
 
 bench-vm: bench-packages ## measure encryption in virtual machines: make bench-vm PAIRS=5 ROTATIONS=100 (root, half an hour)
 	cargo build --locked --workspace --bins

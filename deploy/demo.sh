@@ -230,23 +230,23 @@ at 1 swarmctl node ls
 
 say "One network for all, a sandbox on each host"
 at 1 swarmctl network create --attachable my_net
-for n in 1 2 3; do at "$n" swarmctl run -d --name "box$n" --network my_net -- sleep infinity; done
-for n in 1 2 3; do at "$n" swarmctl ps; done
+for n in 1 2 3; do at "$n" swarmctl sandbox run -d --name "box$n" --network my_net -- sleep infinity; done
+for n in 1 2 3; do at "$n" swarmctl sandbox ps; done
 at 3 swarmctl network inspect my_net
 
 say "Each reaches the others by name"
 for from in 1 2 3; do
   for to in 1 2 3; do
-    [ "$from" = "$to" ] || at "$from" swarmctl exec "box$from" -- ping -c 1 -W 2 "box$to"
+    [ "$from" = "$to" ] || at "$from" swarmctl sandbox exec "box$from" -- ping -c 1 -W 2 "box$to"
   done
 done
-at 2 swarmctl exec box2 -- dig +short box3
+at 2 swarmctl sandbox exec box2 -- dig +short box3
 [ -n "$answer" ] || die "dig found no address for box3"
 
 if [ -z "$no_stack" ]; then show_stack; else say "Skipping the stack: $no_stack"; fi
 
 say "The sandboxes and the network are removed, and the second host leaves"
-for n in 1 2 3; do at "$n" swarmctl rm -f "box$n"; done
+for n in 1 2 3; do at "$n" swarmctl sandbox rm -f "box$n"; done
 at 1 swarmctl network rm my_net
 at 2 swarmctl leave
 say "Every step worked ($(($(date +%s) - begun)) s without the build)."

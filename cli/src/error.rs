@@ -89,6 +89,13 @@ impl CliError {
         }
     }
 
+    pub fn without_help(self) -> Self {
+        match self {
+            Self::WithHelp { error, .. } => *error,
+            error => error,
+        }
+    }
+
     /// Adds a next step if an object was not found and the error has none yet.
     pub fn with_help_if_not_found(self, help: &str) -> Self {
         if matches!(self, Self::NotFound(_)) { self.with_help(help) } else { self }

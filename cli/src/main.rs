@@ -1,6 +1,8 @@
 //! `swarmctl`, the command line of swarmd: parses a command, sends a request to the local daemon or to a manager, and prints the
 //! response.
 
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux has the sandbox commands"))]
+
 // Each module uses only modules above it.
 mod error;
 

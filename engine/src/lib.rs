@@ -4,6 +4,7 @@
 
 pub mod api;
 pub mod client;
+#[cfg(target_os = "linux")]
 pub mod disk;
 pub mod failure;
 pub mod info;

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(
-        "sandbox {0:?} was not found on this host; list sandboxes with `swarmctl ps`. For a service, use \
+        "sandbox {0:?} was not found on this host; list sandboxes with `swarmctl sandbox ps`. For a service, use \
          `swarmctl service exec` or another `swarmctl service` command"
     )]
     SandboxNotFound(String),

@@ -2,6 +2,7 @@
 //! ends with a comma.
 
 use super::Cli;
+use super::groups::with_grouped_help;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Error};
 use std::ffi::OsString;
@@ -10,7 +11,7 @@ use swarm_model::typed::yes_or_no;
 /// Parses a whole command line. Its first word is the program's name.
 pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
     loop {
-        let error = match Cli::command_for_environment().try_get_matches_from(&line) {
+        let error = match with_grouped_help(Cli::command_for_environment()).try_get_matches_from(&line) {
             Ok(matches) => return Ok(matches),
             Err(error) => error,
         };
@@ -66,6 +67,7 @@ mod tests {
     use super::*;
     use crate::args::Command;
     use crate::args::network::{NetworkCommand, NetworkCreateArgs};
+    use crate::args::sandbox::SandboxCommand;
     use clap::FromArgMatches;
 
     fn parsed(line: &str) -> Result<Cli, Error> {
@@ -84,7 +86,11 @@ mod tests {
     fn flags_take_a_value_as_in_docker() {
         let args = network("--internal=true --ipv6=No");
         assert!(args.internal && !args.ipv6);
-        let Command::Run(args) = parsed("run -- sh --internal=true").unwrap().command else { panic!() };
+        let Command::Sandbox(SandboxCommand::Run(args)) =
+            parsed("sandbox run -- sh --internal=true").unwrap().command
+        else {
+            panic!()
+        };
         assert_eq!(args.command, ["sh", "--internal=true"]);
     }
 

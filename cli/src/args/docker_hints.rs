@@ -66,10 +66,11 @@ const RUN: &[&str] = &["run"];
 #[rustfmt::skip]
 const FLAG_HINTS: &[Hint] = &[
     (RUN, &["--rm"], "omit this flag; a sandbox stops when its command exits"),
-    (&["run", "exec"], &["-i", "-t", "--interactive", "--tty"], TERMINAL),
+    (RUN, &["-i", "-t", "--interactive", "--tty"], TERMINAL),
+    (&["exec"], &["-i", "-t", "--interactive", "--tty"], "for a task, use `swarmctl service exec -it SERVICE -- CMD`; for a sandbox, omit this flag"),
     (&["run", "attach", "network connect"], &["--network-alias"], "use `--alias NAME`"),
-    (&["run", "attach"], &["--mac-address"], "use `swarmctl attach --mac`"),
-    (RUN, &["--restart"], "sandboxes are not restarted; start `swarmctl run` from a systemd unit, or deploy a service"),
+    (&["run", "attach"], &["--mac-address"], "use `swarmctl sandbox attach --mac`"),
+    (RUN, &["--restart"], "sandboxes are not restarted; start `swarmctl sandbox run` from a systemd unit, or deploy a service"),
     (RUN, &["-v", "--volume", "--mount"], "omit this flag; the command runs on the host's filesystem"),
     (RUN, &["--publish-all"], "use `-p HOST:CONTAINER` for each port"),
     (RUN, &["--expose"], "omit this flag; all ports are reachable within a network"),
@@ -138,7 +139,8 @@ fn fallback_hint(path: &str, word: &str) -> Option<&'static str> {
     FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path)).map(|(_, text)| *text)
 }
 
-/// The subcommands among `words`, such as `service update`, with aliases resolved.
+/// The subcommands among `words`, such as `service update`, with aliases resolved. A `sandbox` command has the path of its
+/// top-level alias, so both get the same tips.
 fn command_path(words: impl Iterator<Item = String>) -> String {
     let root = Cli::command();
     let mut command = &root;
@@ -149,7 +151,7 @@ fn command_path(words: impl Iterator<Item = String>) -> String {
             command = subcommand;
         }
     }
-    names.join(" ")
+    names.join(" ").trim_start_matches("sandbox ").to_owned()
 }
 
 #[cfg(test)]
@@ -166,7 +168,7 @@ mod tests {
     fn hint_replaces_claps_suggestion() {
         let error = error_for("promote n2");
         assert!(error.contains("node promote NODE") && !error.contains("'rm'"), "{error}");
-        let error = error_for("run -it -- true");
+        let error = error_for("sandbox run -it -- true");
         assert!(error.contains(TERMINAL) && !error.contains("-- -i"), "{error}");
     }
 

@@ -8,6 +8,7 @@ pub mod docker_hints;
 pub mod doctor;
 pub mod events;
 pub mod filter;
+pub mod groups;
 pub mod job;
 pub mod network;
 pub mod node;
@@ -30,8 +31,9 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 /// Manage a swarmd cluster and its services and networks
 #[derive(Debug, Parser)]
-#[command(name = "swarmctl", version, about, max_term_width = 110)]
+#[command(name = "swarmctl", version, about, max_term_width = HELP_WIDTH)]
 #[command(subcommand_required = true, disable_help_subcommand = true, after_help = AFTER_HELP)]
+#[command(mut_subcommands = sandbox::hide_top_level_alias)]
 pub struct Cli {
     #[command(flatten)]
     pub connection: connection::ConnectionArgs,
@@ -53,12 +55,15 @@ impl Cli {
     }
 }
 
+/// The help wraps at this column, or earlier in a narrow terminal.
+const HELP_WIDTH: usize = 110;
+
 const AFTER_HELP: &str = "\
 Run `swarmctl COMMAND --help` for more information on a command.
 
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 unavailable or timed out, 5 permission denied.
-`run` and `exec` exit with the command's exit code, or with 125 if `run` itself fails, 126 if the command cannot be executed, \
-and 127 if it is not found.";
+`sandbox run` and `sandbox exec` exit with the command's exit code, or with 125 if `run` itself fails, 126 if the command \
+cannot be executed, and 127 if it is not found.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -141,18 +146,12 @@ pub enum Command {
     Top(top::TopArgs),
     /// Serve a read-only web UI on localhost
     Ui(ui::UiArgs),
-    /// Run a host command in a new sandbox (its own network, mount and UTS namespaces)
-    Run(sandbox::RunArgs),
-    /// Execute a command in a running sandbox
-    Exec(sandbox::ExecArgs),
-    /// List sandboxes on this host (for tasks, see `service ps`)
-    Ps(sandbox::PsArgs),
-    /// Remove one or more sandboxes
-    Rm(sandbox::RmArgs),
-    /// Attach a network namespace or a virtual machine to a network
-    Attach(sandbox::AttachArgs),
-    /// Detach a namespace from its networks
-    Detach(sandbox::DetachArgs),
+    /// Run host commands, namespaces and virtual machines on cluster networks
+    #[command(subcommand)]
+    Sandbox(sandbox::SandboxCommand),
+    // `swarmctl run` is a hidden alias of `swarmctl sandbox run`, and so on.
+    #[command(flatten)]
+    SandboxAlias(sandbox::SandboxCommand),
     /// Generate a shell completion script
     Completion(shell::CompletionArgs),
     /// Generate man pages, for packaging

@@ -1,16 +1,40 @@
-//! Arguments of `run`, `attach`, `detach`, `ps`, `rm` and `exec`.
+//! Arguments of the `sandbox` commands.
 
 use super::filter;
 use super::output::ListOutput;
 use super::values::{env, hostname, ipv6, label, path, positive, reference, trimmed};
-use clap::Args;
+use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use swarm_model::{Alias, DnsName, MacAddr, Publication, typed};
 
+#[derive(Debug, Subcommand)]
+pub enum SandboxCommand {
+    /// Run a host command in a new sandbox (its own network, mount and UTS namespaces)
+    Run(RunArgs),
+    /// Execute a command in a running sandbox
+    Exec(ExecArgs),
+    /// List sandboxes on this host (for tasks, see `service ps`)
+    #[command(visible_alias = "ls")]
+    Ps(PsArgs),
+    /// Remove one or more sandboxes
+    Rm(RmArgs),
+    /// Attach a network namespace or a virtual machine to a network
+    Attach(AttachArgs),
+    /// Detach a namespace from its networks
+    Detach(DetachArgs),
+}
+
+/// Hides a top-level command if it is an alias of a `sandbox` command. It loses its own aliases, because `swarmctl ls` is ambiguous.
+pub fn hide_top_level_alias(command: clap::Command) -> clap::Command {
+    if SandboxCommand::has_subcommand(command.get_name()) { command.hide(true).alias(None) } else { command }
+}
+
 #[derive(Debug, Args)]
-#[command(after_help = "Example: swarmctl run --network my_net --name web -- python3 -m http.server 80")]
+#[command(
+    after_help = "Example: swarmctl sandbox run --network my_net --name web -- python3 -m http.server 80"
+)]
 pub struct RunArgs {
     /// Sandbox name, also used as its DNS name [default: the sandbox ID]
     #[arg(long, value_parser = trimmed::<DnsName>)]
@@ -50,8 +74,8 @@ pub struct RunArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  ip netns add blue && swarmctl attach --network my_net --name blue --netns blue
-  swarmctl attach --network my_net --name vm1 --tap vm1")]
+  ip netns add blue && swarmctl sandbox attach --network my_net --name blue --netns blue
+  swarmctl sandbox attach --network my_net --name vm1 --tap vm1")]
 pub struct AttachArgs {
     /// Network to connect to
     #[arg(long, value_parser = reference)]

@@ -1,6 +1,7 @@
 //! Tests which command lines are accepted and which are rejected.
 
 use super::network::NetworkCommand;
+use super::sandbox::SandboxCommand;
 use super::{Cli, Command};
 use clap::{CommandFactory, Parser, error::ErrorKind};
 
@@ -100,6 +101,22 @@ fn documented_command_lines_are_accepted() {
 }
 
 #[test]
+fn sandbox_commands_have_hidden_top_level_aliases() {
+    let root = Cli::command();
+    for line in
+        ["run -d true", "exec a ls -l", "ps -a", "rm -f a", "attach --network n --name a --pid 1", "detach a"]
+    {
+        let Command::SandboxAlias(alias) = parse(line).unwrap().command else { panic!("{line}") };
+        let Command::Sandbox(command) = parse(&format!("sandbox {line}")).unwrap().command else {
+            panic!("{line}")
+        };
+        assert_eq!(format!("{alias:?}"), format!("{command:?}"));
+        assert!(root.find_subcommand(line.split(' ').next().unwrap()).unwrap().is_hide_set(), "{line}");
+    }
+    assert!(parse("sandbox ls").is_ok() && parse("ls").is_err());
+}
+
+#[test]
 fn unknown_flags_before_the_command_are_errors() {
     for line in ["run --rm -- true", "run -d --nme x --network n -- sleep 1h", "exec -it web sh"] {
         assert_eq!(parse(line).unwrap_err().kind(), clap::error::ErrorKind::UnknownArgument, "{line}");
@@ -190,9 +207,16 @@ fn network_is_attachable_by_default() {
 
 #[test]
 fn flags_after_the_command_belong_to_the_command() {
-    let Command::Run(run) = parse("run --name a -- ls --name -H").unwrap().command else { panic!() };
+    let Command::SandboxAlias(SandboxCommand::Run(run)) =
+        parse("run --name a -- ls --name -H").unwrap().command
+    else {
+        panic!()
+    };
     assert_eq!(run.command, ["ls", "--name", "-H"]);
-    let Command::Exec(exec) = parse("exec a ls -l --format x").unwrap().command else { panic!() };
+    let Command::SandboxAlias(SandboxCommand::Exec(exec)) = parse("exec a ls -l --format x").unwrap().command
+    else {
+        panic!()
+    };
     assert_eq!(exec.command, ["ls", "-l", "--format", "x"]);
 }
 

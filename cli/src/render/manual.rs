@@ -49,6 +49,10 @@ mod tests {
         assert!(text("swarmctl.1").contains("swarmctl\\-network(1)"));
         assert!(text("swarmctl.1").contains(".SH NOTES") && text("swarmctl.1").contains("SWARM_HOST"));
         assert!(text("swarmctl-network-create.1").contains("\\fBswarmctl network create\\fR"));
+        assert!(
+            text("swarmctl-sandbox-run.1").contains("sandbox run")
+                && !text("swarmctl.1").contains("swarmctl\\-run")
+        );
         assert!(pages.iter().all(|(file, text)| file != "swarmctl-man.1" && text.starts_with(".ie")));
     }
 }

@@ -3,44 +3,20 @@
 //! `UPDATE_GOLDEN=1 cargo test -p swarmctl` regenerates the page. Review the diff before you commit it.
 
 use crate::args::Cli;
+use crate::args::groups::GROUPS;
 use clap::builder::StyledStr;
 use clap::{Arg, ArgAction, ArgGroup, Command, CommandFactory};
 
-/// The sections of the page: title, related pages, and commands in the order of the page.
-const TOPICS: [(&str, &str, &[&str]); 7] = [
-    (
-        "Cluster",
-        "[Installation](../getting-started/install.md), [Configuration](configuration.md#cluster-settings), \
-         [Managers](../concepts/managers.md), [Backup](../guides/backup.md), \
-         [Operations](../guides/operations.md), [Diagnose problems](../guides/doctor.md)",
-        &[
-            "init", "join", "leave", "rejoin", "info", "doctor", "top", "ui", "events", "update", "backup",
-            "restore",
-        ],
-    ),
-    ("Nodes", "[Operations](../guides/operations.md), [Managers](../concepts/managers.md)", &["node"]),
-    (
-        "Networks",
-        "[Networks](../concepts/networks.md), [Network policies](../guides/network-policies.md)",
-        &["network", "policy"],
-    ),
-    (
-        "Services",
-        "[Services](../concepts/services.md), [Stack files](stack-files.md)",
-        &["stack", "service", "job", "secret", "config", "volume"],
-    ),
-    (
-        "Sandboxes",
-        "[Networks](../concepts/networks.md#run-a-command-on-a-network), [Published ports](../concepts/published-ports.md), \
-         [Virtual machines](../guides/virtual-machines.md), [Trace packets](../guides/trace.md)",
-        &["run", "exec", "ps", "rm", "attach", "detach", "trace"],
-    ),
-    (
-        "Tokens, users and keys",
-        "[Security](../guides/security.md)",
-        &["join-token", "user", "unlock", "unlock-key", "ca"],
-    ),
-    ("Shell", "[Installation](../getting-started/install.md)", &["completion"]),
+/// The related pages of each of the [`GROUPS`], which are the sections of the page.
+const SEE_ALSO: [&str; GROUPS.len()] = [
+    "[Services](../concepts/services.md), [Stack files](stack-files.md), [Networks](../concepts/networks.md), \
+     [Network policies](../guides/network-policies.md)",
+    "[Installation](../getting-started/install.md), [Configuration](configuration.md#cluster-settings), \
+     [Managers](../concepts/managers.md), [Operations](../guides/operations.md), [Backup](../guides/backup.md), \
+     [Security](../guides/security.md)",
+    "[Diagnose problems](../guides/doctor.md), [Trace packets](../guides/trace.md)",
+    "[Networks](../concepts/networks.md), [Published ports](../concepts/published-ports.md), \
+     [Virtual machines](../guides/virtual-machines.md)",
 ];
 
 const HEAD: &str = "\
@@ -49,6 +25,7 @@ const HEAD: &str = "\
 # Commands
 
 `swarmctl COMMAND --help` and the man pages (`man swarmctl-network-create`) contain the same information.
+`swarmctl run`, `exec`, `ps`, `rm`, `attach` and `detach` are aliases of the `sandbox` commands.
 
 ";
 
@@ -77,18 +54,18 @@ const EXIT_CODES: &str = "\
 | 5 | permission denied, or an invalid token |
 | 130 | interrupted by Ctrl-C |
 
-`run` and `exec` exit with the command's exit code. `run` exits with 125 if it fails itself, 126 if the command cannot be
-executed, and 127 if it is not found.
+`sandbox run` and `sandbox exec` exit with the command's exit code. `sandbox run` exits with 125 if it fails itself, 126 if the command
+cannot be executed, and 127 if it is not found.
 ";
 
 fn page() -> String {
     let mut root = Cli::command();
     root.build();
-    let sections: Vec<_> = TOPICS
+    let sections: Vec<_> = GROUPS
         .iter()
-        .map(|(title, more, names)| {
-            let named =
-                names.iter().map(|name| root.find_subcommand(name).unwrap_or_else(|| panic!("no {name}")));
+        .zip(SEE_ALSO)
+        .map(|((title, names), more)| {
+            let named = names.iter().filter_map(|name| root.find_subcommand(name));
             (title, more, named.flat_map(visible_commands).collect::<Vec<Command>>())
         })
         .collect();
@@ -156,10 +133,16 @@ fn section(mut command: Command) -> String {
     if !shared.is_empty() {
         text += &format!("\nAlso accepts the {}.\n", link(&NODE_OPTIONS.to_lowercase()));
     }
-    let examples = plain(command.get_after_help());
-    if !examples.is_empty() {
-        let lines = examples.trim_start_matches("Examples:").trim_start_matches("Example:").trim().lines();
-        let lines: Vec<&str> = lines.map(str::trim).collect();
+    text + &notes_and_examples(&plain(command.get_after_help()))
+}
+
+/// Renders the text after a command's options: sentences as a paragraph, and the lines after `Example:` or `Examples:` as code.
+fn notes_and_examples(after_help: &str) -> String {
+    let parts = after_help.split_once("Examples:").or_else(|| after_help.split_once("Example:"));
+    let (notes, examples) = parts.unwrap_or((after_help, ""));
+    let mut text = if notes.trim().is_empty() { String::new() } else { format!("\n{}\n", notes.trim()) };
+    let lines: Vec<&str> = examples.trim().lines().map(str::trim).collect();
+    if !lines.is_empty() {
         text += &format!("\nExamples:\n\n```\n{}\n```\n", lines.join("\n"));
     }
     text
@@ -249,15 +232,6 @@ fn output_formats(root: &Command) -> String {
     // Shows templates as code, including the quotes that a shell needs.
     let text = plain(format.get_long_help()).replace("'{{", "`'{{").replace("}}'", "}}'`");
     format!("\n## Output formats\n\n`--format` accepts {}\n", text.trim_start_matches("Output format: "))
-}
-
-#[test]
-fn every_visible_command_has_a_topic() {
-    let root = Cli::command();
-    let visible = root.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
-    let missing: Vec<&str> =
-        visible.filter(|name| TOPICS.iter().all(|(_, _, names)| !names.contains(name))).collect();
-    assert!(missing.is_empty(), "add {missing:?} to TOPICS, so that docs/reference/cli.md has them");
 }
 
 #[test]

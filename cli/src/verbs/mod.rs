@@ -12,8 +12,10 @@ mod output;
 mod passphrase;
 mod policy;
 mod poller;
+#[cfg(target_os = "linux")]
 mod sandbox;
 mod service;
+mod service_hint;
 mod shell;
 mod stack;
 mod swarm;
@@ -34,7 +36,7 @@ fn needs_local_daemon(command: &Command) -> bool {
     if let Command::Network(NetworkCommand::Create(args)) = command {
         return args.driver != Driver::Overlay;
     }
-    use Command::{Attach, Detach, Exec, Init, Join, Leave, Network, Ps, Rejoin, Restore, Rm, Run, Unlock};
+    use Command::{Init, Join, Leave, Network, Rejoin, Restore, Sandbox, SandboxAlias, Unlock};
     matches!(
         command,
         Init(_)
@@ -43,12 +45,8 @@ fn needs_local_daemon(command: &Command) -> bool {
             | Rejoin(_)
             | Restore(_)
             | Unlock(_)
-            | Run(_)
-            | Attach(_)
-            | Detach(_)
-            | Ps(_)
-            | Rm(_)
-            | Exec(_)
+            | Sandbox(_)
+            | SandboxAlias(_)
             | Network(NetworkCommand::Connect(_) | NetworkCommand::Disconnect(_))
     )
 }
@@ -61,7 +59,7 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
     };
     // Checked first, so that no file is read for a command that cannot work.
     if target.is_remote() && needs_local_daemon(&command) {
-        return Err(target.local_only_error());
+        return Err(service_hint::add(target.local_only_error(), &command));
     }
     match command {
         Command::Init(args) => swarm::init::run(target, args).await,
@@ -96,12 +94,14 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
             service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Config, command).await
         }
         Command::Volume(command) => volume::dispatch(target, command).await,
-        Command::Run(args) => sandbox::run::run(target, args).await,
-        Command::Attach(args) => sandbox::attach::run(target, args).await,
-        Command::Detach(args) => sandbox::detach::run(target, args).await,
-        Command::Ps(args) => sandbox::ps::run(target, args).await,
-        Command::Rm(args) => sandbox::rm::run(target, args).await,
-        Command::Exec(args) => sandbox::exec::run(target, args).await,
+        #[cfg(target_os = "linux")]
+        Command::Sandbox(command) | Command::SandboxAlias(command) => {
+            sandbox::dispatch(target, command).await
+        }
+        #[cfg(not(target_os = "linux"))]
+        Command::Sandbox(_) | Command::SandboxAlias(_) => {
+            Err(service_hint::add(CliError::Usage("sandboxes exist only on Linux hosts".into()), &command))
+        }
         Command::Completion(args) => shell::completion(&args),
         Command::Man(args) => shell::man(&args),
     }

@@ -1,8 +1,8 @@
 //! Writes a new file that only its owner can read, and that appears complete or not at all.
 
 use crate::error::CliError;
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -61,10 +61,9 @@ impl NewFile {
         if self.replace {
             return fs::rename(&self.temporary, &self.path);
         }
-        let flags = RenameFlags::RENAME_NOREPLACE;
-        match renameat2(AT_FDCWD, &self.temporary, AT_FDCWD, &self.path, flags) {
+        match renameat_with(CWD, &self.temporary, CWD, &self.path, RenameFlags::NOREPLACE) {
             // Some network file systems do not support this flag. A hard link does not replace an existing file either.
-            Err(Errno::EINVAL) => fs::hard_link(&self.temporary, &self.path),
+            Err(Errno::INVAL | Errno::NOTSUP) => fs::hard_link(&self.temporary, &self.path),
             renamed => Ok(renamed?),
         }
     }

@@ -373,11 +373,11 @@ answers! {
     list_sandboxes(ListSandboxesRequest) -> ListSandboxesResponse =
         |_, request| Ok(v1::ListSandboxesResponse { sandboxes: data::sandboxes(request.all), warnings: vec![] });
     get_sandbox(GetSandboxRequest) -> SandboxResponse = |daemon, request| match request.reference.as_str() {
-        "nope" => not_found("sandbox", "nope"),
+        name @ ("nope" | "shop_web" | "shop_web.2" | "3task0000000") => not_found("sandbox", name),
         _ => Ok(v1::SandboxResponse { sandbox: Some(daemon.sandbox()) }),
     };
     remove_sandbox(RemoveSandboxRequest) -> RemoveSandboxResponse = |_, request| match request.reference.as_str() {
-        "nope" => not_found("sandbox", "nope"),
+        name @ ("nope" | "shop_web" | "shop_web.2") => not_found("sandbox", name),
         reference => Ok(v1::RemoveSandboxResponse { id: data::sandboxes(false).remove(0).id, name: reference.into() }),
     };
     connect_network(ConnectRequest) -> SandboxResponse = |daemon, _| Ok(v1::SandboxResponse { sandbox: Some(daemon.sandbox()) });

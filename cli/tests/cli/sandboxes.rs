@@ -134,3 +134,25 @@ async fn exec_reports_a_missing_or_stopped_sandbox() {
     assert_eq!(outcome.code, 1, "{outcome:?}");
     assert!(outcome.err.contains("is not running"), "{outcome:?}");
 }
+
+#[tokio::test]
+async fn service_or_task_as_argument_gets_the_service_command() {
+    let daemon = daemon();
+    daemon.change(crate::service_data::add_services, None);
+    let id = "3task00000000000000000000";
+    let endpoint = v1::SandboxEndpoint { aliases: vec![format!("shop_web.2.{id}")], ..Default::default() };
+    let kind = v1::SandboxKind::Container.into();
+    daemon.set_sandbox(v1::Sandbox { id: id.into(), kind, endpoints: vec![endpoint], ..Default::default() });
+    for (line, code, hint) in [
+        ("exec shop_web sh", 3, "`swarmctl service exec shop_web -- CMD`"),
+        ("sandbox exec shop_web.2 sh", 3, "`swarmctl service exec shop_web.2 -- CMD`"),
+        ("exec 3task0000000 sh", 3, "`swarmctl service exec 3task0000000 -- CMD`"),
+        ("exec local-task sh", 1, "`swarmctl service exec 3task00000000000000000000 -- CMD`"),
+        ("rm shop_web", 3, "`swarmctl service rm shop_web`"),
+        ("rm shop_web.2", 3, "`swarmctl service scale shop_web=NUMBER`"),
+    ] {
+        let outcome = daemon.run(line).await;
+        assert_eq!(outcome.code, code, "{line}: {outcome:?}");
+        assert!(outcome.err.contains(hint) && !outcome.err.contains("docker exec"), "{line}: {outcome:?}");
+    }
+}

@@ -362,7 +362,7 @@ pub enum Workload<'a> {
 pub fn remove_foreign_address(workload: Workload<'_>, address: IpNet, interface: &str) -> String {
     let command = format!("ip address del {address} dev {}", quote(interface));
     match workload {
-        Workload::Sandbox(name) => format!("swarmctl exec {name} -- {command}"),
+        Workload::Sandbox(name) => format!("swarmctl sandbox exec {name} -- {command}"),
         Workload::Container(name) => {
             let namespace = format!("$(docker inspect -f '{{{{.NetworkSettings.SandboxKey}}}}' {name})");
             format!("nsenter --net=\"{namespace}\" {command}")
@@ -372,7 +372,7 @@ pub fn remove_foreign_address(workload: Workload<'_>, address: IpNet, interface:
 
 pub fn restore_resolv_conf(workload: Workload<'_>, server: IpAddr) -> String {
     let exec = match workload {
-        Workload::Sandbox(name) => format!("swarmctl exec {name} --"),
+        Workload::Sandbox(name) => format!("swarmctl sandbox exec {name} --"),
         Workload::Container(name) => format!("docker exec -u 0 {name}"),
     };
     format!("{exec} sh -c 'echo nameserver {server} > /etc/resolv.conf'")

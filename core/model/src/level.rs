@@ -76,3 +76,18 @@ pub const ENCRYPTION_LEVEL: u32 = 4;
 pub const OUTDATED_LEVEL: u32 = 4;
 /// Every cluster has at least this level.
 pub const LOWEST_LEVEL: u32 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::FEATURE_LEVEL;
+
+    /// `node ls` shows the version, so an operator reads each node's level from it.
+    #[test]
+    fn minor_version_is_the_feature_level() {
+        assert_eq!(
+            env!("CARGO_PKG_VERSION_MINOR"),
+            FEATURE_LEVEL.to_string(),
+            "set the version in Cargo.toml"
+        );
+    }
+}

@@ -283,7 +283,7 @@ impl Op {
             (false, false) => "",
         };
         match &self.act {
-            Act::AddPort(_, l) if let Some(parent) = &l.parent => write!(
+            Act::AddPort(_, l @ PortLink { parent: Some(parent), .. }) => write!(
                 f,
                 "ip link add {} link {} netns {} address {} mtu {} type macvlan mode {}",
                 l.inside.ifname, parent.ifname, l.inside.sandbox, l.mac, l.mtu, parent.mode

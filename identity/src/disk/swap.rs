@@ -5,7 +5,7 @@
 //! deleted and never read.
 
 use super::{StoreError, io_error};
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -76,7 +76,7 @@ fn exchange(new: &Path, dir: &Path) -> Result<(), StoreError> {
     if !dir.try_exists().map_err(io_error("check for", dir))? {
         return fs::rename(new, dir).map_err(io_error("create", dir));
     }
-    renameat2(AT_FDCWD, new, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
+    renameat_with(CWD, new, CWD, dir, RenameFlags::EXCHANGE)
         .map_err(|errno| io_error("replace", dir)(errno.into()))
 }
 

@@ -54,7 +54,7 @@ pub enum ProposeFailed {
     Demoted(String),
     #[error(
         "the managers did not confirm the change in time, and it is unknown whether it was made; check (`swarmctl network \
-         ls`, `node ls`, `ps`) before you repeat it{}",
+         ls`, `node ls`, `sandbox ps`) before you repeat it{}",
         after_semicolon(.0.as_deref())
     )]
     Unknown(Option<String>),

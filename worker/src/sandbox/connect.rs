@@ -37,7 +37,7 @@ pub(crate) async fn connect_wanted(
     }
     if sandbox.origin == Origin::Tap {
         return Err(WorkerError::Precondition(format!(
-            "\"{}\" is a tap, which can be on only one network; attach another tap with `swarmctl attach --tap NAME`, \
+            "\"{}\" is a tap, which can be on only one network; attach another tap with `swarmctl sandbox attach --tap NAME`, \
              and give the virtual machine both",
             sandbox.name
         )));

@@ -169,10 +169,12 @@ pub(crate) async fn remove(
     if !force && matches!(sandbox.phase, Phase::Running(_)) {
         let name = &sandbox.name;
         return Err(WorkerError::Precondition(if sandbox.origin.has_command() {
-            format!("sandbox \"{name}\" is running; stop its command, or use `swarmctl rm -f {reference}`")
+            format!(
+                "sandbox \"{name}\" is running; stop its command, or use `swarmctl sandbox rm -f {reference}`"
+            )
         } else {
             format!(
-                "sandbox \"{name}\" is attached; use `swarmctl detach {reference}` or `swarmctl rm -f {reference}`"
+                "sandbox \"{name}\" is attached; use `swarmctl sandbox detach {reference}` or `swarmctl sandbox rm -f {reference}`"
             )
         }));
     }
@@ -209,7 +211,8 @@ pub(crate) async fn detach(host: Arc<WorkerContext>, request: v1::DetachRequest)
     let sandbox = host.sandboxes.store.find(&request.reference, Purpose::Change)?;
     if matches!(sandbox.origin, Origin::Run | Origin::Host) {
         return Err(WorkerError::Precondition(format!(
-            "sandbox \"{}\" was created by `swarmctl run` and exists until its command exits; use `swarmctl network disconnect` or `swarmctl rm -f`",
+            "sandbox \"{}\" was created by `swarmctl sandbox run` and exists until its command exits; use `swarmctl network \
+             disconnect` or `swarmctl sandbox rm -f`",
             sandbox.name
         )));
     }

@@ -203,7 +203,7 @@ fn faults_in_a_sandbox_are_found() {
         ns.run(|| shell(&format!("ip address add {address} dev lo"))).unwrap();
         let found = finds(&worker, "foreign-address").await;
         assert!(found.what.contains("belongs to \"db\""), "{found:?}");
-        let command = found.fix.strip_prefix("swarmctl exec web -- ").unwrap();
+        let command = found.fix.strip_prefix("swarmctl sandbox exec web -- ").unwrap();
         ns.run(|| shell(command)).unwrap();
         finds_nothing(&worker).await;
         worker.leave().await.unwrap();

@@ -19,7 +19,7 @@ pub async fn run(target: &Target, args: NetworkCreateArgs) -> Result<(), CliErro
     }
     if let Some(mtu) = spec.mtu.filter(|mtu| *mtu > ETHERNET_MTU) {
         say(&format!(
-            "note: mtu={mtu} is an upper bound; endpoints get a smaller MTU on hosts with a smaller path MTU to the other nodes (see `swarmctl ps \
+            "note: mtu={mtu} is an upper bound; endpoints get a smaller MTU on hosts with a smaller path MTU to the other nodes (see `swarmctl sandbox ps \
              --format json`)"
         ));
     }

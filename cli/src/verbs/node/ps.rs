@@ -37,7 +37,7 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
 
 /// Adds a hint about `swarmctl ps` if no manager is reachable and only this node was asked for.
 fn with_ps_hint(error: CliError, nodes: &[String]) -> CliError {
-    const HINT: &str = "`swarmctl ps` lists what runs on this host";
+    const HINT: &str = "`swarmctl sandbox ps` lists what runs on this host";
     let is_only_this_node = nodes.iter().all(|node| node == "self");
     if error.exit_code() == exit::UNAVAILABLE && is_only_this_node { error.with_help(HINT) } else { error }
 }

@@ -2,15 +2,23 @@
 
 use super::foreground::wait_in_foreground;
 use super::run::binds;
+use super::task_lookup::with_service_hint;
 use super::{check_may_enter_namespaces, environment, spawn_failed};
 use crate::args::sandbox::ExecArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::signals::Signals;
+use crate::verbs::service_hint;
 use swarm_netns::{ExecSpec, SpawnSpec, Spawned, exec_in, spawn_in};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: ExecArgs) -> Result<(), CliError> {
+    let reference = args.sandbox.clone();
+    let result = execute(target, args).await;
+    with_service_hint(result, target, &reference, service_hint::exec).await
+}
+
+async fn execute(target: &Target, args: ExecArgs) -> Result<(), CliError> {
     check_may_enter_namespaces()?;
     let client = Client::connect(target).await?;
     let request = v1::GetSandboxRequest { reference: args.sandbox.clone(), only_shown: false };
@@ -49,7 +57,7 @@ fn enter(args: ExecArgs, sandbox: &v1::Sandbox) -> Result<Spawned, CliError> {
     }
     if sandbox.pid == 0 {
         return Err(CliError::Failed(format!("sandbox \"{name}\" is not running"))
-            .with_help("`swarmctl ps -a` shows its status"));
+            .with_help("`swarmctl sandbox ps -a` shows its status"));
     }
     exec_in(&ExecSpec { pid: sandbox.pid, start_ticks: None, command, env }).map_err(spawn_failed)
 }

@@ -1,17 +1,31 @@
 //! Commands about the sandboxes of this host.
 
-pub mod attach;
-pub mod detach;
-pub mod exec;
+mod attach;
+mod detach;
+mod exec;
 mod foreground;
 mod labels;
-pub mod ps;
-pub mod rm;
-pub mod run;
+mod ps;
+mod rm;
+mod run;
+mod task_lookup;
 
+use crate::args::sandbox::SandboxCommand;
+use crate::client::Target;
 use crate::error::CliError;
 use std::ffi::OsString;
 use swarm_netns::SpawnError;
+
+pub async fn dispatch(target: &Target, command: SandboxCommand) -> Result<(), CliError> {
+    match command {
+        SandboxCommand::Run(args) => run::run(target, args).await,
+        SandboxCommand::Exec(args) => exec::run(target, args).await,
+        SandboxCommand::Ps(args) => ps::run(target, args).await,
+        SandboxCommand::Rm(args) => rm::run(target, args).await,
+        SandboxCommand::Attach(args) => attach::run(target, args).await,
+        SandboxCommand::Detach(args) => detach::run(target, args).await,
+    }
+}
 
 fn spawn_failed(error: SpawnError) -> CliError {
     let code = u8::try_from(error.exit_code()).unwrap_or(crate::error::exit::RUN_FAILED);
@@ -28,7 +42,7 @@ fn check_may_enter_namespaces() -> Result<(), CliError> {
     if lacks_sys_admin(&status) {
         return Err(CliError::RunFailed {
             code: crate::error::exit::RUN_FAILED,
-            message: "`run` and `exec` need root to enter namespaces".into(),
+            message: "`sandbox run` and `sandbox exec` need root to enter namespaces".into(),
         }
         .with_help("use `sudo`"));
     }

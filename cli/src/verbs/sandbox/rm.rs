@@ -1,10 +1,12 @@
 //! `rm`: removes sandboxes and their endpoints.
 
+use super::task_lookup::with_service_hint;
 use crate::args::sandbox::RmArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print};
+use crate::verbs::service_hint;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: RmArgs) -> Result<(), CliError> {
@@ -15,7 +17,10 @@ pub async fn run(target: &Target, args: RmArgs) -> Result<(), CliError> {
             break;
         }
         let request = v1::RemoveSandboxRequest { reference: reference.clone(), force: args.force };
-        if let Some(removed) = errors.ok(call(client.local()?.remove_sandbox(request)).await) {
+        let result = call(client.local()?.remove_sandbox(request)).await;
+        if let Some(removed) =
+            errors.ok(with_service_hint(result, target, &reference, service_hint::rm).await)
+        {
             print(&format!("{}\n", changed(&removed.name, &removed.id, &reference)))?;
         }
     }

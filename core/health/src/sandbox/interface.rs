@@ -129,7 +129,7 @@ mod tests {
         let foreign = [ForeignAddress { address, interface: "lo".into(), owner: "db".into() }].into();
         let found = check(&node(), &SandboxReading { foreign, ..healthy() });
         assert_eq!(codes(&found), ["foreign-address"]);
-        assert_eq!(found[0].fix, "swarmctl exec web -- ip address del 10.0.1.7/32 dev lo");
+        assert_eq!(found[0].fix, "swarmctl sandbox exec web -- ip address del 10.0.1.7/32 dev lo");
     }
 
     #[test]

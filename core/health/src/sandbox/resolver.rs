@@ -55,7 +55,7 @@ mod tests {
     fn foreign_name_server_is_named_if_it_is_asked_first() {
         let found = check(&node(), &servers(&["192.0.2.1", "127.0.0.11"])).unwrap();
         assert!(found.what.contains("192.0.2.1"), "{}", found.what);
-        assert!(found.fix.starts_with("swarmctl exec web -- sh"), "{}", found.fix);
+        assert!(found.fix.starts_with("swarmctl sandbox exec web -- sh"), "{}", found.fix);
         assert_eq!(check(&node(), &servers(&["127.0.0.11", "192.0.2.1"])), None);
     }
 

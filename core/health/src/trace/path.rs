@@ -265,7 +265,9 @@ impl Path<'_> {
                     "{} does not send from its assigned MAC and IP address on {}",
                     from.name, self.network
                 ),
-                from.inside("ip address (the addresses must match what `swarmctl ps --format json` shows)"),
+                from.inside(
+                    "ip address (the addresses must match what `swarmctl sandbox ps --format json` shows)",
+                ),
             );
         }
         if self.underlay.is_none() {

@@ -115,7 +115,7 @@ impl PublishedConnection<'_> {
             format!("nothing publishes {port} on {host}"),
             format!("no sandbox has been started with `--publish` for {port}, or it has exited"),
             format!(
-                "swarmctl run --publish {}:PORT{} … (PORT: where the program listens)",
+                "swarmctl sandbox run --publish {}:PORT{} … (PORT: where the program listens)",
                 port.port,
                 if port.protocol == Protocol::Udp { "/udp" } else { "" }
             ),

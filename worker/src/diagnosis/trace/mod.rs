@@ -219,7 +219,7 @@ impl Tracer<'_> {
     /// Adds a step that says that nothing can be sent from the sandbox, and stops the trace.
     fn cannot_send<T>(&mut self, error: &dyn std::fmt::Display) -> Result<T, Stopped> {
         let from = &self.from.end;
-        let fix = from.on_host("swarmctl ps --all (shows whether the sandbox still runs)");
+        let fix = from.on_host("swarmctl sandbox ps --all (shows whether the sandbox still runs)");
         let result = format!("nothing can be sent from {}", from.name);
         self.report.add([Step::failed(StepName::Sent, result, error.to_string(), fix)])?;
         Err(Stopped)

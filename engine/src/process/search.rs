@@ -5,35 +5,12 @@
 //!
 //! Only an engine in the daemon's own network namespace is used. Otherwise several daemons on one host would all serve the same engine.
 
+use super::EngineProcess;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use swarm_netns::{NetNs, NsId, Process, ProcessId};
-
-/// A running engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EngineProcess {
-    pub socket: PathBuf,
-    /// Differs for each start of an engine on this host, also across reboots.
-    pub run: String,
-    /// The engine's descriptor of the listening socket, as `/proc/PID/fd/N`.
-    descriptor: PathBuf,
-    /// The target of that path: `socket:[INODE]`.
-    listener: PathBuf,
-}
-
-impl EngineProcess {
-    /// False as soon as the engine begins to stop, because it closes its socket first.
-    pub fn listens(&self) -> bool {
-        fs::read_link(&self.descriptor).is_ok_and(|target| target == self.listener)
-    }
-
-    /// `/proc/PID/root`. `None` once the engine stops, because another process may get its PID.
-    pub(crate) fn root(&self) -> Option<PathBuf> {
-        Some(self.descriptor.parent()?.with_file_name("root")).filter(|_| self.listens())
-    }
-}
 
 /// Searches for the engine. It remembers processes that need not be checked again.
 #[derive(Debug, Default)]
