@@ -3864,9 +3864,12 @@ pub struct AskNodeResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchEventsRequest {
-    /// the first response has only `history`
+    /// the first response has only `history` and `history_start`
     #[prost(bool, tag = "1")]
     pub with_history: bool,
+    /// 0: none. Implies `with_history`, and leaves earlier events out of it. Older releases ignore it
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchEventsResponse {
@@ -3876,6 +3879,18 @@ pub struct WatchEventsResponse {
     /// the latest events before the watch, oldest first; none about endpoints, findings or leaders
     #[prost(message, repeated, tag = "2")]
     pub history: ::prost::alloc::vec::Vec<ClusterEvent>,
+    /// present with every history, even an empty one; absent from older releases
+    #[prost(message, optional, tag = "3")]
+    pub history_start: ::core::option::Option<EventHistoryStart>,
+}
+/// The times from which the history is complete. 0: since the cluster was created.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventHistoryStart {
+    /// for all events but those of tasks
+    #[prost(uint64, tag = "1")]
+    pub objects_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub tasks_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterEvent {
@@ -3925,6 +3940,9 @@ pub struct GetClusterResponse {
     /// if the caller is a deployer: its stack. It gets no warnings, findings or endpoints
     #[prost(string, tag = "9")]
     pub deployer_stack: ::prost::alloc::string::String,
+    /// IP:PORT of the voters, so that a client can fail over; since feature level 11
+    #[prost(string, repeated, tag = "10")]
+    pub manager_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {
@@ -4405,6 +4423,9 @@ pub struct Service {
     pub outdated_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "19")]
     pub has_registry_login: bool,
+    /// the caller's role gets only a part of `document`; absent from older releases
+    #[prost(bool, optional, tag = "24")]
+    pub is_redacted: ::core::option::Option<bool>,
     /// absent: it is not a job, or the manager has an older release
     #[prost(message, optional, tag = "25")]
     pub job: ::core::option::Option<Job>,
@@ -4602,6 +4623,34 @@ pub struct Task {
     /// the node on which a rebalance replaces it; empty: none
     #[prost(string, tag = "25")]
     pub moves_to: ::prost::alloc::string::String,
+    /// why its container last failed, even if it runs again; empty: it never did, or an older release
+    #[prost(string, tag = "35")]
+    pub last_failure: ::prost::alloc::string::String,
+    /// 0: unknown
+    #[prost(uint64, tag = "36")]
+    pub last_failure_ms: u64,
+    /// its node is down, so `status` is only the last known one; false once it has ended
+    #[prost(bool, tag = "37")]
+    pub is_node_down: bool,
+    /// only for a pending task without a node
+    #[prost(message, optional, tag = "31")]
+    pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,
+}
+/// How many nodes cannot run a task, by the kinds of reasons that Docker's scheduler has.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnsuitableNodes {
+    #[prost(uint32, tag = "1")]
+    pub unavailable: u32,
+    #[prost(uint32, tag = "2")]
+    pub resources: u32,
+    #[prost(uint32, tag = "3")]
+    pub constraints: u32,
+    #[prost(uint32, tag = "4")]
+    pub platform: u32,
+    #[prost(uint32, tag = "5")]
+    pub host_port: u32,
+    #[prost(uint32, tag = "6")]
+    pub max_replicas: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskTemplate {
