@@ -72,9 +72,11 @@ impl LoginChecks {
         due
     }
 
+    /// An attempt without a result does not disprove a rejection.
     pub fn finish(&mut self, login: &StoredLogin, result: LoginResult) {
         if let Some(attempt) = self.0.get_mut(&login.key())
             && attempt.result != result
+            && (attempt.result, result) != (LoginResult::Rejected, LoginResult::Unknown)
         {
             *attempt = Attempt { result, pause_ms: FIRST_PAUSE_MS, since_ms: attempt.at_ms, ..*attempt };
         }
@@ -117,7 +119,7 @@ impl StoredLogin {
         (attempt.result == LoginResult::Rejected).then(|| Finding {
             object: self.services.first().cloned().unwrap_or_default(),
             what: format!(
-                "The registry rejected the stored login of {} for image {} at {}.",
+                "The registry rejected the stored login of {} when it was tried with image {} at {}.",
                 name_services(&self.services),
                 self.image,
                 rfc3339(attempt.at_ms)
@@ -125,7 +127,7 @@ impl StoredLogin {
             breaks:
                 "A node that lacks the image cannot pull it, so tasks cannot move there if their node fails."
                     .into(),
-            fix: "Log in to the registry, and deploy again with --with-registry-auth.".into(),
+            fix: "Check that the image's repository exists, log in to the registry, and deploy again with --with-registry-auth.".into(),
             since_ms: attempt.since_ms,
             ..Finding::new("registry-login-rejected", Severity::Risk)
         })
@@ -168,7 +170,8 @@ mod tests {
         assert_eq!(examine(&mut checks, &[login(1)], LoginResult::Rejected, 1), (0, 1));
         assert_eq!(examine(&mut checks, &[login(2)], LoginResult::Accepted, 2), (1, 0));
         assert_eq!(examine(&mut checks, &[login(2)], LoginResult::Rejected, 20_000), (1, 1));
-        assert_eq!(examine(&mut checks, &[login(2)], LoginResult::Accepted, 40_000), (1, 0));
+        assert_eq!(examine(&mut checks, &[login(2)], LoginResult::Unknown, 40_000), (1, 1));
+        assert_eq!(examine(&mut checks, &[login(2)], LoginResult::Accepted, 60_000), (1, 0));
     }
 
     #[test]

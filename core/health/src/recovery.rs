@@ -25,10 +25,11 @@ impl RestartedTask {
             return true;
         }
         let Some([earlier_ms, last_ms]) = self.failed_ms else { return false };
-        // The time between two failures consists of a restart delay and a run. The last delay stands in for the one before it.
+        // The time between two failures consists of a restart delay and a run. Delays double, so that one was at least half of the last.
         let delay_ms = self.started_ms.saturating_sub(last_ms);
-        let last_run_ms = last_ms.saturating_sub(earlier_ms).saturating_sub(delay_ms);
-        now_ms.saturating_sub(self.started_ms) >= last_run_ms.saturating_mul(2).max(MIN_RUN_MS)
+        let last_run_ms = last_ms.saturating_sub(earlier_ms).saturating_sub(delay_ms / 2);
+        // If a crash and the restart were reported together, the recorded start is that of the earlier container.
+        now_ms.saturating_sub(self.started_ms.max(last_ms)) >= last_run_ms.saturating_mul(2).max(MIN_RUN_MS)
     }
 }
 
@@ -44,7 +45,12 @@ mod tests {
             (FailureReason::ExitCode, Some([89_000, 95_000]), 14_000, false),
             (FailureReason::ExitCode, Some([89_000, 95_000]), 15_000, true),
             (FailureReason::OutOfMemory, Some([30_000, 95_000]), 70_000, false),
-            (FailureReason::OutOfMemory, Some([30_000, 95_000]), 120_000, true),
+            (FailureReason::OutOfMemory, Some([30_000, 95_000]), 125_000, true),
+            // The last container ran for 30 s, between delays of 20 s and 40 s.
+            (FailureReason::ExitCode, Some([10_000, 60_000]), 59_000, false),
+            (FailureReason::ExitCode, Some([10_000, 60_000]), 60_000, true),
+            // The start of the new container was not recorded.
+            (FailureReason::ExitCode, Some([198_000, 200_000]), 110_000, false),
         ] {
             let task = RestartedTask { last_failure: Some(failure), failed_ms, started_ms: 100_000 };
             assert_eq!(task.has_recovered(100_000 + ran_ms), expected, "{task:?} after {ran_ms} ms");

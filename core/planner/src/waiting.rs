@@ -4,6 +4,7 @@ use crate::choose::{Candidates, Request};
 use crate::load::Loads;
 use crate::obstacle::{Prospect, Waiting};
 use crate::replace::Pass;
+use crate::runs::next_run_ms;
 use crate::slots::ServiceView;
 use crate::timers::{Now, Timers};
 use alloc::string::String;
@@ -19,10 +20,10 @@ pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
     Pass::run(&view, &timers, &mut || [0; 16]).waiting
 }
 
-/// Why no node could run the first task of a scheduled job now. `None` during a run, which [`waiting`] explains, and while a suitable
+/// Why no node could run the first task of a scheduled job now. `None` if no run is due, during a run, which [`waiting`] explains, and while a suitable
 /// node is only restarting.
 pub fn next_run_obstacle(state: &State, service: &Service, now_ms: u64) -> Option<String> {
-    if !service.is_scheduled() || service.runs.open().is_some() {
+    if next_run_ms(service).is_none() || service.runs.open().is_some() {
         return None;
     }
     let view = ServiceView::new(state, service, now_ms);

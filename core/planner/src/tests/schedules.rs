@@ -227,4 +227,7 @@ fn job_without_a_suitable_node_has_an_obstacle_between_its_runs() {
         cluster.set_availability(3, Availability::Active);
         assert_eq!(obstacle(&cluster), None);
     }
+    let mut suspended = Cluster::with_job(ONCE, "manual");
+    (0..NODES).for_each(|node| suspended.set_availability(node, Availability::Drain));
+    assert_eq!(obstacle(&suspended), None);
 }

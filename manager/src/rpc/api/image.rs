@@ -28,12 +28,14 @@ pub async fn resolve(
     if let Some(login) = &login {
         check_login(login, &image).map_err(|e| Status::invalid_argument(e.to_string()))?;
     }
-    Ok(look_up(ctx, image, login.as_ref(), REGISTRY_DEADLINE_MS).await)
+    let others = ctx.replica.read(|state| other_engines(state, ctx.me().node, |_| true));
+    Ok(look_up(ctx, others, image, login.as_ref(), REGISTRY_DEADLINE_MS).await)
 }
 
-/// Asks the registry through this host's engine, or else through another node's. The login must belong to the image's registry.
+/// Asks the registry through this host's engine, or else through that of one of `others`. The login must belong to the image's registry.
 pub async fn look_up(
     ctx: &ManagerContext,
+    others: Vec<NodeId>,
     image: String,
     login: Option<&RegistryLogin>,
     deadline_ms: u64,
@@ -42,7 +44,6 @@ pub async fn look_up(
     let kind = Some(question::Kind::ResolveImage(v1::ResolveImage { image, registry_login }));
     let question = v1::Question { number: 0, deadline_ms, kind };
     let me = ctx.me().node;
-    let others = ctx.replica.read(|state| other_engines(state, me));
     let mut error = "no node has a Docker engine to look up the image".to_owned();
     for node in [me].into_iter().chain(others) {
         match ask(ctx, node, question.clone()).await {
@@ -67,11 +68,12 @@ fn stored_login(state: &State, scope: &StackScope, service: &str, image: &str) -
 }
 
 /// Other nodes that can look up an image. Such a node gets the registry login and chooses the digest, so
-/// workers are asked only if no manager has an engine.
-fn other_engines(state: &State, me: NodeId) -> Vec<NodeId> {
+/// workers are asked only if no manager has an engine, and only those that `may_ask_worker` accepts.
+pub fn other_engines(state: &State, me: NodeId, may_ask_worker: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
     let with_engine = || state.nodes().filter(|node| node.engine.is_some());
     let a_manager_has_engine = with_engine().any(|node| node.manager.is_some());
-    let is_trusted = |node: &Node| node.manager.is_some() || !a_manager_has_engine;
+    let is_trusted =
+        |node: &Node| node.manager.is_some() || (!a_manager_has_engine && may_ask_worker(node.id));
     let is_candidate =
         |node: &&Node| node.id != me && node.status.state == NodeState::Ready && is_trusted(node);
     with_engine().filter(is_candidate).map(|node| node.id).take(MAX_OTHER_NODES).collect()

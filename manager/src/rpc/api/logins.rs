@@ -1,13 +1,13 @@
 //! Tries the stored registry logins for `doctor`. [`swarm_health::LoginChecks`] decides which of them are due.
 
 use crate::rpc::ManagerContext;
-use crate::rpc::api::image::look_up;
+use crate::rpc::api::image::{look_up, other_engines};
 use futures::future::join_all;
 use ring::digest::{SHA256, digest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{Finding, LoginResult, StoredLogin};
-use swarm_model::RegistryLogin;
+use swarm_model::{NodeId, RegistryLogin, Service, Task};
 use swarm_os::now_ms;
 use swarm_services::login_to_check;
 use swarm_state::State;
@@ -49,9 +49,23 @@ fn stored_logins(state: &State) -> Logins {
     logins
 }
 
+/// The nodes that have the login anyway, because they run a task with it. No other worker may get it.
+fn nodes_with_login(state: &State, login: &StoredLogin) -> BTreeSet<NodeId> {
+    let services = state.services().filter(|service| login.services.contains(&service.spec.name.to_string()));
+    let has_login = |service: &Service, task: &Task| task.is_live() && task.version == service.version;
+    services
+        .flat_map(|service| state.tasks_of(&service.id).filter(move |task| has_login(service, task)))
+        .map(|task| task.node)
+        .collect()
+}
+
 /// Discards the registry's error message, which may quote the credentials.
 async fn try_login(ctx: &ManagerContext, login: &StoredLogin, credentials: &RegistryLogin) {
-    let lookup = look_up(ctx, login.image.clone(), Some(credentials), REGISTRY_DEADLINE_MS);
+    let others = ctx.replica.read(|state| {
+        let holders = nodes_with_login(state, login);
+        other_engines(state, ctx.me().node, |node| holders.contains(&node))
+    });
+    let lookup = look_up(ctx, others, login.image.clone(), Some(credentials), REGISTRY_DEADLINE_MS);
     let result = match timeout(ATTEMPT_DEADLINE, lookup).await {
         Ok(resolution) if resolution.needs_login => LoginResult::Rejected,
         Ok(resolution) if !resolution.digest.is_empty() => LoginResult::Accepted,
