@@ -1,7 +1,11 @@
 //! A user outside the cluster reaches it while managers fail.
 
 use crate::code;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::wire::{self, TcpFilter};
 use swarm_tests::{Setup, World, eventually, scenario, wait_until_writable};
 
@@ -43,5 +47,36 @@ fn context_and_list_work_while_the_first_manager_is_lost() {
         others.iter().try_for_each(|other| other.kill())?;
         let addresses = [first.ip.as_str(), &second.ip, &w.host(3).ip];
         laptop.ctl("service ls")?.refused_naming(&[code::UNAVAILABLE], &addresses).map(drop)
+    });
+}
+
+#[test]
+fn deploy_keeps_waiting_when_its_manager_is_lost() {
+    scenario(Setup::hosts(4), |w| {
+        let (first, second, laptop) = (w.host(1), w.host(2), w.host(4));
+        let _engine = Engine::start_on(w.host(3), w.dir())?;
+        w.form_first(3, &["manager", "manager"])?;
+        give_identity(w, "--role admin")?;
+        laptop.ctl(&format!("context create prod -H tcp://{} --identity {IDENTITY}", first.ip))?.ok()?;
+        let (gate, file) = (w.dir().join("gate"), w.dir().join("compose.yml"));
+        fs::create_dir(&gate)?;
+        let web = format!(
+            "image: {IMAGE}, init: true, command: [sleep, '1000'], volumes: ['{}:/gate'], \
+             healthcheck: {{test: [CMD, cat, /gate/open], interval: 200ms, retries: 10000}}",
+            gate.display()
+        );
+        fs::write(&file, format!("services: {{web: {{{web}}}}}"))?;
+        let line = format!("--context prod stack deploy --resolve-image never -c {} shop", file.display());
+        let mut deploy =
+            laptop.ctl_command(&line.split(' ').collect::<Vec<_>>())?.stdout(Stdio::piped()).spawn()?;
+        let mut lines =
+            BufReader::new(deploy.stdout.take().context("no stdout")?).lines().map_while(Result::ok);
+        lines.find(|line| line.starts_with("shop_web")).context("the deploy did not begin to wait")?;
+        first.kill()?;
+        wait_until_writable("the other managers have a leader", second, "majority")?;
+        fs::write(gate.join("open"), "")?;
+        let rest: Vec<String> = lines.collect();
+        ensure!(deploy.wait()?.success(), "the deploy failed after {rest:?}");
+        Ok(())
     });
 }

@@ -21,19 +21,17 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Connection {
     pub address: String,
-    /// If the connection is lost, the channel reconnects to any of the addresses.
     pub channel: Channel,
-    /// The managers that the cluster names. `None` if this manager knows no leader, so that its list may be outdated.
+    /// The managers that the cluster names. `None` unless this manager is known to have a leader, without which its list may be outdated.
     pub managers: Option<Vec<String>>,
 }
 
 impl Connection {
-    /// The addresses for the next command, which starts with the one that has worked.
+    /// The addresses for the next command, which starts with the one that has worked. An older manager names none, and must not erase
+    /// what a newer one has said.
     pub fn addresses_to_remember(&self) -> Option<Vec<String>> {
-        let named = self.managers.iter().flatten().cloned();
-        self.managers
-            .is_some()
-            .then(|| without_repeats([self.address.clone()].into_iter().chain(named).collect()))
+        let named = self.managers.as_deref().filter(|named| !named.is_empty())?;
+        Some(without_repeats([std::slice::from_ref(&self.address), named].concat()))
     }
 }
 
@@ -41,7 +39,7 @@ pub async fn connect(identity: &Arc<UserIdentity>, addresses: &[String]) -> Resu
     let mut attempts = JoinSet::new();
     let mut delay = Duration::ZERO;
     for address in addresses {
-        attempts.spawn(attempt(delay, identity.clone(), address.clone(), addresses.to_vec()));
+        attempts.spawn(attempt(delay, identity.clone(), address.clone()));
         delay = HEAD_START;
     }
     let mut failures = Vec::new();
@@ -66,10 +64,9 @@ async fn attempt(
     delay: Duration,
     identity: Arc<UserIdentity>,
     address: String,
-    all: Vec<String>,
 ) -> Result<Connection, Failure> {
     sleep(delay).await;
-    let channel = identity.channel_with_fallbacks(&address, &all).await.map_err(|e| (address.clone(), e))?;
+    let channel = identity.channel(&address).await.map_err(|e| (address.clone(), e))?;
     // A rejection is not reported here, because the command's own request gets it too, with a message about that command.
     let cluster = call(ControlClient::new(channel.clone()).get_cluster(v1::GetClusterRequest {})).await.ok();
     let managers = cluster.filter(has_leader).map(|cluster| cluster.manager_addresses);

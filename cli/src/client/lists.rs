@@ -1,13 +1,12 @@
 //! Fetches the lists that waiting commands poll. Each page has its own deadline.
 
-use super::{Client, DEADLINE, within};
-use crate::error::{CliError, list_help};
-use std::error::Error;
+use super::{Client, call};
+use crate::error::{CliError, exit, list_help};
 use swarm_proto::{all_pages, v1};
 use tonic::{Response, Status};
 
-/// How often a read is repeated after its connection to a manager was lost.
-const MAX_RECONNECTS: usize = 2;
+/// The first failover may happen during an election, and choose a manager that turns out to be cut off.
+const MAX_FAILOVERS: usize = 2;
 
 impl Client {
     /// All services if `reference` is empty, or else the one that it names.
@@ -34,18 +33,20 @@ impl Client {
         Ok(self.read(v1::ListNodesRequest {}, list).await?.nodes)
     }
 
-    /// Sends a request that changes nothing. A remote channel reconnects to any of its managers, so the loss of one does not end a wait.
-    async fn read<Q: Clone, R, F>(&self, request: Q, send: impl Fn(Q) -> F) -> Result<R, CliError>
+    /// Sends a request that changes nothing, and repeats it on another manager if this one is lost or has no quorum. `send` must call
+    /// [`Self::control`] each time.
+    pub async fn read<Q: Clone, R, F>(&self, request: Q, send: impl Fn(Q) -> F) -> Result<R, CliError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let mut reconnects = if self.manager.is_some() { MAX_RECONNECTS } else { 0 };
+        let mut failovers = 0;
         loop {
-            match within(DEADLINE, async { Ok(send(request.clone()).await) }).await? {
-                // A status with a source comes from the transport, not from the manager.
-                Err(status) if status.source().is_some() && reconnects > 0 => reconnects -= 1,
-                result => return Ok(result?.into_inner()),
+            let result = call(send(request.clone())).await;
+            let is_unavailable = result.as_ref().is_err_and(|error| error.exit_code() == exit::UNAVAILABLE);
+            if !is_unavailable || failovers == MAX_FAILOVERS || !self.fail_over().await {
+                return result;
             }
+            failovers += 1;
         }
     }
 }

@@ -13,11 +13,12 @@ use crate::args::connection::{Host, LOCAL_SOCKET};
 use crate::error::{CliError, OUTCOME_UNKNOWN_HELP};
 use crate::stdio::say;
 use contexts::Contexts;
+use failover::Connection;
 use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::control_client::ControlClient;
@@ -45,7 +46,8 @@ pub const STALE_WARNING: &str =
 /// A connection to the local daemon, or to a manager over the network.
 #[derive(Clone)]
 pub struct Client {
-    channel: Channel,
+    /// A failover replaces the channel, for all clones.
+    channel: Arc<Mutex<Channel>>,
     /// The address of the manager that was chosen first; `None` for the local daemon.
     manager: Option<String>,
     target: Target,
@@ -53,31 +55,44 @@ pub struct Client {
 
 impl Client {
     pub async fn connect(target: &Target) -> Result<Self, CliError> {
+        let target = target.with_loaded_identity()?;
         let (channel, manager) = match &target.host {
             Host::Socket(socket) => (local(socket).await?, None),
             Host::Managers(given) => {
-                remote(target, given).await.map(|(channel, address)| (channel, Some(address)))?
+                let connection = remote(&target, given).await?;
+                (connection.channel, Some(connection.address))
             }
         };
-        Ok(Self { channel, manager, target: target.clone() })
+        Ok(Self { channel: Arc::new(Mutex::new(channel)), manager, target })
+    }
+
+    /// Chooses a manager again, after a request has found the present one unavailable. Returns false if there is no other to choose.
+    pub async fn fail_over(&self) -> bool {
+        let Host::Managers(given) = &self.target.host else { return false };
+        if self.target.context.is_none() && given.len() == 1 {
+            return false;
+        }
+        let Ok(connection) = remote(&self.target, given).await else { return false };
+        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = connection.channel;
+        true
     }
 
     pub fn channel(&self) -> Channel {
-        self.channel.clone()
+        self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)
+        ControlClient::new(self.channel()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
     pub async fn open_stream(&self, open: StreamOpen) -> Result<(StreamOpened, Stream), CliError> {
-        within(DEADLINE, Stream::open(self.channel.clone(), open)).await
+        within(DEADLINE, Stream::open(self.channel(), open)).await
     }
 
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match &self.manager {
-            None => Ok(LocalClient::new(self.channel.clone()).max_decoding_message_size(MAX_WHOLE_BYTES)),
+            None => Ok(LocalClient::new(self.channel()).max_decoding_message_size(MAX_WHOLE_BYTES)),
             Some(_) => Err(self.target.local_only_error()),
         }
     }
@@ -88,20 +103,20 @@ impl Client {
     }
 }
 
-/// Connects to one of the `given` managers, or to one that the target's context remembers. Also returns its address.
-async fn remote(target: &Target, given: &[String]) -> Result<(Channel, String), CliError> {
+/// Connects to one of the `given` managers, or to one that the target's context remembers.
+async fn remote(target: &Target, given: &[String]) -> Result<Connection, CliError> {
     let Some(identity) = &target.identity else {
         return Err(CliError::Usage("connecting to a manager at tcp:// requires a certificate".into())
             .with_help("pass `--identity FILE` with a file from `swarmctl user create`"));
     };
     let identity = identity.load()?;
     identity::warn_before_expiry(&identity);
-    let connection = match (&target.context, given) {
+    match (&target.context, given) {
         (None, [only]) => {
             let channel = identity.channel(only).await.map_err(|error| identity::dial_error(only, &error))?;
-            return Ok((channel, only.clone()));
+            Ok(Connection { address: only.clone(), channel, managers: None })
         }
-        (None, _) => failover::connect(&identity, given).await?,
+        (None, _) => failover::connect(&identity, given).await,
         (Some(name), _) => {
             let contexts = Contexts::of_user();
             let connection = failover::connect(&identity, &contexts.managers(name, given)).await?;
@@ -111,10 +126,9 @@ async fn remote(target: &Target, given: &[String]) -> Result<(Channel, String), 
             {
                 say(&format!("warning: context \"{name}\" cannot remember the managers: {error}"));
             }
-            connection
+            Ok(connection)
         }
-    };
-    Ok((connection.channel, connection.address))
+    }
 }
 
 async fn local(socket: &Path) -> Result<Channel, CliError> {

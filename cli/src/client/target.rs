@@ -46,6 +46,12 @@ impl Target {
         })
     }
 
+    /// Reads the identity for a manager. Its file may be a pipe, which can be read only once.
+    pub fn with_loaded_identity(&self) -> Result<Self, CliError> {
+        let identity = self.identity.as_ref().filter(|_| self.is_remote()).map(Identity::load).transpose()?;
+        Ok(Self { identity: identity.map(Identity::Loaded), ..self.clone() })
+    }
+
     pub fn is_remote(&self) -> bool {
         matches!(self.host, Host::Managers(_))
     }

@@ -36,10 +36,8 @@ async fn create(contexts: &Contexts, selection: Selection, args: &ContextCreateA
         return Err(CliError::Failed(format!("context \"{name}\" already exists"))
             .with_help("choose another name, or use `--force` to replace it"));
     }
-    let given = Target::resolve(selection)?;
-    // The identity is read once, because its file may be a pipe.
-    let identity = given.identity.as_ref().filter(|_| given.is_remote()).map(Identity::load).transpose()?;
-    let target = Target { identity: identity.clone().map(Identity::Loaded), ..given };
+    let target = Target::resolve(selection)?.with_loaded_identity()?;
+    let identity = target.identity.as_ref().map(Identity::load).transpose()?;
     let managers = ask_for_managers(&target).await.map_err(|e| e.with_help("the context was not stored"))?;
     contexts.save(name, &Context { host: target.host.clone(), identity })?;
     if !managers.is_empty() {

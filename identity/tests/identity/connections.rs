@@ -1,13 +1,12 @@
 //! Limits, counts and closing of open connections.
 
-use crate::support::{Cluster, DAY_MS, Manager, eventually, who_am_i};
+use crate::support::{Cluster, DAY_MS, Manager, eventually, now_ms, who_am_i};
 use std::time::Duration;
 use swarm_identity::{
-    Cap, Credentials, DialError, Dialler, Limits, ListenError, Listener, OpenCounts, Served, UserIdentity,
-    UserSubject, Validity, admission, new_key_and_csr, random, serve,
+    Cap, Credentials, DialError, Dialler, Limits, ListenError, Listener, OpenCounts, Served, Validity,
+    admission, serve,
 };
 use swarm_model::Role;
-use swarm_os::now_ms;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
@@ -132,28 +131,4 @@ async fn port_is_closed_when_serving_ends() {
         assert!(tokio::time::Instant::now() < deadline, "the port still accepts connections");
         tokio::task::yield_now().await;
     }
-}
-
-#[tokio::test]
-async fn user_channel_reconnects_to_a_fallback_when_its_manager_is_lost() {
-    let cluster = Cluster::new();
-    let (first, second) = (Manager::of(&cluster).await, Manager::of(&cluster).await);
-    let (key, csr) = new_key_and_csr().expect("a key");
-    let subject = UserSubject { user: random::new_id(), cluster: cluster.id };
-    let chain = cluster.ca.sign_user(&csr, &subject, Validity::starting(now_ms(), DAY_MS)).expect("signed");
-    let user = UserIdentity::new(key, &chain).expect("an identity");
-    let channel = user.channel_with_fallbacks(&first.at(), &[second.at()]).await.expect("a channel");
-    assert_eq!(second.connections.counts().accepted, 0);
-
-    let connections = first.connections.clone();
-    drop(first);
-    connections.close_all();
-    let answered = async {
-        while who_am_i(&channel).await.is_err() || second.connections.counts().accepted == 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), answered)
-        .await
-        .expect("a response from the second manager");
 }

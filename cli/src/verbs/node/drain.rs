@@ -96,7 +96,10 @@ impl Drain {
         let request = v1::GetDrainRequest { node: self.0.node.clone(), followed: followed.collect() };
         let (poller, mut has_warned) = (Poller::every(POLL_INTERVAL), false);
         loop {
-            match call(client.control().get_drain(request.clone())).await {
+            match client
+                .read(request.clone(), |request| async { client.control().get_drain(request).await })
+                .await
+            {
                 Err(error) if poller.may_retry(&error, max_outage) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         say("warning: the managers are unavailable; retrying");

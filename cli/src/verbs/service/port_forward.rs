@@ -88,7 +88,13 @@ impl Forwarder {
             Some(_) => self.client.clone(),
             None => Client::connect(&self.target).await?,
         };
-        match client.open_stream(open).await {
+        let mut opened = client.open_stream(open.clone()).await;
+        if opened.as_ref().is_err_and(|error| error.exit_code() == exit::UNAVAILABLE)
+            && client.fail_over().await
+        {
+            opened = client.open_stream(open).await;
+        }
+        match opened {
             Ok((_, stream)) => Ok(stream),
             Err(error) => Err(self.explain(error).await),
         }

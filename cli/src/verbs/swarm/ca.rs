@@ -74,7 +74,9 @@ fn invalidated_message(tokens: usize, users: usize) -> String {
 }
 
 async fn get_cluster(client: &Client) -> Result<v1::GetClusterResponse, CliError> {
-    call(client.control().get_cluster(v1::GetClusterRequest {})).await
+    client
+        .read(v1::GetClusterRequest {}, |request| async move { client.control().get_cluster(request).await })
+        .await
 }
 
 /// Waits until the old root CA is gone. Ends early on Ctrl-C, or without a terminal when there is no progress.

@@ -227,7 +227,9 @@ fn job_without_a_suitable_node_has_an_obstacle_between_its_runs() {
         cluster.set_availability(3, Availability::Active);
         assert_eq!(obstacle(&cluster), None);
     }
-    let mut suspended = Cluster::with_job(ONCE, "manual");
+    let mut suspended = Cluster::new();
+    let manual = schedule("@daily").map(|daily| JobSchedule { cron: None, ..daily });
+    suspended.create(1, ServiceSpec { schedule: manual, ..spec("dump", ONCE) });
     (0..NODES).for_each(|node| suspended.set_availability(node, Availability::Drain));
     assert_eq!(obstacle(&suspended), None);
 }
