@@ -34,7 +34,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (&["stack"], &["inspect"], "use `swarmctl service ls --filter stack=STACK` and `service inspect SERVICE`"),
     (&["secret", "config"], &["update"], "to change the content, edit the stack's file and deploy again, or create one with a new name"),
     (&["volume"], &["create"], "a volume is created when a task first mounts it, or by `swarmctl volume import`"),
-    (&["volume"], &["prune"], "use `swarmctl volume ls --filter dangling=true` and `volume rm NAME`"),
+    (&["volume"], &["prune"], "use `swarmctl volume ls --filter status=unused` and `volume rm NAME`"),
     // Nodes and networks
     (TOP, &["promote"], "use `swarmctl node promote NODE`"),
     (TOP, &["demote"], "use `swarmctl node demote NODE`"),

@@ -30,12 +30,12 @@ pub const TASKS: Keys = Keys(&[
 pub const STATS: Keys = Keys(&[("id", ANY), ("name", ANY), ("node", ANY)]);
 pub const SECRETS_AND_CONFIGS: Keys =
     Keys(&[("id", ANY), ("name", ANY), ("names", ANY), ("label", ANY), ("stack", ANY)]);
+/// Docker's `dangling` is left out: scripts delete what it lists, and an unused volume may hold the data of a stopped service.
 pub const VOLUMES: Keys = Keys(&[
     ("name", ANY),
     ("node", ANY),
     ("service", ANY),
     ("driver", &["local"]),
-    ("dangling", &["true", "false", "1", "0"]),
     ("status", &["in-use", "unused", "reserved", "node-down", "node-gone", "moving", "outdated", "missing"]),
 ]);
 pub const NETWORKS: Keys = Keys(&[

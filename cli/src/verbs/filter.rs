@@ -10,7 +10,7 @@ use crate::render::service::{labels, slot_name, task_name};
 use crate::render::{volume, words};
 use std::collections::BTreeMap;
 use swarm_model::{is_same_text, stack_name};
-use swarm_proto::v1::{self, TaskState, VolumeStatus};
+use swarm_proto::v1::{self, TaskState};
 use swarm_spec::ServiceSpec;
 
 pub type Filters = [(String, String)];
@@ -88,13 +88,11 @@ pub fn secret_or_config(file: &v1::ServiceFile, filters: &Filters) -> bool {
 }
 
 pub fn volume(record: &v1::Volume, filters: &Filters) -> bool {
-    let is_dangling = matches!(record.status(), VolumeStatus::Unused | VolumeStatus::Outdated);
     all_keys(filters, |key, value| match key {
         "name" => contains(&record.name, value),
         "node" => record.hostname.eq_ignore_ascii_case(value) || record.node == value,
         "service" => record.service.eq_ignore_ascii_case(value),
         "driver" => value == "local",
-        "dangling" => is_dangling == matches!(value, "true" | "1"),
         "status" => is_phrase(volume::status(record), value),
         _ => false,
     })
@@ -226,6 +224,7 @@ fn label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_proto::v1::VolumeStatus;
 
     fn filters(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
@@ -287,11 +286,11 @@ mod tests {
     }
 
     #[test]
-    fn volume_on_a_down_node_is_not_dangling() {
+    fn volume_on_a_down_node_is_not_unused() {
         let record = |status: VolumeStatus| v1::Volume { status: status.into(), ..Default::default() };
-        let dangling = filters(&[("dangling", "true")]);
-        assert!(volume(&record(VolumeStatus::Unused), &dangling));
-        assert!(!volume(&record(VolumeStatus::NodeDown), &dangling));
+        let unused = filters(&[("status", "unused")]);
+        assert!(volume(&record(VolumeStatus::Unused), &unused));
+        assert!(!volume(&record(VolumeStatus::NodeDown), &unused));
         assert!(volume(&record(VolumeStatus::NodeDown), &filters(&[("status", "node-down")])));
     }
 

@@ -216,7 +216,7 @@ async fn volume() {
     let lines = [
         "volume ls",
         "volume ls -q",
-        "volume ls --filter dangling=true",
+        "volume ls --filter status=unused",
         "volume inspect shop_data nope",
         "volume inspect --pretty shop_data",
         "volume ls --format json",

@@ -2,6 +2,7 @@
 
 import { h, plain, when } from './dom.js';
 
+const NO_LINES = 'No log lines yet.';
 const KEPT_LINES = 500;
 // The panel follows new lines while it is scrolled to within this many pixels of its end.
 const NEAR_END = 20;
@@ -32,7 +33,7 @@ export class LogPanel {
     this.followed = wanted;
     this.stream?.close();
     this.lines.replaceChildren();
-    this.status.textContent = 'No log lines yet.';
+    this.status.textContent = NO_LINES;
     if (wanted) this.follow(wanted);
   }
 
@@ -42,7 +43,10 @@ export class LogPanel {
     this.stream = stream;
     // Each connection begins with the last lines again, so they replace what the panel has.
     let isFirst = true;
-    stream.onopen = () => { isFirst = true; };
+    stream.onopen = () => {
+      isFirst = true;
+      this.status.textContent = this.lines.firstChild ? '' : NO_LINES;
+    };
     stream.onmessage = ({ data }) => {
       const { Lines, End } = /** @type {LogUpdate} */ (JSON.parse(data));
       if (End?.IsFinal) stream.close();

@@ -11,7 +11,8 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: VolumeLsArgs) -> Result<(), CliError> {
     let printer = Printer::<VolumeRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
-    let with_sizes = !args.output.quiet;
+    // A node notices that a volume is missing when it measures it.
+    let with_sizes = !args.output.quiet || filter::has_key(&args.output.filters, &["status"]);
     let mut volumes = records(&client, with_sizes).await?;
     volumes.retain(|volume| filter::volume(volume, &args.output.filters));
     // A volume has one record for each node that holds a copy. `-q` prints its name once.
