@@ -72,6 +72,19 @@ pub enum Destination {
     Selected,
 }
 
+impl Selection {
+    /// `swarmctl` with the flags that select this cluster again.
+    pub fn command(&self) -> String {
+        match (&self.destination, &self.identity) {
+            (Destination::Context(name), _) => format!("swarmctl --context {name}"),
+            (Destination::Host(host @ Host::Managers(_)), Some(file)) => {
+                format!("swarmctl -H {host} --identity {}", file.display())
+            }
+            (Destination::Host(_) | Destination::Selected, _) => "swarmctl".into(),
+        }
+    }
+}
+
 impl ConnectionArgs {
     /// A flag overrides the environment.
     pub fn selection(self, matches: &ArgMatches) -> Result<Selection, CliError> {

@@ -13,18 +13,21 @@ pub struct Target {
     pub identity: Option<Identity>,
     /// The stored context that `host` comes from.
     pub context: Option<ContextName>,
+    /// The start of a command for the same cluster. A hint that removes something must not reach another one when it is pasted.
+    pub command: String,
 }
 
 impl Target {
     pub fn local() -> Self {
-        Self { host: Host::Socket(LOCAL_SOCKET.into()), identity: None, context: None }
+        Self::of_host(Host::Socket(LOCAL_SOCKET.into()))
     }
 
     /// A context that cannot be read is an error, so that its commands never go to the local daemon instead.
     pub fn resolve(selection: Selection) -> Result<Self, CliError> {
         let contexts = Contexts::of_user();
-        let mut target = match selection.destination {
-            Destination::Host(host) => Self { host, identity: None, context: None },
+        let command = selection.command();
+        let target = match selection.destination {
+            Destination::Host(host) => Self::of_host(host),
             Destination::Context(name) => Self::of_context(&contexts, name)?,
             Destination::Selected => Self::of_context(&contexts, contexts.selected()?)?,
         };
@@ -33,16 +36,19 @@ impl Target {
             return Err(CliError::Usage("`--identity` cannot be used with the local daemon".into())
                 .with_help("add `-H tcp://HOST:PORT` to connect to a manager, or remove `--identity`"));
         }
-        target.identity = selection.identity.map(Identity::File).or(target.identity);
-        Ok(target)
+        Ok(Self { identity: selection.identity.map(Identity::File).or(target.identity), command, ..target })
+    }
+
+    fn of_host(host: Host) -> Self {
+        Self { host, identity: None, context: None, command: Selection::default().command() }
     }
 
     fn of_context(contexts: &Contexts, name: ContextName) -> Result<Self, CliError> {
         let context = contexts.load(&name)?;
         Ok(Self {
-            host: context.host,
             identity: context.identity.map(Identity::Loaded),
             context: Some(name).filter(|name| !name.is_default()),
+            ..Self::of_host(context.host)
         })
     }
 

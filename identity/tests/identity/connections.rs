@@ -1,12 +1,13 @@
 //! Limits, counts and closing of open connections.
 
-use crate::support::{Cluster, DAY_MS, Manager, eventually, now_ms, who_am_i};
+use crate::support::{Cluster, DAY_MS, Manager, eventually, who_am_i};
 use std::time::Duration;
 use swarm_identity::{
     Cap, Credentials, DialError, Dialler, Limits, ListenError, Listener, OpenCounts, Served, Validity,
     admission, serve,
 };
 use swarm_model::Role;
+use swarm_os::now_ms;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 

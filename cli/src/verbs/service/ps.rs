@@ -3,7 +3,7 @@
 use super::scale::find;
 use crate::args::output::ListOutput;
 use crate::args::service::ServicePsArgs;
-use crate::client::{Client, Target, call};
+use crate::client::{Client, Target};
 use crate::error::{CliError, list_help};
 use crate::render::service::TaskRow;
 use crate::render::{Printer, sort::natural};

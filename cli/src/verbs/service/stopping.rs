@@ -1,6 +1,6 @@
 //! Finds the containers that still have to exit, and waits for those of removed services.
 
-use crate::client::{Client, call};
+use crate::client::Client;
 use crate::error::CliError;
 use crate::render::words::some_of;
 use crate::stdio::say;

@@ -32,7 +32,7 @@ pub struct DeployedService {
     pub id: String,
     /// Names its networks instead of giving their IDs, as a spec from a file does.
     pub spec: ServiceSpec,
-    /// The spec before the last change. It names its networks too.
+    /// The spec that a rollback restores. It names its networks too.
     pub previous: Option<ServiceSpec>,
     pub registry_login: Comparison,
     /// The service has a registry login, and this deploy sends none.

@@ -49,17 +49,19 @@ impl Step {
     }
 }
 
-impl fmt::Display for UnusedObject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl UnusedObject {
+    /// `swarmctl`: the start of a command for the same cluster.
+    pub fn note(&self, swarmctl: &str) -> String {
         let kind = match self.kind {
             ObjectKind::Network => "network",
             ObjectKind::SecretOrConfig(kind) => kind.as_str(),
         };
         let name = &self.name;
-        write!(f, "--prune leaves the unused {kind} \"{name}\"; `swarmctl {kind} rm {name}` removes it")?;
+        let note =
+            format!("--prune leaves the unused {kind} \"{name}\"; `{swarmctl} {kind} rm {name}` removes it");
         match &self.rollback_of {
-            Some(service) => write!(f, ", but a rollback of service \"{service}\" needs it"),
-            None => Ok(()),
+            Some(service) => format!("{note}, but a rollback of service \"{service}\" needs it"),
+            None => note,
         }
     }
 }

@@ -66,7 +66,12 @@ fn changes_are_named_as_in_the_file() {
 }
 
 fn unused_after_prune(text: &str, deployed: &Deployed) -> Vec<String> {
-    plan("shop", &one(text), deployed, true).unwrap().unused.iter().map(ToString::to_string).collect()
+    plan("shop", &one(text), deployed, true)
+        .unwrap()
+        .unused
+        .iter()
+        .map(|unused| unused.note("swarmctl"))
+        .collect()
 }
 
 #[test]

@@ -82,18 +82,42 @@ fn file(listed: &v1::ServiceFile) -> DeployedSecretOrConfig {
     }
 }
 
-fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliError> {
-    let network_names: BTreeMap<&str, &String> =
-        cluster.networks.iter().map(|(name, network)| (network.id.as_str(), name)).collect();
-    let convert = |(name, service): (&String, &v1::Service)| {
-        let mut spec = spec_of(service)?;
-        let previous = Some(&service.previous).filter(|document| !document.is_empty());
-        let mut previous = previous.and_then(|document| ServiceSpec::parse(document).ok());
-        for attachment in previous.iter_mut().chain([&mut spec]).flat_map(ServiceSpec::networks_mut) {
-            if let Some(name) = network_names.get(attachment.target.as_str()) {
-                attachment.target.clone_from(name);
-            }
+/// A list has only each service's spec before its last change. A rollback restores the last stable one, which may be older.
+pub async fn read_rollback_targets(
+    client: &Client,
+    cluster: &Cluster,
+    stack: &Stack,
+    deployed: &mut Deployed,
+) -> Result<(), CliError> {
+    for service in &stack.services {
+        if let Some(known) = deployed.services.get_mut(&service.name)
+            && let Some(target) = client.services(&known.id).await?.pop().and_then(|found| found.rollback)
+        {
+            known.previous = earlier_spec(&target.document, cluster);
         }
+    }
+    Ok(())
+}
+
+fn earlier_spec(document: &str, cluster: &Cluster) -> Option<ServiceSpec> {
+    let spec = ServiceSpec::parse(Some(document).filter(|document| !document.is_empty())?).ok()?;
+    Some(with_network_names(spec, cluster))
+}
+
+fn with_network_names(mut spec: ServiceSpec, cluster: &Cluster) -> ServiceSpec {
+    for attachment in spec.networks_mut() {
+        if let Some((name, _)) = cluster.networks.iter().find(|(_, network)| network.id == attachment.target)
+        {
+            attachment.target.clone_from(name);
+        }
+    }
+    spec
+}
+
+fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliError> {
+    let convert = |(name, service): (&String, &v1::Service)| {
+        let spec = with_network_names(spec_of(service)?, cluster);
+        let previous = earlier_spec(&service.previous, cluster);
         let phase = service.update.as_ref().map(v1::ServiceUpdate::rollout_phase);
         let deployed = DeployedService {
             id: service.id.clone(),

@@ -36,7 +36,10 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let images = Images::look_up(&client, lookups, "--resolve-image never").await?;
     stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
 
-    let deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
+    let mut deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
+    if args.prune {
+        deployed::read_rollback_targets(&client, &cluster, &stack, &mut deployed).await?;
+    }
     let plan = plan(&args.stack, &stack, &deployed, args.prune).map_err(|conflicts| {
         for conflict in &conflicts {
             print_error(&CliError::from_message(CliError::Failed, &Stack::show(&stack.sources, conflict)));
@@ -58,7 +61,8 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     }
     for name in &plan.inactive {
         say(&format!(
-            "note: service \"{name}\" keeps running unchanged, because its profile is not active; `swarmctl service rm {name}` removes it"
+            "note: service \"{name}\" keeps running unchanged, because its profile is not active; `{} service rm {name}` removes it",
+            target.command
         ));
     }
     plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))?;
@@ -67,7 +71,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
         execution.run(args.detach).await?;
     }
     // After a failed deploy, services may still use these objects.
-    plan.unused.iter().for_each(|unused| say(&format!("note: {unused}")));
+    plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
     if args.dry_run || args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
 }
 
