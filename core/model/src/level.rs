@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn minor_version_is_the_feature_level() {
         assert_eq!(
-            env!("CARGO_PKG_VERSION_MINOR"),
-            FEATURE_LEVEL.to_string(),
+            env!("CARGO_PKG_VERSION_MINOR").parse(),
+            Ok(FEATURE_LEVEL),
             "set the version in Cargo.toml"
         );
     }
