@@ -115,7 +115,8 @@ impl ConnectionArgs {
 /// path or an address, and after the first manager.
 pub fn host(given: &str) -> Result<Host, String> {
     let text = given.trim().trim_matches(['"', '\'']);
-    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+    let (scheme, rest) =
+        text.split_once("://").filter(|(scheme, _)| !scheme.contains([',', ' '])).unwrap_or(("", text));
     let is_path = rest.starts_with(['/', '~']);
     let is_address = rest.contains([':', ',']) || rest.parse::<IpAddr>().is_ok();
     match scheme.to_ascii_lowercase().as_str() {
