@@ -42,7 +42,7 @@ fn services_that_do_not_run_are_named_and_repaired() {
         );
         h1.ctl("service rm lost app")?.ok()?;
 
-        let job = "--mode replicated-job --label swarm.schedule=manual --constraint node.labels.disk==ssd";
+        let job = "--mode replicated-job --label swarm.schedule=@yearly --constraint node.labels.disk==ssd";
         swarm(h1, &format!("docker service create -d --no-resolve-image --name dump {job} {IMAGE} true"))?
             .ok()?;
         finding(h1, "job-unplaced")?;
