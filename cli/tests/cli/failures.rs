@@ -2,7 +2,9 @@
 
 use crate::daemon::{Daemon, Outcome, finish, swarmctl};
 use crate::data;
+use crate::service_data;
 use std::time::{Duration, Instant};
+use swarm_proto::v1;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 
@@ -239,4 +241,27 @@ async fn calls_contain_no_fixed_wait() {
         best = best.min(began.elapsed());
     }
     assert!(best < Duration::from_millis(250), "the fastest of five calls took {best:?}");
+}
+
+#[tokio::test]
+async fn deploy_tries_a_new_login_even_if_the_tag_is_unchanged() {
+    let daemon = Daemon::manager();
+    let pinned = format!("private.example/web:1@sha256:{:064x}", 1);
+    let pin =
+        |service: &mut v1::Service| service.document = service.document.replace("shop/web:1.4", &pinned);
+    daemon.change(service_data::add_services, None);
+    daemon.change(|cluster| cluster.services.iter_mut().for_each(pin), None);
+    let directory = daemon.socket().with_file_name("");
+    let file = service_data::STACK_FILE.replace("shop/web:1.5", "private.example/web:1");
+    std::fs::write(directory.join("shop.yml"), file).unwrap();
+    std::fs::write(
+        directory.join("config.json"),
+        r#"{"auths": {"private.example": {"auth": "bWU6dHlwbw=="}}}"#,
+    )
+    .unwrap();
+    let mut command = daemon
+        .command("stack deploy --with-registry-auth --resolve-image changed --dry-run -c shop.yml shop");
+    command.env("DOCKER_CONFIG", &directory);
+    let outcome = finish(command).await;
+    assert!(outcome.code == 1 && outcome.err.contains("new registry login"), "{outcome:?}");
 }

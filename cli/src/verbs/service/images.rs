@@ -79,6 +79,10 @@ impl Images {
         Ok(Self(resolved))
     }
 
+    pub fn is_resolved(&self, image: &str) -> bool {
+        self.0.contains_key(image)
+    }
+
     /// Pins the image to its digest, and adds its platforms unless the spec has some. Does nothing if the image was not resolved.
     pub fn pin(&self, task: &mut TaskTemplate) {
         let Some(found) = self.0.get(&task.container.image) else { return };
@@ -87,6 +91,16 @@ impl Images {
             task.placement.platforms = found.platforms.iter().map(platform).collect();
         }
     }
+}
+
+/// Fails if the registry rejects this login for the image. A registry that does not respond is no reason to fail.
+pub async fn check_login(client: &Client, image: &str, login: &str) -> Result<(), CliError> {
+    let lookup = Lookup { login: Some(login.to_owned()), ..Lookup::default() };
+    if resolve(client, image, &lookup).await?.needs_login {
+        let cause = format!("the new registry login cannot pull image \"{image}\", so the stored one stays");
+        return Err(CliError::Failed(cause).with_help(login_help(image, &lookup)));
+    }
+    Ok(())
 }
 
 /// Whether a failed lookup is an error, because continuing could report success without deploying the intended image:
@@ -108,7 +122,7 @@ fn login_help(image: &str, lookup: &Lookup) -> String {
             format!("`--with-registry-auth` found no login for {registry}; run `docker login {registry}`")
         }
         Some(_) => format!(
-            "{registry} rejected the login that `--with-registry-auth` sent; run `docker login {registry}` again"
+            "{registry} rejected the login that `--with-registry-auth` sent; correct it in Docker's config.json, or run `docker login {registry}` again"
         ),
     }
 }

@@ -14,14 +14,14 @@ use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
-use crate::verbs::service::images::{Images, Lookup};
+use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
 use requests::Requests;
 use std::collections::BTreeMap;
 use swarm_spec::image;
 use swarm_stack::Stack;
-use swarm_stack::plan::plan;
+use swarm_stack::plan::{Comparison, Deployed, plan};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
 type ServiceLogins = BTreeMap<String, String>;
@@ -37,6 +37,11 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
 
     let mut deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
+    if args.resolve_image != ResolveImage::Never {
+        for (image, login) in untried_logins(&stack, &deployed, &logins, &images) {
+            check_login(&client, image, login).await?;
+        }
+    }
     if args.prune {
         deployed::read_rollback_targets(&client, &cluster, &stack, &mut deployed).await?;
     }
@@ -73,6 +78,26 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     // After a failed deploy, services may still use these objects.
     plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
     if args.dry_run || args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
+}
+
+/// The images whose stored login the deploy replaces without having resolved their tag. A wrong login would otherwise fail only when a task
+/// moves to another node. An image without a digest may exist only on the nodes.
+fn untried_logins<'d>(
+    stack: &'d Stack,
+    deployed: &Deployed,
+    logins: &'d ServiceLogins,
+    images: &Images,
+) -> BTreeMap<&'d str, &'d str> {
+    let mut untried = BTreeMap::new();
+    for service in stack.services.iter().filter(|service| !images.is_resolved(&service.image)) {
+        if let (Some(known), Some(login)) = (deployed.services.get(&service.name), logins.get(&service.name))
+            && known.registry_login == Comparison::Different
+            && image::digest(&known.spec.task.container.image).is_some()
+        {
+            untried.insert(image::without_digest(&service.image), login.as_str());
+        }
+    }
+    untried
 }
 
 async fn check_scope(client: &Client, name: &str, stack: &Stack, cluster: &Cluster) -> Result<(), CliError> {
