@@ -192,6 +192,9 @@ impl Daemon {
 
     /// All services if `reference` is empty, or else the one with that name or ID.
     fn services(&self, reference: &str) -> Result<Vec<v1::Service>, Status> {
+        if reference == service_data::VANISHING_ID {
+            return not_found("service", reference);
+        }
         let mut services = self.cluster().services;
         services.retain(|service| [service.id.as_str(), service.name.as_str(), ""].contains(&reference));
         if services.is_empty() && !reference.is_empty() {

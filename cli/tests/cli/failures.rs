@@ -265,3 +265,13 @@ async fn deploy_tries_a_new_login_even_if_the_tag_is_unchanged() {
     let outcome = finish(command).await;
     assert!(outcome.code == 1 && outcome.err.contains("new registry login"), "{outcome:?}");
 }
+
+#[tokio::test]
+async fn stack_ps_skips_a_service_that_has_just_been_removed() {
+    let daemon = Daemon::manager();
+    daemon.change(service_data::add_services, None);
+    daemon.change(|cluster| cluster.services[0].id = service_data::VANISHING_ID.into(), None);
+    let outcome = daemon.run("stack ps shop").await;
+    assert!(outcome.code == 0 && outcome.out.contains("shop_web.2"), "{outcome:?}");
+    assert_eq!(daemon.run(&format!("service ps {}", service_data::VANISHING_ID)).await.code, 3);
+}

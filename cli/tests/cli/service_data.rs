@@ -11,6 +11,9 @@ pub const STACK_FILE: &str = "services:
 networks: {n: {external: true, name: my_net}}
 ";
 
+/// A service with this ID is listed, and gone at the next request.
+pub const VANISHING_ID: &str = "9service00000000000000000";
+
 pub fn add_services(cluster: &mut data::Cluster) {
     let (db, web) =
         (service(1, "shop", "db", "postgres:17", 1), service(2, "shop", "web", "shop/web:1.4", 2));

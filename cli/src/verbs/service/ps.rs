@@ -4,7 +4,7 @@ use super::scale::find;
 use crate::args::output::ListOutput;
 use crate::args::service::ServicePsArgs;
 use crate::client::{Client, Target};
-use crate::error::{CliError, list_help};
+use crate::error::{CliError, exit, list_help};
 use crate::render::service::TaskRow;
 use crate::render::{Printer, sort::natural};
 use crate::stdio::print;
@@ -15,13 +15,21 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: ServicePsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    print_tasks(&client, &args.services, args.all, &args.output).await
+    print_tasks(&client, &args.services, IfMissing::Fail, args.all, &args.output).await
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfMissing {
+    Fail,
+    /// For services from a list, which may be removed at any time, as the job of a one-off container is.
+    Skip,
 }
 
 /// With `all`, tasks that have ended are listed too. A filter by ID or state also searches them.
 pub async fn print_tasks(
     client: &Client,
     services: &[String],
+    if_missing: IfMissing,
     all: bool,
     output: &ListOutput,
 ) -> Result<(), CliError> {
@@ -32,12 +40,10 @@ pub async fn print_tasks(
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in services {
-        let tasks = client.tasks(service).await?;
-        // A failed task that is no longer wanted is listed only if it has paused a rollout. Finding that out takes another request.
-        let has_hidden_failure =
-            !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
-        let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
-        let listed = tasks.into_iter().filter(|task| all || is_listed_by_default(task, paused));
+        let listed = match listed_tasks(client, service, all).await {
+            Err(error) if if_missing == IfMissing::Skip && error.exit_code() == exit::NOT_FOUND => continue,
+            listed => listed?,
+        };
         for task in listed {
             let host = hosts.get(&task.node).cloned().unwrap_or_default();
             if filter::task(&task, &host, &filters) {
@@ -48,6 +54,16 @@ pub async fn print_tasks(
     sort(&mut rows);
     let full_ids = false;
     print(&printer.rows(&rows, full_ids)?)
+}
+
+async fn listed_tasks(client: &Client, service: &str, all: bool) -> Result<Vec<v1::Task>, CliError> {
+    let mut tasks = client.tasks(service).await?;
+    // A failed task that is no longer wanted is listed only if it has paused a rollout. Finding that out takes another request.
+    let has_hidden_failure =
+        !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
+    let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
+    tasks.retain(|task| all || is_listed_by_default(task, paused));
+    Ok(tasks)
 }
 
 /// Replaces the hostname, ID prefix or `self` of each `node` filter with the IDs of the nodes that it names.

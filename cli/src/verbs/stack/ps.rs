@@ -4,7 +4,7 @@ use super::cluster::stack_of;
 use crate::args::stack::StackPsArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
-use crate::verbs::service::ps::print_tasks;
+use crate::verbs::service::ps::{IfMissing, print_tasks};
 
 pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -16,5 +16,5 @@ pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
     if ids.is_empty() {
         return Err(super::not_found(&args.stack));
     }
-    print_tasks(&client, &ids, args.all, &args.output).await
+    print_tasks(&client, &ids, IfMissing::Skip, args.all, &args.output).await
 }
