@@ -81,6 +81,9 @@ pub fn label(given: &str) -> Result<(String, String), String> {
 
 /// `KEY=VALUE` of a filter. Names and labels keep their case. Everything else is turned into lower case.
 pub fn filter(given: &str) -> Result<(String, String), String> {
+    if !given.contains('=') {
+        return Err("expected KEY=VALUE".into());
+    }
     let (key, value) = label(given)?;
     let (key, value) = (key.to_ascii_lowercase(), value.trim());
     Ok(match key.as_str() {

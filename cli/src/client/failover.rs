@@ -96,8 +96,8 @@ fn all_failed(failures: &[Failure]) -> CliError {
         return identity::dial_error(address, error);
     }
     let causes: Vec<String> = failures.iter().map(|(_, error)| cause(error)).collect();
-    CliError::Unavailable(format!("none of {} managers can be used ({})", failures.len(), causes.join("; ")))
-        .with_help("check that a manager is running, and that this host can reach its port")
+    CliError::Unavailable(format!("no manager can be used ({})", causes.join("; ")))
+        .with_help("check that a manager of this cluster is running, and that this host can reach its port")
 }
 
 /// The message without its next step.

@@ -76,7 +76,7 @@ pub fn dial_error(addr: &str, error: &DialError) -> CliError {
     let message = match error {
         _ if error.has_other_root() => format!(
             "the manager at {addr} and this identity have different root CAs: either the cluster's root CA was replaced since the \
-             identity was issued, or the manager belongs to another cluster; ask an admin for a new identity \
+             identity was issued, or that address is not a manager of this cluster; check the address and port, or ask an admin for a new identity \
              (`swarmctl user rm` and `user create`)"
         ),
         DialError::OwnExpired { since_s } => format!(

@@ -8,7 +8,9 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use swarm_model::{PublishMode, rfc3339};
 use swarm_proto::v1;
-use swarm_spec::{EndpointSpec, Field, Port, PortProtocol, SecretOrConfigDocument, ServiceSpec};
+use swarm_spec::{
+    Amounts, EndpointSpec, Field, Port, PortProtocol, SecretOrConfigDocument, ServiceSpec, UpdateConfig,
+};
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -123,6 +125,9 @@ fn service_summary(service: &v1::Service, spec: &ServiceSpec, ports: &[Port]) ->
     lines.put("User", &container.user).put("Directory", &container.dir);
     lines.put("Health check", container.healthcheck.test.join(" "));
     lines.put("Constraints", spec.task.placement.constraints.join(", "));
+    let resources = &spec.task.resources;
+    lines.put("Limits", amounts(&resources.limits)).put("Reservations", amounts(&resources.reservations));
+    lines.put("Update config", update_config(&spec.update));
     let port = |port: &Port| format!("{}->{}/{}", port.published, port.target, port.protocol.as_str());
     lines.put("Ports", list(ports.iter().map(port)));
     lines.put("Virtual IPs", list(service.addresses.iter().map(|vip| vip.address.clone())));
@@ -145,6 +150,23 @@ fn service_summary(service: &v1::Service, spec: &ServiceSpec, ports: &[Port]) ->
         lines.indented(1, name, if value.is_empty() { "\"\"" } else { value });
     }
     lines.labels(&spec.labels).finish()
+}
+
+fn amounts(amounts: &Amounts) -> String {
+    let cpus = (amounts.nano_cpus > 0).then(|| format!("{} CPUs", amounts.nano_cpus as f64 / 1e9));
+    let memory =
+        (amounts.memory_bytes > 0).then(|| format!("{} of memory", words::binary_size(amounts.memory_bytes)));
+    list(cpus.into_iter().chain(memory))
+}
+
+/// Only the settings that the spec has.
+fn update_config(config: &UpdateConfig) -> String {
+    let settings = [
+        config.order.map(|order| order.to_string()),
+        config.parallelism.map(|count| format!("parallelism {count}")),
+        config.failure_action.map(|action| format!("{action} on failure")),
+    ];
+    list(settings.into_iter().flatten())
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {
@@ -276,6 +298,17 @@ mod tests {
             assert_eq!(fill(template, &service).as_deref(), expected, "{template}");
         }
         assert!(service.pretty().contains("MODE: blue"), "{}", service.pretty());
+    }
+
+    #[test]
+    fn summary_of_a_service_has_its_limits_and_update_config() {
+        let task = json!({ "Resources": { "Limits": { "NanoCPUs": 500_000_000, "MemoryBytes": 64 << 20 } } });
+        let update = json!({ "Order": "start-first", "FailureAction": "rollback" });
+        let spec =
+            ServiceSpec::parse(&json!({ "TaskTemplate": task, "UpdateConfig": update }).to_string()).unwrap();
+        let summary = ServiceObject::new(v1::Service::default(), &spec).pretty();
+        assert!(summary.contains("0.5 CPUs, 64MiB of memory"), "{summary}");
+        assert!(summary.contains("start-first, rollback on failure"), "{summary}");
     }
 
     #[test]

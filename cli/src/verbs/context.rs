@@ -38,7 +38,9 @@ async fn create(contexts: &Contexts, selection: Selection, args: &ContextCreateA
     }
     let target = Target::resolve(selection)?.with_loaded_identity()?;
     let identity = target.identity.as_ref().map(Identity::load).transpose()?;
-    let managers = ask_for_managers(&target).await.map_err(|e| e.with_help("the context was not stored"))?;
+    let managers = ask_for_managers(&target)
+        .await
+        .map_err(|e| e.with_help("the context was not stored; it needs one manager that responds"))?;
     contexts.save(name, &Context { host: target.host.clone(), identity })?;
     if !managers.is_empty() {
         contexts.remember_managers(name, &managers)?;

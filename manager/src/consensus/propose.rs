@@ -372,8 +372,8 @@ fn no_leader_advice(missing: Option<&str>) -> String {
         None => "; the managers are reachable but have not elected one yet, so try again shortly".to_owned(),
         Some(missing) => format!(
             ", because more than half of the managers must be connected ({missing}); restart the missing managers. If addresses \
-             have changed, run `swarmctl rejoin`. If managers are permanently lost, `swarmctl init --force-new-cluster` continues \
-             with this one alone"
+             have changed, run `swarmctl rejoin` on those hosts. If managers are permanently lost, run \
+             `swarmctl init --force-new-cluster` on one that remains, which then continues alone"
         ),
     }
 }

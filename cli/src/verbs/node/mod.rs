@@ -11,7 +11,7 @@ mod update;
 
 use crate::args::node::NodeCommand;
 use crate::client::{Client, Target, call};
-use crate::error::CliError;
+use crate::error::{CliError, list_help};
 use swarm_model::Role;
 use swarm_proto::v1;
 
@@ -35,6 +35,12 @@ fn is_self(reference: &str) -> bool {
 pub async fn resolve(client: &Client, reference: &str) -> Result<String, CliError> {
     if !is_self(reference) {
         return Ok(reference.to_owned());
+    }
+    if client.manager().is_some() {
+        return Err(CliError::Usage(
+            "`self` is the node of a local daemon, but this command uses a remote manager".into(),
+        )
+        .with_help(format!("name a node; {}", list_help::NODES)));
     }
     let info = call(client.local()?.info(v1::InfoRequest {})).await?;
     match info.node.is_empty() {

@@ -11,10 +11,14 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> {
     let printer = Printer::<EndpointRow>::list(&args.output)?;
-    let client = Client::connect(target).await?;
     if args.nodes.is_empty() {
+        if target.is_remote() {
+            return Err(CliError::Usage("with a remote manager, `node ps` requires a node".into())
+                .with_help(list_help::NODES));
+        }
         args.nodes.push("self".into());
     }
+    let client = Client::connect(target).await?;
     let networks = call(client.control().list_networks(v1::ListNetworksRequest {})).await;
     let networks = networks.map_err(|error| with_ps_hint(error, &args.nodes))?.networks;
     let (mut rows, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NODES));
@@ -35,7 +39,7 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
     errors.finish()
 }
 
-/// Adds a hint about `swarmctl ps` if no manager is reachable and only this node was asked for.
+/// Adds a hint about `swarmctl sandbox ps` if no manager is reachable and only this node was asked for.
 fn with_ps_hint(error: CliError, nodes: &[String]) -> CliError {
     const HINT: &str = "`swarmctl sandbox ps` lists what runs on this host";
     let is_only_this_node = nodes.iter().all(|node| node == "self");
