@@ -53,7 +53,7 @@ pub enum Host {
     Managers(Vec<String>),
 }
 
-/// What the flags and the environment ask for.
+/// The cluster and the identity that the flags and the environment select.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
     pub destination: Destination,

@@ -46,8 +46,8 @@ pub const STALE_WARNING: &str =
 /// A connection to the local daemon, or to a manager over the network.
 #[derive(Clone)]
 pub struct Client {
-    /// A failover replaces the channel, for all clones.
-    channel: Arc<Mutex<Channel>>,
+    /// The channel and its manager's address. A failover replaces them, for all clones.
+    current: Arc<Mutex<(Channel, Option<String>)>>,
     /// The address of the manager that was chosen first; `None` for the local daemon.
     manager: Option<String>,
     target: Target,
@@ -63,22 +63,24 @@ impl Client {
                 (connection.channel, Some(connection.address))
             }
         };
-        Ok(Self { channel: Arc::new(Mutex::new(channel)), manager, target })
+        Ok(Self { current: Arc::new(Mutex::new((channel, manager.clone()))), manager, target })
     }
 
-    /// Chooses a manager again, after a request has found the present one unavailable. Returns false if there is no other to choose.
+    /// Chooses a manager again, after a request has found the present one unavailable. Returns false if none is better.
     pub async fn fail_over(&self) -> bool {
         let Host::Managers(given) = &self.target.host else { return false };
         if self.target.context.is_none() && given.len() == 1 {
             return false;
         }
         let Ok(connection) = remote(&self.target, given).await else { return false };
-        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = connection.channel;
-        true
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_better = connection.managers.is_some() || current.1.as_ref() != Some(&connection.address);
+        *current = (connection.channel, Some(connection.address));
+        is_better
     }
 
     pub fn channel(&self) -> Channel {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     pub fn control(&self) -> ControlClient<Channel> {

@@ -28,7 +28,7 @@ struct Reference<'s> {
     target: Option<&'s str>,
 }
 
-/// What a service refers to after the deploy.
+/// The objects that a service refers to after the deploy.
 struct ServiceReferences<'s> {
     service: &'s str,
     current: Vec<Reference<'s>>,
