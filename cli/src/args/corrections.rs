@@ -11,13 +11,21 @@ use swarm_model::typed::yes_or_no;
 /// Parses a whole command line. Its first word is the program's name.
 pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
     loop {
-        let error = match with_grouped_help(Cli::command_for_environment()).try_get_matches_from(&line) {
+        let error = match Cli::command_for_environment().try_get_matches_from(&line) {
             Ok(matches) => return Ok(matches),
+            // Grouping renders the lists of commands, which only the help needs.
+            Err(error) if shows_help(&error) => {
+                return with_grouped_help(Cli::command_for_environment()).try_get_matches_from(&line);
+            }
             Err(error) => error,
         };
         // Each correction makes the line shorter, so the loop ends.
         line = corrected(line, &error).ok_or(error)?;
     }
+}
+
+fn shows_help(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
 }
 
 /// The line with the argument that caused the error rewritten. `None` if there is no unambiguous correction.
