@@ -1,7 +1,7 @@
 //! Arguments of `node …`.
 
 use super::filter;
-use super::output::{FORMAT_LONG_NODES, InspectOutput, ListOutput};
+use super::output::{FORMAT_LONG_NODES, ListOutput, PrettyInspectOutput};
 use super::swarm::{AvailabilityArg, RoleArg};
 use super::values::{duration_ms, label, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
@@ -103,11 +103,8 @@ pub struct NodeLsArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeInspectArgs {
-    /// Print in a human-friendly format instead of JSON
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
-    pub pretty: bool,
     #[command(flatten)]
-    pub output: InspectOutput,
+    pub output: PrettyInspectOutput,
     /// Node names or IDs (`self` for this node)
     #[arg(value_name = "NODE", required = true, value_parser = reference)]
     pub nodes: Vec<String>,

@@ -65,6 +65,16 @@ pub struct InspectOutput {
     pub quiet: bool,
 }
 
+/// For an `inspect` that also has `--pretty`.
+#[derive(Debug, Args)]
+pub struct PrettyInspectOutput {
+    /// Print in a human-friendly format instead of JSON
+    #[arg(long, conflicts_with_all = ["format", "quiet"])]
+    pub pretty: bool,
+    #[command(flatten)]
+    pub flags: InspectOutput,
+}
+
 /// For `info`, `doctor` and `trace`, which print text by default.
 #[derive(Debug, Args)]
 pub struct OneOutput {

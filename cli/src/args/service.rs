@@ -1,7 +1,7 @@
 //! Arguments of `service …`, `secret …` and `config …`.
 
 use super::filter;
-use super::output::{InspectOutput, ListOutput};
+use super::output::{ListOutput, PrettyInspectOutput};
 use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs, task_reference};
 use super::values::{env, label, past_time_ns, path, reference, trimmed, whole_number};
 use clap::{Args, Subcommand};
@@ -63,11 +63,8 @@ pub struct ServicePsArgs {
 
 #[derive(Debug, Args)]
 pub struct ServiceInspectArgs {
-    /// Print in a human-friendly format instead of JSON
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
-    pub pretty: bool,
     #[command(flatten)]
-    pub output: InspectOutput,
+    pub output: PrettyInspectOutput,
     /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
     pub services: Vec<String>,
@@ -214,11 +211,8 @@ pub struct SecretOrConfigLsArgs {
 
 #[derive(Debug, Args)]
 pub struct SecretOrConfigInspectArgs {
-    /// Print in a human-friendly format instead of JSON
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
-    pub pretty: bool,
     #[command(flatten)]
-    pub output: InspectOutput,
+    pub output: PrettyInspectOutput,
     /// Names or IDs
     #[arg(value_name = "NAME", required = true, value_parser = reference)]
     pub names: Vec<String>,

@@ -1,7 +1,7 @@
 //! Arguments of `volume …`.
 
 use super::filter;
-use super::output::{InspectOutput, ListOutput};
+use super::output::{ListOutput, PrettyInspectOutput};
 use super::values::reference;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -49,11 +49,8 @@ pub struct VolumeLsArgs {
 #[derive(Debug, Args)]
 #[command(mut_arg("quiet", |arg| arg.help("Only display volume names")))]
 pub struct VolumeInspectArgs {
-    /// Print in a human-friendly format instead of JSON
-    #[arg(long, conflicts_with_all = ["format", "quiet"])]
-    pub pretty: bool,
     #[command(flatten)]
-    pub output: InspectOutput,
+    pub output: PrettyInspectOutput,
     /// Volume names, as shown by `volume ls`
     #[arg(value_name = "NAME", required = true, value_parser = reference)]
     pub names: Vec<String>,

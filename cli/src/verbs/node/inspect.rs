@@ -9,7 +9,7 @@ use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: NodeInspectArgs) -> Result<(), CliError> {
-    let printer = Printer::<NodeObject>::inspect(&args.output, args.pretty)?;
+    let printer = Printer::<NodeObject>::inspect(&args.output.flags, args.output.pretty)?;
     let client = Client::connect(target).await?;
     let (mut found, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NODES));
     for reference in args.nodes {

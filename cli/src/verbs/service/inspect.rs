@@ -11,7 +11,7 @@ use crate::stdio::{ErrorReport, print, say};
 const HIDDEN: &str = "viewers do not see the values of variables and labels, commands, health checks or most container settings";
 
 pub async fn run(target: &Target, args: ServiceInspectArgs) -> Result<(), CliError> {
-    let printer = Printer::<ServiceObject>::inspect(&args.output, args.pretty)?;
+    let printer = Printer::<ServiceObject>::inspect(&args.output.flags, args.output.pretty)?;
     let client = Client::connect(target).await?;
     let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
     for reference in &args.services {
@@ -21,7 +21,7 @@ pub async fn run(target: &Target, args: ServiceInspectArgs) -> Result<(), CliErr
         found.extend(errors.ok(get(&client, reference).await));
     }
     print(&printer.objects(&found)?)?;
-    match found.first().filter(|_| !args.output.quiet).map(|service| service.redacted) {
+    match found.first().filter(|_| !args.output.flags.quiet).map(|service| service.redacted) {
         Some(Some(true)) => say(&format!("warning: the spec is redacted: {HIDDEN}")),
         Some(None) if client.manager().is_some() => {
             say(&format!("warning: this manager's release does not report if a spec is redacted; {HIDDEN}"));

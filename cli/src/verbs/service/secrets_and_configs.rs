@@ -51,7 +51,7 @@ async fn inspect(
     kind: v1::SecretOrConfigKind,
     args: SecretOrConfigInspectArgs,
 ) -> Result<(), CliError> {
-    let printer = Printer::<SecretOrConfigObject>::inspect(&args.output, args.pretty)?;
+    let printer = Printer::<SecretOrConfigObject>::inspect(&args.output.flags, args.output.pretty)?;
     let client = Client::connect(target).await?;
     let (mut found, mut errors) = (Vec::new(), error_report(kind));
     for reference in args.names {

@@ -9,9 +9,9 @@ use crate::stdio::{ErrorReport, print};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: VolumeInspectArgs) -> Result<(), CliError> {
-    let printer = Printer::<VolumeObject>::inspect(&args.output, args.pretty)?;
+    let printer = Printer::<VolumeObject>::inspect(&args.output.flags, args.output.pretty)?;
     let client = Client::connect(target).await?;
-    let with_sizes = !args.output.quiet;
+    let with_sizes = !args.output.flags.quiet;
     let volumes = records(&client, with_sizes).await?;
     let mut errors = ErrorReport::with_not_found_help(list_help::VOLUMES);
     let found: Vec<VolumeObject> =
