@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::control_client::ControlClient;
@@ -48,8 +48,6 @@ pub const STALE_WARNING: &str =
 pub struct Client {
     /// The channel and its manager's address. A failover replaces them, for all clones.
     current: Arc<Mutex<(Channel, Option<String>)>>,
-    /// The address of the manager that was chosen first; `None` for the local daemon.
-    manager: Option<String>,
     target: Target,
 }
 
@@ -63,7 +61,7 @@ impl Client {
                 (connection.channel, Some(connection.address))
             }
         };
-        Ok(Self { current: Arc::new(Mutex::new((channel, manager.clone()))), manager, target })
+        Ok(Self { current: Arc::new(Mutex::new((channel, manager))), target })
     }
 
     /// Chooses a manager again, after a request has found the present one unavailable. Returns false if none is better.
@@ -73,14 +71,18 @@ impl Client {
             return false;
         }
         let Ok(connection) = remote(&self.target, given).await else { return false };
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current();
         let is_better = connection.managers.is_some() || current.1.as_ref() != Some(&connection.address);
         *current = (connection.channel, Some(connection.address));
         is_better
     }
 
     pub fn channel(&self) -> Channel {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+        self.current().0.clone()
+    }
+
+    fn current(&self) -> MutexGuard<'_, (Channel, Option<String>)> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn control(&self) -> ControlClient<Channel> {
@@ -93,15 +95,15 @@ impl Client {
 
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
-        match &self.manager {
+        match self.manager() {
             None => Ok(LocalClient::new(self.channel()).max_decoding_message_size(MAX_WHOLE_BYTES)),
             Some(_) => Err(self.target.local_only_error()),
         }
     }
 
     /// The manager's address; `None` if connected to the local daemon.
-    pub fn manager(&self) -> Option<&str> {
-        self.manager.as_deref()
+    pub fn manager(&self) -> Option<String> {
+        self.current().1.clone()
     }
 }
 

@@ -60,7 +60,7 @@ async fn ask_for_managers(target: &Target) -> Result<Vec<String>, CliError> {
     if cluster.manager_addresses.is_empty() {
         say("warning: this manager is too old to name the others; to fail over, pass all managers to `-H`");
     }
-    Ok([used.to_owned()].into_iter().chain(cluster.manager_addresses).collect())
+    Ok([used].into_iter().chain(cluster.manager_addresses).collect())
 }
 
 fn select(contexts: &Contexts, selection: &Selection, name: &ContextName) -> Result<(), CliError> {

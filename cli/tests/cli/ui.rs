@@ -15,7 +15,7 @@ use tonic::Status;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const EPOCH_MS: u64 = 1_790_000_000_000;
-/// Its age is given in days, whatever the date of the test.
+/// The page shows the age of this time in days, whenever the test runs.
 const LONG_AGO_MS: u64 = 1_000_000_000_000;
 const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 

@@ -50,7 +50,7 @@ async fn token(client: &Client, role: RoleArg, rotate: bool) -> Result<String, C
 /// The address for the `join` command: that of the manager that serves this request.
 async fn address(client: &Client) -> Result<String, CliError> {
     if let Some(manager) = client.manager() {
-        return Ok(manager.to_owned());
+        return Ok(manager);
     }
     let info = call(client.local()?.info(v1::InfoRequest {})).await?;
     let own = info.managers.iter().find(|manager| manager.node == info.node);

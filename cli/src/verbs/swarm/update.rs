@@ -29,7 +29,7 @@ async fn disable_autolock(client: &Client) -> Result<(), CliError> {
     let request =
         v1::SetLockRequest { lock: v1::Lock::Off.into(), request_id: request_id()?, key: String::new() };
     call(client.control().set_lock(request)).await?;
-    let nodes = call(client.control().list_nodes(v1::ListNodesRequest::default())).await?.nodes;
+    let nodes = client.nodes().await?;
     let unreachable: Vec<String> =
         nodes.into_iter().filter(is_unreachable_manager).map(|node| node.hostname).collect();
     if !unreachable.is_empty() {
