@@ -5,12 +5,13 @@
 //! continue from there.
 
 use crate::{
-    AssignedTask, DnsName, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId, NodeId, Pair,
-    RetiredAddress, Revision, Role, ServiceId, StackService, TaskId,
+    AssignedTask, DnsName, EdgeAssignment, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId,
+    NodeId, Pair, RetiredAddress, Revision, Role, ServiceId, StackService, TaskId,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -46,6 +47,9 @@ pub struct NodeAssignment {
     /// The services of stacks on each network. No empty maps. Since `STACK_NAMES_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stack_services: BTreeMap<NetworkId, BTreeMap<ServiceId, StackService>>,
+    /// Only for an edge node, while the cluster has HTTP routes. Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edge: Option<Arc<EdgeAssignment>>,
 }
 
 /// Cluster settings that a worker needs.
@@ -135,6 +139,8 @@ pub enum Change {
     /// This variant and the next exist since `STACK_NAMES_LEVEL`.
     PutStackService(StackService),
     DropStackService(NetworkId, ServiceId),
+    /// Since `ROUTES_LEVEL`.
+    Edge(Option<Arc<EdgeAssignment>>),
 }
 
 #[expect(clippy::large_enum_variant, reason = "only a few of these messages exist at a time")]
@@ -201,6 +207,7 @@ impl NodeAssignment {
             Change::DropRetired(network, ip) => self.drop_retired(network, ip),
             Change::PutStackService(service) => self.put_stack_service(service),
             Change::DropStackService(network, id) => self.drop_stack_service(network, id),
+            Change::Edge(edge) => self.edge = edge,
         }
     }
 

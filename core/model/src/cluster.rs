@@ -1,7 +1,7 @@
 //! The record of the cluster itself: settings, secrets, root CA and epoch.
 
 use crate::ca::Issuer;
-use crate::{ClusterId, Epoch, Lineage, RootRotation, SecretRing, UnlockSecret, pem};
+use crate::{ClusterId, Epoch, HttpSettings, Lineage, RootRotation, SecretRing, UnlockSecret, pem};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
@@ -98,6 +98,9 @@ pub struct ClusterSettings {
     /// While this is set, no task is placed, started or replaced. A restore sets it. Since `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_scheduling_paused: bool,
+    /// Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "HttpSettings::is_default")]
+    pub http: HttpSettings,
 }
 
 fn default_grace_ms() -> u64 {
@@ -146,6 +149,7 @@ impl ClusterSettings {
             log_entries_kept: None,
             force_rotate: 0,
             is_scheduling_paused: false,
+            http: HttpSettings::default(),
         }
     }
 
@@ -193,6 +197,7 @@ impl ClusterSettings {
         if self.snapshot_interval == 0 {
             return Err(SettingsError::SnapshotInterval);
         }
+        self.http.check().map_err(SettingsError::Http)?;
         self.check_pools()
     }
 
@@ -232,6 +237,7 @@ pub enum SettingsError {
     SnapshotInterval,
     MaxSnapshots,
     LogEntriesKept,
+    Http(&'static str),
     NoPool,
     PoolHostBits { pool: Ipv4Net },
     PoolNotUnicast { pool: Ipv4Net },
@@ -254,6 +260,7 @@ impl fmt::Display for SettingsError {
             Self::LogEntriesKept => {
                 f.write_str("number of log entries for slow followers is out of range: 1 to 1000000")
             }
+            Self::Http(message) => f.write_str(message),
             Self::NoPool => f.write_str("at least one default address pool is needed"),
             Self::PoolHostBits { pool } => {
                 write!(f, "default address pool {pool} has host bits set: did you mean {}?", pool.trunc())

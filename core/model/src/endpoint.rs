@@ -1,7 +1,8 @@
 //! An endpoint: a name, addresses and a MAC on one network.
 
 use crate::{
-    DnsName, EndpointId, MacAddr, NetworkId, NetworkLabels, NodeId, Policy, PublishedPort, SandboxId,
+    DnsName, EndpointId, MacAddr, NetworkId, NetworkLabels, NodeId, Policy, PublishedPort, RouteTarget,
+    SandboxId,
 };
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -51,6 +52,9 @@ pub struct Endpoint {
     /// IPv6 is disabled on its interface, so its IPv6 address is only reserved. Set by the endpoint's node. Since `IPV6_DISABLED_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_ipv6_disabled: bool,
+    /// Only on `ingress`, for a task of a service with HTTP routes. Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route_target: Option<Arc<RouteTarget>>,
 }
 
 /// Whether an endpoint should get new connections. If it is not ready, other endpoints of the same name get them first.
@@ -122,6 +126,11 @@ impl Endpoint {
     pub fn is_router(&self) -> bool {
         let has_name = self.name.as_str().strip_prefix(ROUTER_PREFIX) == Some(self.node.short());
         has_name && self.ports.is_empty() && self.aliases.is_empty()
+    }
+
+    /// True if it receives connections from routers: at published ports, or for HTTP routes. Such an endpoint is on `ingress`.
+    pub fn is_ingress_target(&self) -> bool {
+        !self.ports.is_empty() || self.route_target.is_some()
     }
 
     pub fn policy(&self) -> Option<&Policy> {

@@ -1,6 +1,6 @@
 //! What a user with the deployer role may use.
 
-use crate::{DnsName, is_dns_label};
+use crate::{DnsName, SiteName, is_dns_label};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -10,7 +10,7 @@ use core::num::NonZeroU16;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-/// Of networks, port ranges and volumes together.
+/// Of networks, port ranges, volumes and hosts together.
 const MAX_GRANTS: usize = 32;
 const MAX_VOLUME_NAME_BYTES: usize = 255;
 
@@ -26,6 +26,9 @@ pub struct Grants {
     pub ports: BTreeSet<PortRange>,
     /// Volumes that its services may mount although the stack did not create them.
     pub volumes: BTreeSet<String>,
+    /// Hosts for which its services may have HTTP routes: see [`SiteName::grants`]. Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub hosts: BTreeSet<SiteName>,
 }
 
 impl Grants {
@@ -37,9 +40,9 @@ impl Grants {
                 self.stack
             ));
         }
-        if self.networks.len() + self.ports.len() + self.volumes.len() > MAX_GRANTS {
+        if self.networks.len() + self.ports.len() + self.volumes.len() + self.hosts.len() > MAX_GRANTS {
             return Err(format!(
-                "a user can be granted at most {MAX_GRANTS} networks, port ranges and volumes"
+                "a user can be granted at most {MAX_GRANTS} networks, port ranges, volumes and hosts"
             ));
         }
         match self.volumes.iter().find(|name| !is_plain_volume_name(name)) {

@@ -14,11 +14,14 @@ mod ca;
 mod cluster;
 mod details;
 pub mod duration;
+mod edge;
 mod endpoint;
 mod engine;
 mod epoch;
 mod esp;
 mod grants;
+mod http_route;
+mod http_settings;
 mod id;
 mod job;
 mod label_error;
@@ -54,6 +57,8 @@ mod secrets_and_configs;
 mod service;
 mod settings_change;
 mod silence;
+mod site_certificate;
+mod site_name;
 mod slot;
 mod stack;
 mod subnet;
@@ -76,11 +81,17 @@ pub use assignment::{
 pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};
+pub use edge::{AssignedRoute, EdgeAssignment};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
 pub use grants::{Grants, PortRange, is_plain_volume_name};
+pub use http_route::{
+    BackendProtocol, HttpRoute, MAX_ROUTES, MAX_ROUTES_PER_SERVICE, ROUTE_KEYS, ROUTE_LABEL_PREFIX,
+    RouteAction, RouteError, RouteTarget, Scheme, routes_of_labels,
+};
+pub use http_settings::{HttpSettings, HttpSettingsChange, LETS_ENCRYPT};
 pub use id::{
     ClusterId, EndpointId, Id, IdParseError, NetworkId, NodeId, RequestId, SandboxId, SecretOrConfigId,
     ServiceId, SessionId, TaskId, TokenId, UserId,
@@ -92,8 +103,8 @@ pub use level::{
     DATA_PATH_LEVEL, DEPLOYER_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL,
     FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL,
     NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
-    STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL,
+    RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL,
+    SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -141,6 +152,11 @@ pub use service::{
 };
 pub use settings_change::SettingsChange;
 pub use silence::Silence;
+pub use site_certificate::{
+    AcmeAccount, CertificateOrder, HttpChallenge, IssuedCertificate, KeyText, MAX_CERTIFICATE_BYTES,
+    OrderFailure, OrderStage, SiteCertificate,
+};
+pub use site_name::{SiteName, SiteNameError};
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
 pub use stack::{STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};

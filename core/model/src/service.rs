@@ -6,8 +6,9 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, HostBinding, JobRuns, JobSchedule, MacvlanNetwork, NetworkId, PlacementRules, Protocol,
-    Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue, volume_name,
+    DnsName, HostBinding, HttpRoute, JobRuns, JobSchedule, MacvlanNetwork, NetworkId, PlacementRules,
+    Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue,
+    volume_name,
 };
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -69,6 +70,9 @@ pub struct ServiceSpec {
     /// Set if the job runs at certain times or on request, and not at deployment. Since `SCHEDULES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<JobSchedule>,
+    /// From its labels, sorted by host and path. Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<HttpRoute>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -439,6 +443,12 @@ impl ServiceSpec {
             && is_same_set(&self.networks, &other.networks)
             && is_same_set(&self.ports, &other.ports)
             && is_same_set(&self.files, &other.files)
+            && self.route_ports() == other.route_ports()
+    }
+
+    /// The ports in its containers to which its HTTP routes lead.
+    pub fn route_ports(&self) -> BTreeSet<u16> {
+        self.routes.iter().filter_map(HttpRoute::target).collect()
     }
 
     /// True if the same nodes can run the tasks of both.

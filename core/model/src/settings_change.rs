@@ -1,6 +1,6 @@
 //! Changes of the settings of an existing cluster.
 
-use crate::ClusterSettings;
+use crate::{ClusterSettings, HttpSettingsChange};
 use alloc::vec::Vec;
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,9 @@ pub struct SettingsChange {
     /// Only with `added_addr_pools`: the routes of the proposer's host that subnets from the old and new pools must not overlap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub avoid: Vec<IpNet>,
+    /// Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "HttpSettingsChange::is_empty")]
+    pub http: HttpSettingsChange,
 }
 
 impl SettingsChange {
@@ -60,6 +63,7 @@ impl SettingsChange {
             task_history: self.task_history.unwrap_or(settings.task_history),
             log_entries_kept: self.log_entries_kept.or(settings.log_entries_kept),
             is_scheduling_paused: self.is_scheduling_paused.unwrap_or(settings.is_scheduling_paused),
+            http: self.http.applied_to(&settings.http),
             ..settings.clone()
         }
     }

@@ -1,7 +1,7 @@
 //! Overwrites the cluster's secrets in memory when the object that holds them is dropped.
 
 use crate::{
-    Cluster, JoinSecrets, RegistryLogin, RootRotation, SecretBytes, SecretOrConfigData, UnlockSecret,
+    Cluster, JoinSecrets, KeyText, RegistryLogin, RootRotation, SecretBytes, SecretOrConfigData, UnlockSecret,
 };
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
@@ -32,6 +32,7 @@ wiped! {
     UnlockSecret { 0 }
     SecretBytes { 0 }
     RegistryLogin { 0 }
+    KeyText { 0 }
     SecretOrConfigData { 0 }
 }
 

@@ -90,4 +90,10 @@ pub enum Event {
         network: NetworkId,
         ip: Ipv4Addr,
     },
+    /// The assignment of the edge nodes has changed.
+    EdgeChanged,
+    /// The node has become an edge node, or no longer is one.
+    EdgeNodeChanged(NodeId),
+    /// The record of a site's certificate, the ACME account or the HTTP settings have changed. Concerns only managers.
+    CertificatesChanged,
 }

@@ -9,6 +9,7 @@ extern crate alloc;
 mod apply;
 mod assigned;
 mod clock;
+mod edge;
 mod entry;
 mod event;
 mod indices;
@@ -64,6 +65,7 @@ pub use name_conflicts::{ConflictCause, Hostname, NameChange, NameConflict, Name
 pub use pool::routes_to_avoid;
 pub use query::address_usage::AddressUsage;
 pub use query::services::endpoints_of_task;
+pub use query::sites::{CertificateSource, Site};
 pub use refusal::{EndpointRef, Refusal, RefusalKind};
 pub use reply::{Applied, Reply};
 pub use snapshot::{FORMAT, Snapshot, SnapshotError};

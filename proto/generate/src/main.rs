@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 23] = [
+const SECRET_MESSAGES: [&str; 24] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -30,6 +30,7 @@ const SECRET_MESSAGES: [&str; 23] = [
     "EngineVolume",
     "StreamTicket",
     "Exec",
+    "SiteKey",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

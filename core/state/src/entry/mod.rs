@@ -35,10 +35,10 @@ use services::{
     ReportTasks, UpdateService,
 };
 use swarm_model::{
-    Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation, JoinSecrets, Labels,
+    AcmeAccount, Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation, JoinSecrets, Labels,
     MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec, NodeId, NodeState, NodeUpdate,
     PublishedPort, Readiness, RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId,
-    SessionId, SettingsChange, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
+    SessionId, SettingsChange, SiteCertificate, SiteName, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
 };
 use volumes::{AdvanceMove, BeginMove, NoteImport};
 
@@ -213,6 +213,19 @@ pub enum Command {
     LabelEndpoint(Box<LabelEndpoint>),
     /// From an operator. → `Reply::Network`.
     AddSubnet(AddSubnet),
+    /// From the leader. Rejected unless the stored record has the same `revision`. → `Done`. This command and the next three exist since
+    /// `ROUTES_LEVEL`.
+    PutCertificate(Box<SiteCertificate>),
+    /// From the leader. Does nothing if a route needs the certificate. → `Done`.
+    RemoveCertificate {
+        host: SiteName,
+    },
+    /// From an operator: sets `is_renewal_requested`. → `Done`.
+    RenewCertificate {
+        host: SiteName,
+    },
+    /// From the leader. → `Done`.
+    SetAcmeAccount(Option<AcmeAccount>),
 }
 
 /// A container engine asks for an endpoint before it says which container, and so which labels, the endpoint is for.

@@ -6,6 +6,7 @@ mod room;
 pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
+pub mod sites;
 mod slots;
 mod volume_moves;
 mod volumes;

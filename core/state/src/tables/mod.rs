@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
-    RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, Slot, SlotId, Task,
+    AcmeAccount, Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
+    RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, Task,
     TaskId, TokenId, User, UserId, Volume, VolumeMove,
 };
 
@@ -73,6 +73,12 @@ pub struct Tables {
     /// Since `DATA_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub global_volumes: BTreeMap<(String, NodeId), Arc<GlobalVolume>>,
+    /// Since `ROUTES_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub certificates: BTreeMap<SiteName, Arc<SiteCertificate>>,
+    /// Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme_account: Option<Arc<AcmeAccount>>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

@@ -1,0 +1,28 @@
+//! The table that a daemon sends to its proxy.
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use swarm_model::{HttpChallenge, HttpRoute};
+
+/// A proxy of one release can get this from a daemon of the next, so a new field needs a default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteTable {
+    /// For redirects.
+    pub http_port: u16,
+    pub https_port: u16,
+    pub trusted_proxies: Vec<IpNet>,
+    pub challenges: Vec<HttpChallenge>,
+    pub routes: Vec<RouteEntry>,
+    /// The addresses of tasks on nodes that may be down, if other tasks can take their requests. The proxy closes its connections to
+    /// them. Requests to any other task that is no longer a target can finish.
+    pub lost: BTreeSet<Ipv4Addr>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteEntry {
+    pub route: HttpRoute,
+    /// The tasks that get new requests. While there is none, requests wait.
+    pub targets: Vec<SocketAddrV4>,
+}

@@ -1,0 +1,47 @@
+//! The part of the assignment that only edge nodes get, while the cluster has HTTP routes.
+
+use crate::{ClusterId, Endpoint, HttpChallenge, HttpRoute, KeyText, ServiceId, SiteName};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::vec::Vec;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+/// The same for all edge nodes. A change replaces all of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EdgeAssignment {
+    pub http_port: u16,
+    pub https_port: u16,
+    pub trusted_proxies: Vec<IpNet>,
+    /// Sorted by host and path. Not empty.
+    pub routes: Vec<AssignedRoute>,
+    pub challenges: Vec<HttpChallenge>,
+    /// PEM: the chain and key of each host that has them. They are never serialized, so they stay off a node's disk: an assignment that
+    /// was loaded from there has `None`.
+    #[serde(skip)]
+    pub certificates: Option<BTreeMap<SiteName, KeyText>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedRoute {
+    pub route: HttpRoute,
+    pub service: ServiceId,
+    /// The target ports that the route had before. Tasks of earlier versions listen there during a rollout.
+    pub earlier_targets: Vec<u16>,
+}
+
+impl AssignedRoute {
+    /// The port at which an endpoint on `ingress` serves this route; `None` if it does not.
+    pub fn port_at(&self, endpoint: &Endpoint) -> Option<u16> {
+        let target = endpoint.route_target.as_ref().filter(|target| target.service == self.service)?;
+        let mut ports = core::iter::once(self.route.target()?).chain(self.earlier_targets.iter().copied());
+        ports.find(|port| target.ports.contains(port))
+    }
+}
+
+impl HttpChallenge {
+    /// A challenge that edge nodes always have. A manager fetches it to learn whether a name resolves to this cluster.
+    pub fn of_cluster(cluster: ClusterId) -> Self {
+        Self { token: format!("swarmd-{}", cluster.short()), response: "swarmd".into() }
+    }
+}

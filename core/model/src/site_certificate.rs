@@ -1,0 +1,112 @@
+//! The certificates that the cluster orders for its sites by ACME. The leader records each step before it takes the next, so that
+//! another leader can continue.
+
+use crate::{Revision, SiteName};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// Size of a certificate chain with its key, as PEM. It also limits a secret that a route names.
+pub const MAX_CERTIFICATE_BYTES: usize = 16 * 1024;
+
+/// Text that contains a private key. Secret.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct KeyText(pub String);
+
+impl fmt::Debug for KeyText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeyText(…)")
+    }
+}
+
+/// The cluster's account with a CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcmeAccount {
+    pub directory: String,
+    /// The contact that the CA has. May be empty.
+    pub email: String,
+    /// The account's URL and key, in the format of the ACME client.
+    pub credentials: KeyText,
+    /// The URL of the CA's terms of service. May be empty.
+    pub terms: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteCertificate {
+    pub host: SiteName,
+    /// The revision of the last change; 0 for a record that is not stored yet.
+    pub revision: Revision,
+    pub issued: Option<IssuedCertificate>,
+    pub order: Option<CertificateOrder>,
+    /// Why the last order has failed; `None` once one has succeeded.
+    pub failure: Option<OrderFailure>,
+    /// An operator has asked for an order that starts now.
+    pub is_renewal_requested: bool,
+}
+
+impl SiteCertificate {
+    pub fn new(host: SiteName) -> Self {
+        Self { host, revision: 0, issued: None, order: None, failure: None, is_renewal_requested: false }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuedCertificate {
+    /// PEM: the chain, then the key.
+    pub pem: KeyText,
+    /// The directory of the CA that has issued it.
+    pub directory: String,
+    /// The issuer's name, for users.
+    pub issuer: String,
+    pub not_before_ms: u64,
+    pub not_after_ms: u64,
+    /// As the CA suggests (ARI), or else after two thirds of the lifetime.
+    pub renew_at_ms: u64,
+}
+
+/// An order that the CA has accepted and not finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateOrder {
+    pub directory: String,
+    pub url: String,
+    /// PEM: the key of the new certificate.
+    pub key: KeyText,
+    /// `None` if the CA needs no validation.
+    pub challenge: Option<HttpChallenge>,
+    pub started_ms: u64,
+}
+
+/// Every edge node responds to `/.well-known/acme-challenge/TOKEN` with `response`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpChallenge {
+    pub token: String,
+    pub response: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderFailure {
+    pub at_ms: u64,
+    pub directory: String,
+    pub stage: OrderStage,
+    /// The CA's response, or why there was none.
+    pub reason: String,
+    /// Why the leader itself could not fetch the challenge, one sentence for each address. Empty if it could.
+    pub own_check: Vec<String>,
+    /// Failures since the last success.
+    pub count: u32,
+    /// The CA is asked again at this time, or once the leader's own check passes.
+    pub retry_at_ms: u64,
+}
+
+/// Where an order has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OrderStage {
+    /// The CA did not respond, or had an internal error.
+    Connection,
+    /// The CA rejected the account or the order, as for a rate limit.
+    Request,
+    /// The CA could not fetch the challenge.
+    Validation,
+}

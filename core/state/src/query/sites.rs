@@ -1,0 +1,99 @@
+//! Reads HTTP routes, their hosts and their certificates.
+
+use crate::State;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use swarm_model::{
+    AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Node, ROUTES_LEVEL, Scheme, SecretOrConfig,
+    SecretOrConfigKind, Service, SiteCertificate, SiteName,
+};
+
+/// A host that has routes.
+#[derive(Debug, Clone, Copy)]
+pub struct Site<'s> {
+    pub host: &'s SiteName,
+    /// The stack that owns all its routes.
+    pub stack: &'s Option<Arc<str>>,
+    pub certificate: CertificateSource<'s>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum CertificateSource<'s> {
+    /// The host has no TLS.
+    None,
+    /// The cluster orders it.
+    Acme,
+    Secret(&'s SecretOrConfig),
+}
+
+impl State {
+    /// The services that have HTTP routes, sorted by id.
+    pub fn routed_services(&self) -> impl Iterator<Item = &Service> {
+        self.indices.routed_services.iter().filter_map(|id| self.service(id))
+    }
+
+    /// Sorted by host and path.
+    pub fn routes(&self) -> Vec<(&HttpRoute, &Service)> {
+        let mut routes = Vec::new();
+        for service in self.routed_services() {
+            routes.extend(service.spec.routes.iter().map(|route| (route, service)));
+        }
+        routes.sort_by_key(|&(route, _)| (&route.host, &route.path));
+        routes
+    }
+
+    pub fn sites(&self) -> BTreeMap<&SiteName, Site<'_>> {
+        let mut sites = BTreeMap::new();
+        for (route, service) in self.routes() {
+            let certificate = match route.scheme {
+                Scheme::Http => CertificateSource::None,
+                Scheme::Https => CertificateSource::Acme,
+            };
+            let site = Site { host: &route.host, stack: &service.stack, certificate };
+            let site = sites.entry(&route.host).or_insert(site);
+            if let Some(secret) = self.certificate_secret(route) {
+                site.certificate = CertificateSource::Secret(secret);
+            }
+        }
+        sites
+    }
+
+    /// The secret that a route names as its certificate.
+    pub fn certificate_secret(&self, route: &HttpRoute) -> Option<&SecretOrConfig> {
+        let name = route.certificate.clone()?;
+        self.file(self.indices.file_names.get(&(SecretOrConfigKind::Secret, name))?)
+    }
+
+    /// The records of ordered certificates, also of hosts that no longer have routes. Sorted by host.
+    pub fn certificates(&self) -> impl Iterator<Item = &SiteCertificate> {
+        self.tables.certificates.values().map(|record| &**record)
+    }
+
+    pub fn certificate(&self, host: &SiteName) -> Option<&SiteCertificate> {
+        self.tables.certificates.get(host).map(|record| &**record)
+    }
+
+    pub fn acme_account(&self) -> Option<&AcmeAccount> {
+        self.tables.acme_account.as_deref()
+    }
+
+    pub fn http_settings(&self) -> HttpSettings {
+        self.cluster().map(|cluster| cluster.settings.http.clone()).unwrap_or_default()
+    }
+
+    /// The assignment of all edge nodes; `None` without routes.
+    pub fn edge(&self) -> Option<&Arc<EdgeAssignment>> {
+        self.indices.edge.as_ref()
+    }
+
+    /// True if the node serves the routes, or would if there were any. It may be down.
+    pub fn is_edge_node(&self, node: &Node) -> bool {
+        let mut constraints = self.cluster().into_iter().flat_map(|c| &c.settings.http.edge_constraints);
+        node.features >= ROUTES_LEVEL && constraints.all(|constraint| constraint.is_met_by(node))
+    }
+
+    pub fn edge_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes().filter(|node| self.is_edge_node(node))
+    }
+}

@@ -1,0 +1,1 @@
+//! The HTTP proxy of an edge node, and the socket on which the daemon controls it.
