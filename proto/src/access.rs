@@ -2,6 +2,7 @@
 //! changes have their own messages.
 
 use crate::convert::{ConvertError, parse_all};
+use crate::routes::HOST;
 use crate::v1;
 use swarm_model as model;
 
@@ -71,6 +72,7 @@ impl From<&model::Grants> for v1::Grants {
             networks: grants.networks.iter().map(ToString::to_string).collect(),
             ports: grants.ports.iter().map(ToString::to_string).collect(),
             volumes: grants.volumes.iter().cloned().collect(),
+            hosts: grants.hosts.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -85,6 +87,7 @@ impl TryFrom<v1::Grants> for model::Grants {
             networks: parse_all("networks", &grants.networks, "a network name")?.into_iter().collect(),
             ports: parse_all("ports", &grants.ports, "PORT or FIRST-LAST")?.into_iter().collect(),
             volumes: grants.volumes.into_iter().collect(),
+            hosts: parse_all("hosts", &grants.hosts, HOST)?.into_iter().collect(),
         })
     }
 }

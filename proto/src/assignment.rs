@@ -2,11 +2,12 @@
 
 use crate::cluster::{lineage, past};
 use crate::convert::{
-    CIDR, ConvertError, ID, IP, NAME, SOCKET, each, inner, narrow, parse, parse_all, required,
+    CIDR, ConvertError, ID, IP, NAME, SOCKET, each, inner, inner_or_none, narrow, parse, parse_all, required,
 };
 use crate::enums::{enum_field, enum_field_or_none};
 use crate::v1;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use swarm_model as model;
 use v1::change::Change as WireChange;
 use v1::manager_message::Message;
@@ -184,6 +185,7 @@ pub(crate) fn without_tasks(assigned: &model::NodeAssignment) -> v1::CompleteAss
         members: assigned.members.values().map(Into::into).collect(),
         pairs: assigned.pairs.values().map(Into::into).collect(),
         tasks: Vec::new(),
+        edge: assigned.edge.as_deref().map(Into::into),
         retired: retired.collect(),
         stack_services: assigned
             .stack_services
@@ -227,6 +229,7 @@ impl TryFrom<v1::CompleteAssignment> for model::NodeAssignment {
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
             retired: Default::default(),
             stack_services: Default::default(),
+            edge: inner_or_none("edge", complete.edge)?.map(Arc::new),
         };
         retired.into_iter().for_each(|retired| assigned.put_retired(retired));
         stack_services.into_iter().for_each(|service| assigned.put_stack_service(service));
@@ -265,6 +268,7 @@ impl From<&model::Change> for v1::Change {
                 id: id.to_string(),
                 ..Default::default()
             }),
+            Change::Edge(edge) => WireChange::Edge(v1::EdgeChange { edge: edge.as_deref().map(Into::into) }),
         };
         Self { change: Some(change) }
     }
@@ -302,6 +306,7 @@ impl TryFrom<v1::Change> for model::Change {
             WireChange::DropStackService(v1::StackService { network, id, .. }) => {
                 Self::DropStackService(parse("network", &network, ID)?, parse("id", &id, ID)?)
             }
+            WireChange::Edge(change) => Self::Edge(inner_or_none("edge", change.edge)?.map(Arc::new)),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Conversions of the cluster's record and settings. The record is only converted to the wire message, which
 //! contains no secrets.
 
-use crate::convert::{CIDR, ConvertError, narrow, parse, parse_all};
+use crate::convert::{CIDR, ConvertError, inner_or_none, narrow, parse, parse_all};
 use crate::v1;
 use swarm_model as model;
 
@@ -48,6 +48,7 @@ impl From<&model::ClusterSettings> for v1::ClusterSettings {
             log_entries_kept: settings.log_entries_kept,
             force_rotate: Some(settings.force_rotate),
             is_scheduling_paused: settings.is_scheduling_paused,
+            http: Some((&settings.http).into()),
         }
     }
 }
@@ -75,6 +76,7 @@ impl TryFrom<v1::ClusterSettings> for model::ClusterSettings {
             log_entries_kept: settings.log_entries_kept,
             force_rotate: settings.force_rotate.unwrap_or_default(),
             is_scheduling_paused: settings.is_scheduling_paused,
+            http: inner_or_none("http", settings.http)?.unwrap_or_default(),
         })
     }
 }

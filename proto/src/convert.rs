@@ -83,6 +83,14 @@ where
     M::try_from(required(field, given)?).map_err(|e| e.within(field))
 }
 
+/// Converts a message that may be absent. An error names its field.
+pub(crate) fn inner_or_none<W, M>(field: &str, given: Option<W>) -> Result<Option<M>, ConvertError>
+where
+    M: TryFrom<W, Error = ConvertError>,
+{
+    given.map(|message| inner(field, Some(message))).transpose()
+}
+
 /// Converts each message of a list. An error names the list.
 pub(crate) fn each<W, M, C>(field: &str, given: Vec<W>) -> Result<C, ConvertError>
 where

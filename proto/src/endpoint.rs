@@ -1,7 +1,8 @@
 //! Conversions of endpoints.
 
-use crate::convert::{ConvertError, ID, MAC, NAME, aliases, each, parse, parse_all};
+use crate::convert::{ConvertError, ID, MAC, NAME, aliases, each, inner_or_none, parse, parse_all};
 use crate::{network_labels, v1};
+use std::sync::Arc;
 use swarm_model as model;
 
 impl From<&model::Endpoint> for v1::Endpoint {
@@ -21,6 +22,7 @@ impl From<&model::Endpoint> for v1::Endpoint {
             readiness: v1::Readiness::from(endpoint.readiness).into(),
             labels: endpoint.labels.as_deref().map(Into::into),
             is_ipv6_disabled: endpoint.is_ipv6_disabled,
+            route_target: endpoint.route_target.as_deref().map(Into::into),
         }
     }
 }
@@ -71,6 +73,7 @@ impl TryFrom<v1::Endpoint> for model::Endpoint {
             readiness,
             labels: network_labels(endpoint.labels.as_ref())?,
             is_ipv6_disabled: endpoint.is_ipv6_disabled,
+            route_target: inner_or_none("route_target", endpoint.route_target)?.map(Arc::new),
         })
     }
 }

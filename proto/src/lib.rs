@@ -19,6 +19,7 @@ mod pages;
 mod pair;
 mod port;
 mod rollout;
+mod routes;
 mod secret;
 pub mod shares;
 pub mod stream;

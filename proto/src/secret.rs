@@ -42,6 +42,7 @@ debug_without_secrets! {
     EngineVolume shows name, driver;
     StreamTicket shows;
     Exec shows user, workdir, stdin, tty;
+    SiteKey shows host;
 }
 
 #[cfg(test)]

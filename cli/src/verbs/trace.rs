@@ -179,8 +179,8 @@ fn is_named(endpoint: &v1::Endpoint, reference: &str) -> bool {
     // A container whose name has dots is named after its short id, and has its name as an alias.
     let is_alias = |alias: &String| reference.contains('.') && alias.eq_ignore_ascii_case(reference);
     let has_name = endpoint.name.eq_ignore_ascii_case(reference) || endpoint.aliases.iter().any(is_alias);
-    // Only endpoints on `ingress` have ports. Their names differ from the sandbox's, so they match only by the sandbox's id.
-    let is_on_ingress = !endpoint.ports.is_empty();
+    // Only endpoints on `ingress` have ports or routes. Their names differ from the sandbox's, so they match only by the sandbox's id.
+    let is_on_ingress = !endpoint.ports.is_empty() || endpoint.route_target.is_some();
     endpoint.sandbox.eq_ignore_ascii_case(reference) || (has_name && !is_on_ingress)
 }
 
@@ -230,7 +230,10 @@ fn unshared_network<'a>(endpoints: &'a [v1::Endpoint], sandbox: &str, to: &str) 
         None => endpoint.aliases.iter().chain([&endpoint.name]).any(|name| name.eq_ignore_ascii_case(to)),
     };
     // Endpoints with ports are on `ingress`. They are skipped, because publishing a port gives a sandbox no access to that network.
-    let matching = endpoints.iter().filter(is_match).filter(|endpoint| endpoint.ports.is_empty());
+    let matching = endpoints
+        .iter()
+        .filter(is_match)
+        .filter(|endpoint| endpoint.ports.is_empty() && endpoint.route_target.is_none());
     let networks: Vec<&str> = matching.map(|endpoint| endpoint.network.as_str()).collect();
     let is_any_shared = networks.iter().any(|network| own_networks.contains(network));
     if is_any_shared { None } else { networks.first().copied() }

@@ -1,8 +1,8 @@
 //! An endpoint: a name, addresses and a MAC on one network.
 
 use crate::{
-    DnsName, EndpointId, MacAddr, NetworkId, NetworkLabels, NodeId, Policy, PublishedPort, RouteTarget,
-    SandboxId,
+    DnsName, EndpointId, HostPort, MacAddr, NetworkId, NetworkLabels, NodeId, Policy, Protocol,
+    PublishedPort, RouteTarget, SandboxId,
 };
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -125,12 +125,19 @@ impl Endpoint {
     /// an earlier version may have none.
     pub fn is_router(&self) -> bool {
         let has_name = self.name.as_str().strip_prefix(ROUTER_PREFIX) == Some(self.node.short());
-        has_name && self.ports.is_empty() && self.aliases.is_empty()
+        has_name && !self.is_ingress_target() && self.aliases.is_empty()
     }
 
     /// True if it receives connections from routers: at published ports, or for HTTP routes. Such an endpoint is on `ingress`.
     pub fn is_ingress_target(&self) -> bool {
         !self.ports.is_empty() || self.route_target.is_some()
+    }
+
+    /// The ports at which routers connect to it.
+    pub fn target_ports(&self) -> impl Iterator<Item = HostPort> {
+        let published = self.ports.iter().map(|port| HostPort { protocol: port.protocol, port: port.target });
+        let routed = self.route_target.iter().flat_map(|target| &target.ports);
+        published.chain(routed.map(|port| HostPort { protocol: Protocol::Tcp, port: *port }))
     }
 
     pub fn policy(&self) -> Option<&Policy> {

@@ -119,8 +119,9 @@ impl IndexedAssignment {
         // its last one. Endpoints with published ports or virtual IPs concern all sandboxes, and a policy may name any endpoint.
         let network = self.by_network.get(&endpoint.network)?;
         let stays_on_network = network.own.iter().any(|other| *other != endpoint.id);
-        let is_plain =
-            endpoint.ports.is_empty() && endpoint.virtuals.is_empty() && !network.policies.has_receivers();
+        let is_plain = !endpoint.is_ingress_target()
+            && endpoint.virtuals.is_empty()
+            && !network.policies.has_receivers();
         (endpoint.node == self.node && stays_on_network && is_plain).then_some(endpoint.id)
     }
 
@@ -281,7 +282,7 @@ impl NetworkIndex {
 
     /// Adds the endpoint to everything but the [`RemoteEntries`] and the policies.
     fn add_without_entries(&mut self, endpoint: &Endpoint, location: &Location) {
-        if !endpoint.ports.is_empty() || !endpoint.virtuals.is_empty() {
+        if endpoint.is_ingress_target() || !endpoint.virtuals.is_empty() {
             self.balanced.insert(endpoint.id);
         }
         match location {

@@ -26,6 +26,7 @@ fn endpoint(number: u8, name: &str, aliases: &[&str], addresses: &[&str]) -> End
         readiness: Default::default(),
         labels: None,
         is_ipv6_disabled: false,
+        route_target: None,
     }
 }
 

@@ -52,6 +52,7 @@ fn run(zone: &mut Zone, number: u8, full_name: &str, discovery: Discovery) {
         readiness: Default::default(),
         labels: None,
         is_ipv6_disabled: false,
+        route_target: None,
     });
 }
 

@@ -74,6 +74,7 @@ impl World {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         };
         if node == 1 {
             let netns = format!("/run/sb-{sandbox}").into();

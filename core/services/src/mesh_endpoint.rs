@@ -17,6 +17,5 @@ pub fn mesh_endpoint<'a>(assigned: &'a NodeAssignment, task: &AssignedTask) -> O
     if !networks.any(is_enough_for_engine) {
         return None;
     }
-    // Only an endpoint on `ingress` has ports.
-    endpoints().find(|endpoint| !endpoint.ports.is_empty())
+    endpoints().find(|endpoint| endpoint.is_ingress_target())
 }

@@ -11,8 +11,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 use swarm_model::{
-    Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, RetiredAddress, ServiceId, TaskId,
-    WorkerSettings,
+    Change, Endpoint, EndpointId, NetworkId, NodeAssignment, NodeId, ROUTES_LEVEL, RetiredAddress, ServiceId,
+    TaskId, WorkerSettings,
 };
 
 /// The nodes whose assignment a range of events may change.
@@ -40,6 +40,7 @@ impl State {
             (!services.is_empty()).then_some((*network, services))
         };
         NodeAssignment {
+            edge: self.edge_of(node),
             stack_services: networks.iter().filter_map(stack_services).collect(),
             retired: networks.iter().filter_map(retired).collect(),
             revision: self.revision(),
@@ -80,6 +81,7 @@ impl State {
                 Event::SettingsChanged
                 | Event::ManagersChanged
                 | Event::KeyGenerationsChanged
+                | Event::EdgeChanged
                 | Event::NetworkRemoved { was_predefined: true, .. }
                 | Event::MemberChanged(_) => return AffectedNodes::All,
                 Event::NetworkCreated(network) | Event::NetworkGrown(network)
@@ -88,6 +90,7 @@ impl State {
                     return AffectedNodes::All;
                 }
                 Event::LockChanged
+                | Event::CertificatesChanged
                 | Event::ServiceChanged(_)
                 | Event::FileChanged(_)
                 | Event::VolumesChanged
@@ -100,7 +103,7 @@ impl State {
                 Event::NetworkGrown(network) => {
                     networks.insert(*network);
                 }
-                Event::RoleChanged(node) | Event::TaskChanged { node, .. } => {
+                Event::RoleChanged(node) | Event::EdgeNodeChanged(node) | Event::TaskChanged { node, .. } => {
                     nodes.insert(*node);
                 }
                 Event::PeerChanged(peer) | Event::IncarnationChanged(peer) => {
@@ -186,6 +189,7 @@ struct AffectedObjects {
     settings: bool,
     role: bool,
     managers: bool,
+    edge: bool,
     /// Networks that the node joined or left or that have grown, and predefined networks that were created or removed.
     networks: BTreeSet<NetworkId>,
     endpoints: BTreeSet<EndpointId>,
@@ -248,7 +252,13 @@ impl AffectedObjects {
                     self.tasks.insert(*task);
                 }
             }
+            // An older release cannot read this change.
+            Event::EdgeChanged => {
+                self.edge |= state.node(node).is_some_and(|own| own.features >= ROUTES_LEVEL)
+            }
+            Event::EdgeNodeChanged(changed_node) => self.edge |= changed_node == node,
             Event::LockChanged
+            | Event::CertificatesChanged
             | Event::ServiceChanged(_)
             | Event::FileChanged(_)
             | Event::VolumesChanged
@@ -307,6 +317,9 @@ impl AffectedObjects {
         }
         if self.managers {
             changes.push(Change::Managers(state.managers()));
+        }
+        if self.edge {
+            changes.push(Change::Edge(state.edge_of(node)));
         }
         let assigned_network =
             |id: &NetworkId| if state.is_assigned(node, id) { state.network(id) } else { None };

@@ -35,6 +35,8 @@ pub struct Indices {
     pub virtuals: BTreeMap<(NetworkId, DnsName), SharedAddress>,
     pub virtual_ips: BTreeMap<(NetworkId, IpAddr), DnsName>,
     pub service_names: BTreeMap<DnsName, ServiceId>,
+    /// The services that have HTTP routes.
+    pub routed_services: BTreeSet<ServiceId>,
     /// The size of all specs that services keep.
     pub spec_bytes: usize,
     /// The tasks of each service, also of a service that has been removed. No empty sets.

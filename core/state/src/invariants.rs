@@ -18,7 +18,7 @@ type Problems = Vec<String>;
 impl State {
     /// Returns all violated invariants. Takes at least as long as rebuilding the indices.
     pub fn check_invariants(&self) -> Result<(), Vec<String>> {
-        if self.indices != self.tables.build_indices() {
+        if self.indices != self.tables.build_indices() || self.edge != self.derive_edge() {
             return Err(vec!["the indices do not match the tables".into()]);
         }
         self.check_tables()

@@ -5,7 +5,7 @@
 //! - The fields of a variant, including the message in `Invalid`, because replies are stored (`requests`).
 //! - The messages of the variants that `apply::version::roll_back` can return, because a failed automatic rollback stores its error
 //!   in the service's update status. These are `Invalid`, `TooLong`, `Limit`, `TooMany`, `NetworkNotFound`, `FileNotFound`,
-//!   `IngressOfService`, `BoundPortUnreachable`, `InUse` and all `Port*` variants.
+//!   `IngressOfService`, `BoundPortUnreachable`, `InUse`, all `Port*` variants, and those about routes.
 
 use crate::Verb;
 use crate::VolumeConflict;
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::duration::approximate_ms;
 use swarm_model::{
     Availability, DnsName, Driver, EndpointId, HostPort, MacAddr, NetworkId, NodeId, NodeState, Revision,
-    SecretOrConfigId, SecretOrConfigKind, ServiceId, ShortPrefix, TaskId, TokenId, UserId, Vni,
+    SecretOrConfigId, SecretOrConfigKind, ServiceId, ShortPrefix, SiteName, TaskId, TokenId, UserId, Vni,
 };
 
 /// The class of a rejection, from which gRPC and exit codes are derived.
@@ -350,6 +350,27 @@ pub enum Refusal {
     NameOfTwoStacks { name: String, service: DnsName, network: String, other: DnsName },
     #[error("port {port} is already published by service \"{service}\" in mode host; choose another port")]
     PortInHostMode { port: HostPort, service: DnsName },
+    #[error("port {port} is used by the proxy for HTTP routes; publish another port, or use a route instead")]
+    PortOfProxy { port: HostPort },
+    #[error(
+        "HTTP routes need port {port}, but \"{user}\" publishes it; remove that port first, or choose other ports with \
+         `swarmctl update --http-port --https-port`"
+    )]
+    ProxyPortTaken { port: HostPort, user: DnsName },
+    #[error("route {route} conflicts with a route of service \"{service}\": {reason}")]
+    RouteConflict { route: String, reason: String, service: DnsName },
+    #[error(
+        "host {host} belongs to service \"{service}\", which is not in this stack; remove the host there first"
+    )]
+    HostOfOtherStack { host: SiteName, service: DnsName },
+    #[error(
+        "the cluster cannot order a certificate for the wildcard {0}; name a secret with the route's key `certificate`"
+    )]
+    WildcardWithoutCertificate(SiteName),
+    #[error("no HTTPS route has the host {0}; see `swarmctl certificate ls`")]
+    CertificateNotFound(SiteName),
+    #[error("the record of the certificate of {0} has changed; read it again")]
+    CertificateChanged(SiteName),
     #[error(
         "stack \"{stack}\" would have {wanted} {what}, and the limit for a deployer is {quota}; remove what the stack does not \
          need, or ask an admin to make this change"
@@ -407,10 +428,12 @@ impl Refusal {
             Self::PortOfService { port, service, .. }
             | Self::PortBound { port, service }
             | Self::PortInHostMode { port, service }
+            | Self::ProxyPortTaken { port, user: service }
                 if !is_own(service) =>
             {
                 Self::InUse(format!("port {port}"))
             }
+            Self::HostOfOtherStack { host, .. } => Self::InUse(format!("host {host}")),
             Self::PortTaken { port, .. } => Self::InUse(format!("port {port}")),
             Self::ExternalName { name, .. } | Self::NameOfTwoStacks { name, .. } => {
                 Self::InUse(format!("the name {name:?}"))
@@ -433,6 +456,7 @@ impl Refusal {
             | Self::NoVolumesOnNode(_)
             | Self::FileNotFound { .. }
             | Self::FileGone(_)
+            | Self::CertificateNotFound(_)
             | Self::UserNotFound(_) => Kind::NotFound,
             Self::Ambiguous { .. } | Self::AmbiguousNode { .. } => Kind::Ambiguous,
             Self::ClusterExists
@@ -471,6 +495,11 @@ impl Refusal {
             | Self::PortOfService { .. }
             | Self::PortBound { .. }
             | Self::PortInHostMode { .. }
+            | Self::PortOfProxy { .. }
+            | Self::ProxyPortTaken { .. }
+            | Self::RouteConflict { .. }
+            | Self::HostOfOtherStack { .. }
+            | Self::WildcardWithoutCertificate(_)
             | Self::ExternalName { .. }
             | Self::NameOfTwoStacks { .. }
             | Self::BoundPortUnreachable(_)
@@ -505,6 +534,7 @@ impl Refusal {
             | Self::NetworkOfService { .. }
             | Self::ServiceChanged { .. }
             | Self::FileChanged { .. }
+            | Self::CertificateChanged(_)
             | Self::TaskOutdated(_)
             | Self::JobRunning(_)
             | Self::JobNotRunning(_)

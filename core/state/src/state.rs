@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{
-    DATA_PATH_LEVEL, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node, NodeId, NodeState,
-    READINESS_LEVEL, Readiness, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, Slot, SlotId,
-    Task, TaskId, VirtualAddress, Volume,
+    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node,
+    NodeId, NodeState, READINESS_LEVEL, Readiness, Revision, SecretOrConfig, SecretOrConfigId, Service,
+    ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
 };
 
 /// The replicated state. `clone` and `snapshot` copy pointers to rows, not rows.
@@ -23,6 +23,8 @@ use swarm_model::{
 pub struct State {
     pub(crate) tables: Tables,
     pub(crate) indices: Indices,
+    /// Derived from the tables, like the indices.
+    pub(crate) edge: Option<Arc<EdgeAssignment>>,
 }
 
 // Never print the tables: they contain the CA's key.
@@ -40,7 +42,9 @@ impl fmt::Debug for State {
 impl State {
     pub(crate) fn from_tables(tables: Tables) -> Self {
         let indices = tables.build_indices();
-        Self { tables, indices }
+        let mut state = Self { tables, indices, edge: None };
+        state.edge = state.derive_edge();
+        state
     }
 
     /// Replaces a node's record and adds events for what has changed.
@@ -57,8 +61,13 @@ impl State {
         let managers_changed = before.and_then(|old| old.manager.as_ref()) != node.manager.as_ref();
         let role_changed = before.is_none_or(|old| old.role != node.role);
         let member_changed = before.and_then(|old| member(old)) != member(&node);
+        let edge_changed = self.edge.is_some()
+            && before.is_some_and(|old| self.is_edge_node(old)) != self.is_edge_node(&node);
         self.tables.nodes.insert(id, Arc::new(node));
         events.push(Event::NodeChanged(id));
+        if edge_changed {
+            events.push(Event::EdgeNodeChanged(id));
+        }
         if role_changed {
             events.push(Event::RoleChanged(id));
         }
@@ -207,6 +216,11 @@ impl State {
         events.extend(self.stack_events(self.service(&service.id), Some(&service)));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
         self.indices.spec_bytes += size::of_versions(&service);
+        if service.spec.routes.is_empty() {
+            self.indices.routed_services.remove(&service.id);
+        } else {
+            self.indices.routed_services.insert(service.id);
+        }
         let (id, labels) = (service.id, self.labels_of_tasks(&service));
         let Some(before) = self.tables.services.insert(id, Arc::new(service)) else { return };
         self.indices.spec_bytes -= size::of_versions(&before);
@@ -219,6 +233,7 @@ impl State {
     pub(crate) fn remove_service(&mut self, id: ServiceId, events: &mut Vec<Event>) {
         if let Some(service) = self.tables.services.remove(&id) {
             self.indices.service_names.remove(&service.spec.name);
+            self.indices.routed_services.remove(&id);
             self.indices.spec_bytes -= size::of_versions(&service);
             events.push(Event::ServiceChanged(id));
             events.extend(self.stack_events(Some(&service), None));

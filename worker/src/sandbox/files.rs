@@ -26,7 +26,7 @@ pub(crate) async fn write_files(host: &WorkerContext, sandbox: &Sandbox) -> Resu
     }
     let ips = host.cluster.assignments.read(|assigned| {
         // On `ingress` a sandbox is reached through ports, not by its name.
-        let links = sandbox.links.iter().filter(|link| link.ports.is_empty());
+        let links = sandbox.links.iter().filter(|link| !link.is_ingress_target());
         links.flat_map(|link| link.addresses(assigned)).map(IpNet::addr).collect::<Vec<_>>()
     });
     let (dir, conf, sandbox) =

@@ -132,6 +132,9 @@ pub(crate) struct Link {
     /// Ports that every node passes on to this endpoint. Set only on the network `ingress`.
     #[serde(default)]
     pub(crate) ports: Vec<PublishedPort>,
+    /// True for the endpoint on `ingress` of a task with HTTP routes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_route_target: bool,
     /// The addresses of an endpoint on a network of this host. Managers do not know such endpoints.
     #[serde(default)]
     pub(crate) given: Option<LocalAddresses>,
@@ -176,6 +179,11 @@ pub(crate) enum Stage {
 }
 
 impl Link {
+    /// True if it is on `ingress`, where it only receives connections from routers.
+    pub(crate) fn is_ingress_target(&self) -> bool {
+        !self.ports.is_empty() || self.is_route_target
+    }
+
     /// The network as a request to a manager, or a command, names it. An id prefix is expanded to the full id, because earlier releases
     /// accepted prefixes that are too short today.
     pub(crate) fn wanted_network(&self) -> String {
@@ -246,7 +254,7 @@ impl Sandbox {
 
     /// The networks on which the sandbox sends and whose names it can look up. On `ingress` it only receives connections.
     pub(crate) fn networks(&self) -> Vec<NetworkId> {
-        self.links.iter().filter(|link| link.ports.is_empty()).filter_map(|link| link.network).collect()
+        self.links.iter().filter(|link| !link.is_ingress_target()).filter_map(|link| link.network).collect()
     }
 
     /// True if it can be reached through a port of this host.

@@ -79,7 +79,7 @@ async fn update(client: &Client, reference: String, args: NodeUpdateArgs) -> Res
 
 /// The sandbox's name. On `ingress` this is the first alias of its endpoint.
 fn sandbox_name(endpoint: &v1::Endpoint) -> &str {
-    let is_on_ingress = !endpoint.ports.is_empty();
+    let is_on_ingress = !endpoint.ports.is_empty() || endpoint.route_target.is_some();
     match endpoint.aliases.first() {
         Some(alias) if is_on_ingress => alias,
         _ => &endpoint.name,

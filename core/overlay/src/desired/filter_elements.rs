@@ -3,7 +3,7 @@
 use crate::policy::PolicyElement;
 use crate::sandbox::Local;
 use crate::{Admission, FilterElement, FilterElements, IndexedAssignment};
-use swarm_model::{HostPort, MacAddr};
+use swarm_model::MacAddr;
 
 /// The elements for a host with these endpoints on `ingress`.
 pub(super) fn of_ingress(
@@ -17,8 +17,7 @@ pub(super) fn of_ingress(
             elements
                 .extend([router(endpoint.mac), FilterElement::OwnRouter(local.port_name(), endpoint.mac)]);
         }
-        let targets =
-            endpoint.ports.iter().map(|port| HostPort { protocol: port.protocol, port: port.target });
+        let targets = endpoint.target_ports();
         elements
             .extend(targets.map(|target| FilterElement::Ingress(Admission::Target(endpoint.mac, target))));
     }

@@ -95,6 +95,7 @@ impl Cluster {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);

@@ -9,7 +9,7 @@
 //! Certificates are only text here. The proposer has checked them.
 
 use super::cluster::MAX_PEM_BYTES;
-use super::{Step, access};
+use super::{Step, access, routes};
 use crate::size::check_text;
 use crate::{Event, Refusal, Reply, RotateRoot};
 use alloc::collections::BTreeSet;
@@ -21,6 +21,14 @@ use swarm_model::{Cluster, ClusterSettings, NodeId, RootRotation, SettingsChange
 pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<Reply, Refusal> {
     let settings = change.applied_to(&cluster(step)?.settings);
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
+    let http = step.state.http_settings();
+    if settings.http != http {
+        routes::check_settings(step.state, &settings.http)?;
+        step.events.push(Event::CertificatesChanged);
+        if settings.http.edge_constraints != http.edge_constraints {
+            step.events.push(Event::EdgeChanged);
+        }
+    }
     if settings.is_scheduling_paused != step.state.is_scheduling_paused() {
         // While scheduling is paused, every task is assigned as held, so each one changes.
         let tasks = step.state.tasks().map(|task| Event::TaskChanged { task: task.id, node: task.node });

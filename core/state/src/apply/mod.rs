@@ -6,6 +6,7 @@
 mod access;
 mod ca;
 pub(crate) mod capacity;
+mod certificates;
 mod closing_networks;
 mod cluster;
 mod endpoint;
@@ -29,6 +30,7 @@ mod rebalance;
 mod recovery;
 mod role;
 mod rollout;
+mod routes;
 mod secrets_and_configs;
 mod service;
 mod slot;
@@ -66,7 +68,8 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     let mut step = Step { state, index, wall_ms: entry.now_ms, deployer: None, events: Vec::new() };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
-    let events = step.events;
+    let mut events = step.events;
+    state.refresh_edge(&mut events);
     // The leader repeats an outdated check, and proposes the command again with the same request ID.
     if let Some(request) = entry.request
         && reply != Reply::Refused(Refusal::CheckOutdated)
@@ -157,6 +160,10 @@ impl Step<'_> {
             Command::AdvanceMove(advance) => volume_move::advance(self, advance),
             Command::AbortMove { id, reason } => volume_move::abort(self, *id, reason),
             Command::NoteImport(import) => volume_move::note_import(self, import),
+            Command::PutCertificate(record) => certificates::put(self, record),
+            Command::RemoveCertificate { host } => Ok(certificates::remove(self, host)),
+            Command::RenewCertificate { host } => certificates::request_renewal(self, host),
+            Command::SetAcmeAccount(account) => Ok(certificates::set_account(self, account.as_ref())),
         }
     }
 

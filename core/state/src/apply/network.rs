@@ -220,7 +220,8 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
     if is_ingress && step.state.feature_level() < SERVICES_LEVEL {
         return Err(Refusal::NetworkPredefined(name));
     }
-    let publishes = |service: &&Service| is_ingress && !service.ports.is_empty();
+    let publishes =
+        |service: &&Service| is_ingress && !(service.ports.is_empty() && service.spec.routes.is_empty());
     let needed_by = step.state.services_on(&id).next().or_else(|| step.state.services().find(publishes));
     if let Some(service) = needed_by {
         return Err(Refusal::NetworkOfService { network: name, service: service.spec.name.clone() });
@@ -229,7 +230,7 @@ pub fn remove(step: &mut Step<'_>, id: NetworkId) -> Result<Reply, Refusal> {
     let mut users: Vec<EndpointRef> = Vec::new();
     for endpoint in step.state.endpoints_on(&id) {
         // The nodes' routers do not keep `ingress` in use: without published ports they have nothing to forward.
-        let is_router = is_ingress && endpoint.ports.is_empty();
+        let is_router = is_ingress && !endpoint.is_ingress_target();
         if is_router || step.state.is_left_over(endpoint) {
             left_over.push(endpoint.id);
         } else {

@@ -6,6 +6,7 @@
 //! are part of the endpoints on `ingress`, which every node is assigned.
 
 use super::port_modes::PortCheck;
+use super::routes;
 use crate::{NewEndpoint, Refusal, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,7 +15,7 @@ use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, 
 /// Routers and endpoints that publish ports must be on `ingress`. Other endpoints need an attachable network. Not for tasks.
 pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal> {
     let is_ingress = network.predefined;
-    let needs_ingress = new.is_router || !new.ports.is_empty();
+    let needs_ingress = new.is_router || !new.ports.is_empty() || new.route_target.is_some();
     if needs_ingress && !is_ingress {
         return Err(Refusal::NotIngress(network.name().clone()));
     }
@@ -52,6 +53,9 @@ pub fn check<'a>(
                     id: service.id,
                 });
             }
+            if state.edge().is_some() && routes::is_proxy_port(state, port) {
+                return Err(Refusal::PortOfProxy { port });
+            }
             check_not_bound(state, port, None)?;
             modes.check_mesh_port(port)?;
         }
@@ -79,14 +83,18 @@ pub fn check_not_bound(state: &State, port: HostPort, own: Option<ServiceId>) ->
 
 /// Rejects a port that a sandbox publishes on every node.
 pub fn check_not_of_sandbox(state: &State, port: HostPort) -> Result<(), Refusal> {
-    let holders = state.indices.ports.get(&port).into_iter().flatten();
-    let mut holders = holders.filter_map(|id| state.endpoint(id));
-    match holders.find(|endpoint| state.task_with(endpoint).is_none()) {
+    match sandbox_with_port(state, port) {
         None => Ok(()),
         Some(other) => {
             Err(Refusal::PortTaken { port, user: sandbox_name(other), host: state.hostname(other.node) })
         }
     }
+}
+
+/// The endpoint of a sandbox that publishes the port on every node.
+pub fn sandbox_with_port(state: &State, port: HostPort) -> Option<&Endpoint> {
+    let holders = state.indices.ports.get(&port).into_iter().flatten();
+    holders.filter_map(|id| state.endpoint(id)).find(|endpoint| state.task_with(endpoint).is_none())
 }
 
 fn shares_name(holder: &Endpoint, new: &NewEndpoint) -> bool {
@@ -95,7 +103,7 @@ fn shares_name(holder: &Endpoint, new: &NewEndpoint) -> bool {
 }
 
 /// The name of the sandbox. A publishing endpoint has it as its first alias.
-fn sandbox_name(endpoint: &Endpoint) -> DnsName {
+pub fn sandbox_name(endpoint: &Endpoint) -> DnsName {
     endpoint.aliases.first().unwrap_or(&endpoint.name).clone()
 }
 

@@ -1,9 +1,11 @@
 //! Rules for services: names, ports and networks. Which tasks they get is decided by the leader and checked in `task`.
 
 use super::port_modes::PortCheck;
-use super::{Step, capacity, job, name_owners, ownership, ports, quota, secrets_and_configs, slot, task};
+use super::{
+    Step, capacity, job, name_owners, ownership, ports, quota, routes, secrets_and_configs, slot, task,
+};
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
-use crate::query::services::publishes_on_ingress;
+use crate::query::services::{needs_ingress, publishes_on_ingress};
 use crate::size;
 use crate::{CreateService, NameChange, Refusal, Reply, endpoints_of_task};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -52,6 +54,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         had_deployer: false,
         private_aliases: BTreeSet::new(),
     };
+    routes::check_service(step.state, &service)?;
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
     quota::check_service(step, &service, None)?;
@@ -108,7 +111,7 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     {
         return Err(Refusal::BoundPortUnreachable(spec.name.clone()));
     }
-    if publishes_on_ingress(spec) && step.state.indices.predefined.is_empty() {
+    if needs_ingress(spec) && step.state.indices.predefined.is_empty() {
         // The same message as Docker's, because scripts look for it.
         let reason = "service needs ingress network, but no ingress network is present";
         return Err(Refusal::Invalid(reason.into()));
@@ -153,6 +156,7 @@ pub fn choose_ports(
                 spec.fixed_host_ports().any(|held| held.ip.is_some() && held.host_port() == *candidate);
             !taken
                 && !is_bound
+                && !routes::is_proxy_port(step.state, *candidate)
                 && modes.check_mesh_port(*candidate).is_ok()
                 && check_port(step, *candidate, own).is_ok()
                 && ports::check_not_bound(step.state, *candidate, own).is_ok()

@@ -239,7 +239,9 @@ pub fn stop_one(step: &mut Step<'_>, id: TaskId) {
     let has_connections = task.is_running() && !task.endpoints.is_empty();
     // Below `SLOTS_LEVEL`, tasks without connections hand over too.
     let may_hand_over = has_connections || !step.state.has_slots();
-    let hands_over = may_hand_over && step.state.has_successor(task);
+    // The proxies hold requests while a route has no task, so its last task hands over too.
+    let is_routed = step.state.indices.routed_services.contains(&task.service);
+    let hands_over = may_hand_over && (is_routed || step.state.has_successor(task));
     let task = Task { wanted: false, hands_over, revision: step.index, ..task.clone() };
     let (service, slot) = (task.service, task.slot_id());
     task_endpoints::mark_stopping(step, &task);

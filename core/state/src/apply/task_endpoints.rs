@@ -1,7 +1,7 @@
 //! Creates and releases the endpoints of tasks.
 
 use super::{Step, endpoint, names, ownership, ports};
-use crate::query::services::publishes_on_ingress;
+use crate::query::services::needs_ingress;
 use crate::size;
 use crate::{NewEndpoint, NewTask, Refusal, State, endpoints_of_task};
 use alloc::collections::BTreeSet;
@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, Readiness,
-    Revision, Service, ServiceMode, ServiceSpec, TASKS_PREFIX, Task,
+    Revision, RouteTarget, Service, ServiceMode, ServiceSpec, TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -127,7 +127,7 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
     }
 }
 
-/// One endpoint for each overlay network of the service, then one on `ingress` if it publishes ports there.
+/// One endpoint for each overlay network of the service, then one on `ingress` if it publishes ports there or has routes.
 fn endpoints_for(
     state: &State,
     spec: &ServiceSpec,
@@ -149,6 +149,7 @@ fn endpoints_for(
         readiness: Readiness::Starting,
         virtuals: Vec::new(),
         labels: labels.clone(),
+        route_target: None,
     };
     let mut endpoints = Vec::new();
     for (id, attachment) in new.endpoints.iter().zip(spec.overlays()) {
@@ -156,11 +157,13 @@ fn endpoints_for(
         aliases.retain(|alias| !private_aliases.contains(&(attachment.network, alias.clone())));
         endpoints.push(endpoint(*id, attachment.network, &aliases));
     }
-    if publishes_on_ingress(spec)
+    if needs_ingress(spec)
         && let Some(ingress) = state.indices.predefined.first()
         && let Some(id) = new.endpoints.get(endpoints.len())
     {
-        endpoints.push(NewEndpoint { ports: ports.clone(), ..endpoint(*id, *ingress, &[]) });
+        let target = RouteTarget { service: new.service, ports: spec.route_ports() };
+        let route_target = (!target.ports.is_empty()).then(|| Arc::new(target));
+        endpoints.push(NewEndpoint { ports: ports.clone(), route_target, ..endpoint(*id, *ingress, &[]) });
     }
     endpoints
 }

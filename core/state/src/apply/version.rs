@@ -1,7 +1,9 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
 use super::service::{check_spec, choose_ports, existing};
-use super::{Step, capacity, job, name_owners, ownership, quota, rebalance, secrets_and_configs, slot};
+use super::{
+    Step, capacity, job, name_owners, ownership, quota, rebalance, routes, secrets_and_configs, slot,
+};
 use crate::{Event, NameChange, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
@@ -79,6 +81,7 @@ fn change_to(
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
+    routes::check_service(step.state, &service)?;
     if update.is_redeploy && !service.is_scheduled() && slot::retry_given_up(step, &service) {
         // The new tasks have to pass `monitor`, as the first ones had to.
         service.is_good = false;
@@ -208,7 +211,9 @@ pub fn roll_back(
     choose_version(step, &mut service, &spec, Some(before.container_of(version)));
     service.update =
         (!spec.mode.is_job()).then(|| new_rollout(step, UpdatePhase::RollingBack, message, cause));
-    Ok(Service { previous: None, last_changed: None, spec, ..service })
+    let service = Service { previous: None, last_changed: None, spec, ..service };
+    routes::check_service(step.state, &service)?;
+    Ok(service)
 }
 
 /// Stores a changed service.

@@ -35,10 +35,11 @@ use services::{
     ReportTasks, UpdateService,
 };
 use swarm_model::{
-    AcmeAccount, Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation, JoinSecrets, Labels,
-    MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec, NodeId, NodeState, NodeUpdate,
-    PublishedPort, Readiness, RequestId, Revision, Role, SandboxId, SecretBytes, SecretOrConfigId, ServiceId,
-    SessionId, SettingsChange, SiteCertificate, SiteName, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
+    AcmeAccount, Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation,
+    JoinSecrets, Labels, MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec, NodeId, NodeState,
+    NodeUpdate, PublishedPort, Readiness, RequestId, Revision, Role, RouteTarget, SandboxId, SecretBytes,
+    SecretOrConfigId, ServiceId, SessionId, SettingsChange, SiteCertificate, SiteName, TaskId, TokenId,
+    UnlockSecret, UserId, VirtualAddress,
 };
 use volumes::{AdvanceMove, BeginMove, NoteImport};
 
@@ -446,6 +447,9 @@ pub struct NewEndpoint {
     /// Since `POLICY_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labels: Option<Arc<NetworkLabels>>,
+    /// Only on `ingress`. Since `ROUTES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route_target: Option<Arc<RouteTarget>>,
 }
 
 fn is_false(flag: &bool) -> bool {

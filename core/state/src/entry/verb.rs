@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RESTARTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -70,6 +71,10 @@ pub enum Verb {
     MoveTasks,
     LabelEndpoint,
     AddSubnet,
+    PutCertificate,
+    RemoveCertificate,
+    RenewCertificate,
+    SetAcmeAccount,
 }
 
 impl Command {
@@ -78,6 +83,23 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
+            Self::PutCertificate(_)
+            | Self::RemoveCertificate { .. }
+            | Self::RenewCertificate { .. }
+            | Self::SetAcmeAccount(_) => ROUTES_LEVEL,
+            Self::UpdateSettings(change) if !change.http.is_empty() => ROUTES_LEVEL,
+            Self::CreateService(create) if !create.spec.routes.is_empty() => ROUTES_LEVEL,
+            Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if !spec.routes.is_empty()) => {
+                ROUTES_LEVEL
+            }
+            Self::CreateEndpoints(create)
+                if create.endpoints.iter().any(|new| new.route_target.is_some()) =>
+            {
+                ROUTES_LEVEL
+            }
+            Self::CreateUser(create) if create.grants.iter().any(|grants| !grants.hosts.is_empty()) => {
+                ROUTES_LEVEL
+            }
             Self::CreateUser(create) if create.grants.is_some() => DEPLOYER_LEVEL,
             Self::CreateNetwork(create) if create.spec.config_from.is_some() => MACVLAN_LEVEL,
             Self::NoteEngine(note) if note.engine.iter().any(|engine| !engine.config_networks.is_empty()) => {
@@ -244,6 +266,10 @@ impl Command {
             Self::AdvanceMove(_) => Verb::AdvanceMove,
             Self::AbortMove { .. } => Verb::AbortMove,
             Self::NoteImport(_) => Verb::NoteImport,
+            Self::PutCertificate(_) => Verb::PutCertificate,
+            Self::RemoveCertificate { .. } => Verb::RemoveCertificate,
+            Self::RenewCertificate { .. } => Verb::RenewCertificate,
+            Self::SetAcmeAccount(_) => Verb::SetAcmeAccount,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Checks whether a network has addresses for another task, so that the scheduler proposes none that would be rejected.
 
-use super::services::publishes_on_ingress;
+use super::services::needs_ingress;
 use crate::State;
 use crate::limits::{MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST};
 use crate::pool::find_address;
@@ -61,7 +61,7 @@ impl State {
 
     /// The networks on which a task of this spec has endpoints.
     pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
-        let ingress = if publishes_on_ingress(spec) { self.indices.predefined.first() } else { None };
+        let ingress = if needs_ingress(spec) { self.indices.predefined.first() } else { None };
         spec.overlays().map(|attachment| &attachment.network).chain(ingress).filter_map(|id| self.network(id))
     }
 

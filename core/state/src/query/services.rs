@@ -13,9 +13,14 @@ use swarm_model::{
 
 use super::only_prefix_match;
 
-/// How many endpoints each task of a service has: one on each of its overlay networks, and one on `ingress` if ports are published there.
+/// How many endpoints each task of a service has: one on each of its overlay networks, and one on `ingress` if it needs that.
 pub fn endpoints_of_task(spec: &ServiceSpec) -> usize {
-    spec.overlays().count() + usize::from(publishes_on_ingress(spec))
+    spec.overlays().count() + usize::from(needs_ingress(spec))
+}
+
+/// True if routers connect to its tasks, for published ports or HTTP routes.
+pub(crate) fn needs_ingress(spec: &ServiceSpec) -> bool {
+    publishes_on_ingress(spec) || spec.routes.iter().any(|route| route.target().is_some())
 }
 
 /// Each port that is not published in host mode is published on `ingress`.

@@ -5,8 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Node, ROUTES_LEVEL, Scheme, SecretOrConfig,
-    SecretOrConfigKind, Service, SiteCertificate, SiteName,
+    AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Node, NodeState, ROUTES_LEVEL, Scheme,
+    SecretOrConfig, SecretOrConfigKind, Service, SiteCertificate, SiteName,
 };
 
 /// A host that has routes.
@@ -84,13 +84,15 @@ impl State {
 
     /// The assignment of all edge nodes; `None` without routes.
     pub fn edge(&self) -> Option<&Arc<EdgeAssignment>> {
-        self.indices.edge.as_ref()
+        self.edge.as_ref()
     }
 
     /// True if the node serves the routes, or would if there were any. It may be down.
     pub fn is_edge_node(&self, node: &Node) -> bool {
         let mut constraints = self.cluster().into_iter().flat_map(|c| &c.settings.http.edge_constraints);
-        node.features >= ROUTES_LEVEL && constraints.all(|constraint| constraint.is_met_by(node))
+        node.features >= ROUTES_LEVEL
+            && node.status.state != NodeState::Disconnected
+            && constraints.all(|constraint| constraint.allows(node))
     }
 
     pub fn edge_nodes(&self) -> impl Iterator<Item = &Node> {

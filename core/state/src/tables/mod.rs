@@ -14,9 +14,9 @@ use alloc::vec::Vec;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    AcmeAccount, Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
-    RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, Task,
-    TaskId, TokenId, User, UserId, Volume, VolumeMove,
+    AcmeAccount, Cluster, DnsName, Endpoint, EndpointId, IssuedToken, Network, NetworkId, Node, NodeId,
+    OutdatedCopy, RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId,
+    SiteCertificate, SiteName, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -113,6 +113,9 @@ impl Tables {
         for service in self.services.values() {
             indices.service_names.insert(service.spec.name.clone(), service.id);
             indices.spec_bytes += size::of_versions(service);
+            if !service.spec.routes.is_empty() {
+                indices.routed_services.insert(service.id);
+            }
         }
         self.tasks.values().for_each(|task| indices.add_task(task));
         self.slots.values().for_each(|slot| indices.add_slot(slot));

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
     EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy, RequestId, SecretOrConfig,
-    SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, TokenId, User, UserId, Volume,
-    VolumeMove,
+    SecretOrConfigId, Service, ServiceId, SiteCertificate, SiteName, Slot, SlotId, Task, TaskId, TokenId,
+    User, UserId, Volume, VolumeMove,
 };
 
 /// A row that contains its key.
@@ -54,6 +54,12 @@ impl Row for Service {
     type Key = ServiceId;
     fn key(&self) -> ServiceId {
         self.id
+    }
+}
+impl Row for SiteCertificate {
+    type Key = SiteName;
+    fn key(&self) -> SiteName {
+        self.host.clone()
     }
 }
 impl Row for Task {

@@ -104,6 +104,7 @@ pub fn endpoint(n: u64, network: u64, text: &str) -> NewEndpoint {
         readiness: Readiness::Ready,
         virtuals: Vec::new(),
         labels: None,
+        route_target: None,
     }
 }
 

@@ -26,6 +26,7 @@ mod properties;
 mod quota;
 mod readiness;
 mod roles;
+mod routes;
 mod secrets_and_configs;
 mod services;
 mod stacks;

@@ -32,6 +32,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         document: "{}".into(),
         template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
         login: None,
+        routes: Vec::new(),
     }
 }
 

@@ -44,7 +44,7 @@ pub fn below_level_warning(state: &State) -> Option<String> {
 pub fn unenforced_in_service(state: &State, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
     let tasks = state.tasks_of(id).filter(|_| spec.labels.contains_key(ALLOW_FROM_LABEL));
     let endpoints = tasks.flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
-    unenforced_warnings(state, endpoints.filter(|endpoint| endpoint.ports.is_empty()))
+    unenforced_warnings(state, endpoints.filter(|endpoint| !endpoint.is_ingress_target()))
 }
 
 pub fn test(state: &State, request: &v1::TestPolicyRequest) -> Result<v1::TestPolicyResponse, Status> {

@@ -10,7 +10,7 @@ use crate::access::Authorized;
 use crate::consensus::ProposeFailed;
 use crate::rpc::ManagerContext;
 use swarm_identity::random;
-use swarm_model::{Endpoint, NodeId, POLICY_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, Readiness};
+use swarm_model::{Endpoint, NodeId, POLICY_LEVEL, READINESS_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, Readiness};
 use swarm_proto::REPORT_ENDPOINTS;
 use swarm_state::{Command, CreateEndpoints, MAX_ENDPOINTS_PER_COMMAND, NewEndpoint, State};
 use tonic::Status;
@@ -96,13 +96,14 @@ fn lost_endpoints(state: &State, listed: &[Endpoint]) -> Vec<NewEndpoint> {
             second_ip: ips.next(),
             mac: Some(endpoint.mac),
             ports: endpoint.ports.clone(),
-            // On `ingress`, the only predefined network, an endpoint without published ports is the node's router.
-            is_router: network.predefined && endpoint.ports.is_empty(),
-            // Managers of an older release cannot read the next four fields, so each keeps its default below its feature level.
+            // On `ingress`, the only predefined network, an endpoint that is no target is the node's router.
+            is_router: network.predefined && !endpoint.is_ingress_target(),
+            // Managers of an older release cannot read the next five fields, so each keeps its default below its feature level.
             existed: level >= RESTARTS_LEVEL,
             readiness: if level >= READINESS_LEVEL { endpoint.readiness } else { Readiness::Ready },
             virtuals: if level >= READINESS_LEVEL { endpoint.virtuals.clone() } else { Vec::new() },
             labels: endpoint.labels.clone().filter(|_| level >= POLICY_LEVEL),
+            route_target: endpoint.route_target.clone().filter(|_| level >= ROUTES_LEVEL),
         })
     };
     listed.iter().filter_map(to_new).collect()

@@ -142,7 +142,7 @@ fn reading(host: &WorkerContext, sandbox: &Sandbox, inside: Inside, elapsed_ms: 
                 .map_or_else(|| link.reference.clone(), ToString::to_string),
             addresses: link.addresses(known.assigned).to_vec(),
         };
-        let ingress = links_inside().filter(|link| !link.ports.is_empty());
+        let ingress = links_inside().filter(|link| link.is_ingress_target());
         let reached_at = ingress.flat_map(|link| link.addresses(known.assigned)).map(IpNet::addr);
         // An endpoint without addresses was lost by the managers, and its interface is removed. `sandbox/restore.rs` reports that.
         let given: Vec<GivenInterface> =

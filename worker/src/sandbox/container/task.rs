@@ -115,6 +115,7 @@ fn link(endpoint: &Endpoint) -> Link {
         network: Some(endpoint.network),
         engine: Some(EngineEndpoint { id: String::new(), stage: Stage::Promised, refused_if_new: None }),
         is_of_task: true,
+        is_route_target: endpoint.route_target.is_some(),
         ..Link::new(wanted, engine_ifname(endpoint.id))
     }
 }

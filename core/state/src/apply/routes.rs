@@ -1,0 +1,132 @@
+//! Rules for HTTP routes: a host belongs to one stack, its routes agree with each other, and no published port shadows the proxy.
+
+use super::ports;
+use crate::{Refusal, State};
+use alloc::string::ToString;
+use swarm_model::{
+    HostPort, HttpRoute, HttpSettings, MAX_ROUTES, Protocol, Scheme, SecretOrConfigKind, Service, ServiceId,
+    SiteName,
+};
+
+/// Checks a service as it is about to be stored.
+pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
+    let others = || state.routed_services().filter(|other| other.id != service.id);
+    let routes = &service.spec.routes;
+    if routes.is_empty() && others().next().is_none() {
+        return Ok(());
+    }
+    let settings = state.http_settings();
+    if let Some(port) = proxy_ports(&settings).into_iter().find(|port| publishes(service, *port)) {
+        return Err(Refusal::PortOfProxy { port });
+    }
+    if routes.is_empty() {
+        return Ok(());
+    }
+    if routes.len() + others().map(|other| other.spec.routes.len()).sum::<usize>() > MAX_ROUTES {
+        return Err(Refusal::Limit { what: "HTTP routes".into(), limit: MAX_ROUTES });
+    }
+    check_ports_are_free(state, &settings, Some(service.id))?;
+    for (position, route) in routes.iter().enumerate() {
+        routes.iter().take(position).try_for_each(|own| check_pair(route, own, service))?;
+        others().try_for_each(|other| check_against(route, service, other))?;
+        check_certificate(state, route, others().chain([service]))?;
+    }
+    Ok(())
+}
+
+/// Checks settings that are about to replace the current ones.
+pub fn check_settings(state: &State, settings: &HttpSettings) -> Result<(), Refusal> {
+    for port in proxy_ports(settings) {
+        if let Some(what) = ports::reserved_for(state, port) {
+            return Err(Refusal::PortReserved { port, what: what.into() });
+        }
+    }
+    if state.edge().is_some() { check_ports_are_free(state, settings, None) } else { Ok(()) }
+}
+
+/// True if the proxy listens on the port, or will once there are routes.
+pub fn is_proxy_port(state: &State, port: HostPort) -> bool {
+    state.cluster().is_some_and(|cluster| proxy_ports(&cluster.settings.http).contains(&port))
+}
+
+fn proxy_ports(settings: &HttpSettings) -> [HostPort; 2] {
+    [settings.http_port, settings.https_port].map(|port| HostPort { protocol: Protocol::Tcp, port })
+}
+
+fn publishes(service: &Service, port: HostPort) -> bool {
+    service.ports.iter().any(|open| open.port.host_port() == port)
+        || service.spec.fixed_host_ports().any(|binding| binding.host_port() == port)
+}
+
+fn check_ports_are_free(
+    state: &State,
+    settings: &HttpSettings,
+    own: Option<ServiceId>,
+) -> Result<(), Refusal> {
+    for port in proxy_ports(settings) {
+        if let Some(other) = state.services().find(|other| Some(other.id) != own && publishes(other, port)) {
+            return Err(Refusal::ProxyPortTaken { port, user: other.spec.name.clone() });
+        }
+        if let Some(sandbox) = ports::sandbox_with_port(state, port) {
+            return Err(Refusal::ProxyPortTaken { port, user: ports::sandbox_name(sandbox) });
+        }
+    }
+    Ok(())
+}
+
+fn routes_of<'s>(service: &'s Service, host: &'s SiteName) -> impl Iterator<Item = &'s HttpRoute> {
+    service.spec.routes.iter().filter(move |route| route.host == *host)
+}
+
+fn check_against(route: &HttpRoute, service: &Service, other: &Service) -> Result<(), Refusal> {
+    for theirs in routes_of(other, &route.host) {
+        if other.stack != service.stack {
+            return Err(Refusal::HostOfOtherStack {
+                host: route.host.clone(),
+                service: other.spec.name.clone(),
+            });
+        }
+        check_pair(route, theirs, other)?;
+    }
+    Ok(())
+}
+
+/// `other` is a route of `holder`.
+fn check_pair(route: &HttpRoute, other: &HttpRoute, holder: &Service) -> Result<(), Refusal> {
+    let names_two_secrets =
+        route.certificate.is_some() && other.certificate.is_some() && route.certificate != other.certificate;
+    let reason = if route.host != other.host {
+        return Ok(());
+    } else if route.path == other.path {
+        "both have the same host and path"
+    } else if route.scheme != other.scheme {
+        "the routes of a host must all be https, or all http"
+    } else if names_two_secrets {
+        "the routes of a host must name the same certificate"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::RouteConflict {
+        route: route.name(),
+        reason: reason.into(),
+        service: holder.spec.name.clone(),
+    })
+}
+
+fn check_certificate<'s>(
+    state: &State,
+    route: &HttpRoute,
+    mut services: impl Iterator<Item = &'s Service>,
+) -> Result<(), Refusal> {
+    if let Some(name) = &route.certificate {
+        let missing =
+            || Refusal::FileNotFound { kind: SecretOrConfigKind::Secret, reference: name.to_string() };
+        return state.certificate_secret(route).map(drop).ok_or_else(missing);
+    }
+    let needs_secret = route.host.is_wildcard() && route.scheme == Scheme::Https;
+    let names_secret = |service| routes_of(service, &route.host).any(|route| route.certificate.is_some());
+    if needs_secret && !services.any(names_secret) {
+        return Err(Refusal::WildcardWithoutCertificate(route.host.clone()));
+    }
+    Ok(())
+}

@@ -1,0 +1,208 @@
+//! HTTP routes, their certificates, and the assignment of edge nodes.
+
+use super::builders::*;
+use super::quota::in_stack;
+use super::secrets_and_configs::file;
+use super::services::*;
+use crate::*;
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use swarm_model::*;
+
+/// Service `n` of a stack.
+fn routed(stack: u64, n: u64, routes: &[&str]) -> ServiceSpec {
+    ServiceSpec { routes: routes.iter().map(|text| text.parse().unwrap()).collect(), ..in_stack(stack, n, 1) }
+}
+
+fn publishing(n: u64, port: ServicePort) -> ServiceSpec {
+    ServiceSpec { ports: vec![port], ..in_stack(n, n, 1) }
+}
+
+fn http_settings(http: HttpSettingsChange) -> Command {
+    Command::UpdateSettings(SettingsChange { http, ..SettingsChange::default() })
+}
+
+fn host(text: &str) -> SiteName {
+    text.parse().unwrap()
+}
+
+fn issued(text: &str, revision: Revision) -> Command {
+    let issued = IssuedCertificate {
+        pem: KeyText("ordered".into()),
+        directory: String::new(),
+        issuer: String::new(),
+        not_before_ms: 0,
+        not_after_ms: 0,
+        renew_at_ms: 0,
+    };
+    let record = SiteCertificate { revision, issued: Some(issued), ..SiteCertificate::new(host(text)) };
+    Command::PutCertificate(Box::new(record))
+}
+
+/// Also checks that the changes lead each node to its complete assignment.
+#[track_caller]
+fn accept(log: &mut Log, command: Command) {
+    let before: Vec<_> = (0..4).map(|n| (id(n), log.state.assigned(&id(n)))).collect();
+    let reply = log.ask(command);
+    assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+    for (node, mut assigned) in before {
+        let is_affected = match log.state.affected_nodes(&log.events) {
+            AffectedNodes::All => true,
+            AffectedNodes::Nodes(nodes) => nodes.contains(&node),
+        };
+        let changes = if is_affected { log.state.changes_for(&node, &log.events) } else { Vec::new() };
+        let (applies_to, results_in) = (assigned.revision, log.state.revision());
+        assigned.apply(Assignment::Incremental { applies_to, results_in, changes }).unwrap();
+        assert_eq!(assigned, log.state.assigned(&node));
+    }
+}
+
+fn served_keys(log: &Log, node: u64) -> Option<Vec<String>> {
+    let edge = log.state.assigned(&id(node)).edge?;
+    Some(edge.certificates.iter().flatten().map(|(_, pem)| pem.0.clone()).collect())
+}
+
+#[test]
+fn host_belongs_to_one_stack_whose_routes_must_agree() {
+    let mut log = Log::with_engines();
+    log.ask(file(5, SecretOrConfigKind::Secret, "one", 1));
+    log.ask(file(6, SecretOrConfigKind::Secret, "two", 1));
+    accept(&mut log, service(1, routed(1, 1, &["host=a.test,target=80,certificate=one"])));
+    for (stack, route, reason) in [
+        (2, "host=a.test,path=/api,target=80", "not in this stack"),
+        (1, "a.test:81", "same host and path"),
+        (1, "host=a.test,path=/api,target=80,protocol=http", "all be https"),
+        (1, "host=a.test,path=/api,target=80,certificate=two", "same certificate"),
+        (1, "host=b.test,target=80,certificate=three", "three"),
+        (1, "*.a.test:80", "wildcard"),
+    ] {
+        let message = log.refused(service(2, routed(stack, 2, &[route]))).to_string();
+        assert!(message.contains(reason), "{route}: {message}");
+    }
+    let twice = routed(1, 2, &["b.test:80", "b.test:81"]);
+    assert!(matches!(log.refused(service(2, twice)), Refusal::RouteConflict { .. }));
+    accept(&mut log, service(2, routed(1, 2, &["host=a.test,path=/api,target=80"])));
+}
+
+#[test]
+fn rollback_cannot_take_a_host_from_another_stack() {
+    let mut log = Log::with_engines();
+    accept(&mut log, service(1, routed(1, 1, &["a.test:80"])));
+    accept(&mut log, change(1, routed(1, 1, &[])));
+    accept(&mut log, service(2, routed(2, 2, &["a.test:80"])));
+    assert!(matches!(log.refused(back(1)), Refusal::HostOfOtherStack { .. }));
+}
+
+#[test]
+fn proxy_port_goes_to_whichever_comes_first() {
+    let on_host = ServicePort { mode: PublishMode::Host, ..on_every_node(Some(443)) };
+    for port in [on_every_node(Some(80)), on_host] {
+        let mut log = Log::with_engines();
+        accept(&mut log, service(1, publishing(1, port)));
+        assert!(matches!(
+            log.refused(service(2, routed(2, 2, &["a.test:80"]))),
+            Refusal::ProxyPortTaken { .. }
+        ));
+        accept(&mut log, change(1, routed(1, 1, &["a.test:80"])));
+        assert!(matches!(log.refused(service(2, publishing(2, port))), Refusal::PortOfProxy { .. }));
+        // The service can exchange its own route for the port again.
+        accept(&mut log, back(1));
+    }
+}
+
+#[test]
+fn proxy_port_is_neither_chosen_nor_moved_to_a_published_one() {
+    let mut log = Log::with_engines();
+    let move_to = |port| http_settings(HttpSettingsChange { http_port: Some(port), ..Default::default() });
+    accept(&mut log, move_to(30_000));
+    accept(&mut log, service(1, publishing(1, on_every_node(None))));
+    accept(&mut log, service(2, routed(2, 2, &["a.test:80"])));
+    assert!(matches!(log.refused(move_to(30_001)), Refusal::ProxyPortTaken { .. }));
+    assert!(matches!(log.refused(move_to(GOSSIP_PORT)), Refusal::PortReserved { .. }));
+    let ports = vec![PublishedPort { protocol: Protocol::Tcp, published: 443, target: 80 }];
+    let sandbox = attach(1, vec![NewEndpoint { ports, ..endpoint(5, 999, "p5") }]);
+    assert!(matches!(log.refused(sandbox), Refusal::PortOfProxy { .. }));
+}
+
+#[test]
+fn new_target_port_replaces_tasks_and_old_ones_keep_serving() {
+    let mut log = Log::with_engines();
+    accept(&mut log, service(1, routed(1, 1, &["a.test:80"])));
+    assert_eq!(log.place(1, 1, (1, 1)), []);
+    let version = |log: &Log| log.state.service(&id(1)).unwrap().version;
+    let first = version(&log);
+    accept(&mut log, change(1, routed(1, 1, &["b.test:80"])));
+    assert_eq!(version(&log), first);
+    accept(&mut log, change(1, routed(1, 1, &["b.test:90"])));
+    assert_ne!(version(&log), first);
+    assert_eq!(log.place(2, 1, (1, 2)), []);
+    let assigned = log.state.assigned(&id(1));
+    let route = &assigned.edge.as_ref().unwrap().routes[0];
+    let ports: Vec<_> = assigned.endpoints.values().map(|endpoint| route.port_at(endpoint)).collect();
+    assert_eq!(ports, [Some(80), Some(90)]);
+    assert!(assigned.endpoints.values().all(|endpoint| endpoint.ports.is_empty()));
+}
+
+#[test]
+fn only_task_of_a_route_hands_over() {
+    let mut log = Log::with_engines();
+    accept(&mut log, service(1, routed(1, 1, &["a.test:80"])));
+    log.place(1, 1, (1, 1));
+    log.report(1, 1, TaskState::Running);
+    accept(&mut log, Command::StopTasks(vec![task_id(1)]));
+    assert_eq!(log.state.tasks_handing_over().collect::<Vec<_>>(), [task_id(1)]);
+}
+
+#[test]
+fn keys_reach_only_edge_nodes() {
+    let mut log = Log::with_engines();
+    accept(&mut log, service(1, routed(1, 1, &["a.test:80"])));
+    accept(&mut log, issued("a.test", 0));
+    assert_eq!(served_keys(&log, 1), Some(vec!["ordered".into()]));
+    let edge_constraints = Some(vec!["node.labels.edge==yes".parse().unwrap()]);
+    accept(&mut log, http_settings(HttpSettingsChange { edge_constraints, ..Default::default() }));
+    let update = NodeUpdate { labels_add: [("edge".into(), "yes".into())].into(), ..NodeUpdate::default() };
+    accept(&mut log, Command::UpdateNode(UpdateNode { node: id(2), update, if_revision: None }));
+    assert_eq!([1, 2].map(|node| served_keys(&log, node).is_some()), [false, true]);
+    accept(&mut log, Command::RemoveService { service: id(1) });
+    assert_eq!(served_keys(&log, 2), None);
+}
+
+#[test]
+fn changed_secret_is_served_without_a_new_version() {
+    let mut log = Log::with_engines();
+    log.ask(file(5, SecretOrConfigKind::Secret, "own", 1));
+    accept(&mut log, service(1, routed(1, 1, &["host=*.a.test,target=80,certificate=own"])));
+    let before = log.state.service(&id(1)).cloned();
+    let data = Some(Arc::new(SecretOrConfigData(b"new".into())));
+    let update =
+        UpdateFile { file: id(5), document: "{}".into(), data, if_revision: None, deferred: Vec::new() };
+    accept(&mut log, Command::UpdateFile(update));
+    assert_eq!(served_keys(&log, 1), Some(vec!["new".into()]));
+    assert_eq!(log.state.service(&id(1)).cloned(), before);
+    assert!(matches!(log.refused(Command::RemoveFile { file: id(5) }), Refusal::FileInUse { .. }));
+}
+
+#[test]
+fn outdated_write_or_removal_loses_no_certificate() {
+    let mut log = Log::with_engines();
+    let (renew, remove) = (
+        Command::RenewCertificate { host: host("a.test") },
+        Command::RemoveCertificate { host: host("a.test") },
+    );
+    assert!(matches!(log.refused(renew.clone()), Refusal::CertificateNotFound(_)));
+    accept(&mut log, service(1, routed(1, 1, &["a.test:80"])));
+    accept(&mut log, issued("a.test", 0));
+    let read_at = log.state.revision();
+    accept(&mut log, renew);
+    assert!(matches!(log.refused(issued("a.test", read_at)), Refusal::CertificateChanged(_)));
+    accept(&mut log, remove.clone());
+    let record = log.state.certificate(&host("a.test")).unwrap();
+    assert!(record.is_renewal_requested && record.issued.is_some());
+    accept(&mut log, Command::RemoveService { service: id(1) });
+    accept(&mut log, remove);
+    assert_eq!(log.state.certificates().count(), 0);
+}
