@@ -19,6 +19,7 @@ pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
         && has_read_socket(&a.labels) == has_read_socket(&b.labels)
         && networks(a) == networks(b)
         && ports(a) == ports(b)
+        && a.route_ports() == b.route_ports()
         && files(a) == files(b)
         && is_same_template(a, b)
 }

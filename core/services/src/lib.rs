@@ -39,7 +39,10 @@ pub use container::{
     RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
 };
 pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
-pub use document::{AcceptedService, DocumentError, FoundNetwork, parse_stored, read_service, with_host_ips};
+pub use document::{
+    AcceptedService, DocumentError, FoundNetwork, has_same_route_labels, parse_stored, read_service,
+    with_host_ips,
+};
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};

@@ -1,6 +1,6 @@
 //! Derives the temporary job of `swarmctl service run` from a service.
 //!
-//! The job has nothing that attracts the service's traffic: no ports, no aliases, and none of the labels that reverse proxies read.
+//! The job has nothing that attracts the service's traffic: no ports, no routes, no aliases, and none of the labels that reverse proxies read.
 
 use crate::container::ContainerRequest;
 use crate::document::{DocumentError, FoundNetwork, parse_stored, read_service};
@@ -159,7 +159,7 @@ mod tests {
 
     fn job(options: OneOffOptions) -> (OneOffJob, ContainerSpec) {
         let document = json!({
-            "Labels": { "traefik.enable": "true", "tier": "1", STACK_LABEL: "relabeled" },
+            "Labels": { "traefik.enable": "true", "swarm.route.0": "a.test:80", "tier": "1", STACK_LABEL: "relabeled" },
             "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 80 }] },
             "TaskTemplate": {
                 "Networks": [{ "Target": "net", "Aliases": ["db"] }],
@@ -196,6 +196,7 @@ mod tests {
         );
         assert!(!spec.labels.contains_key("traefik.enable") && container.labels.is_empty());
         assert_eq!((spec.labels[STACK_LABEL].as_str(), container.hostname.as_str()), ("shop", ""));
+        assert!(spec.routes.is_empty());
         assert_eq!(omitted_mounts, ["/data", "/srv"]);
         assert_eq!(parse_stored(&spec).task.restart_policy.condition, RestartCondition::None);
     }

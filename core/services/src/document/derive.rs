@@ -16,7 +16,7 @@ use swarm_spec::{Placement, Port, PortProtocol, ServiceSpec, UpdateConfig};
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The stored form, without a registry login and a schedule.
+/// The stored form, without a registry login, a schedule and routes.
 pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<StoredSpec, DocumentError> {
     let (document, task) = spec.clone().split();
     let reservations = &task.resources.reservations;
@@ -42,6 +42,7 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         template: task.to_json().to_string().into(),
         login: None,
         schedule: None,
+        routes: Vec::new(),
         checked_volumes: Vec::new(),
     })
 }

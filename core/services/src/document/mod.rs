@@ -6,10 +6,12 @@
 mod attachments;
 mod derive;
 mod error;
+mod routes;
 mod support;
 mod validate;
 
 pub use error::DocumentError;
+pub use routes::has_same_route_labels;
 
 use crate::compare::is_same_container;
 use crate::login::bind_login;
@@ -76,6 +78,7 @@ pub fn read_service(
     let mut stored =
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
     stored.schedule = accept_schedule(&spec, previous.as_ref(), &mut warnings)?;
+    stored.routes = routes::accept(&spec, previous.as_ref().map(|previous| &previous.parsed), &mut warnings)?;
     if let Some(login) = login {
         match bind_login(login, &spec.task.container.image) {
             Ok(login) => stored.login = Some(Arc::new(login)),

@@ -4,6 +4,7 @@
 //! too, or if the stored spec already has the same value: a service that an older release accepted can still be scaled and updated.
 
 use super::error::DocumentError;
+use super::routes::is_misspelled_route_label;
 use crate::container::{find_invalid_env, seccomp_profile};
 use crate::placeholders::Placeholders;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, SOCKET_LABEL, has_read_socket,
-    misspelled_network_label,
+    FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, ROUTE_LABEL_PREFIX, SOCKET_LABEL,
+    has_read_socket, misspelled_network_label,
 };
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
@@ -68,6 +69,7 @@ impl Findings {
         findings.check_legacy_networks(spec);
         findings.check_socket_label(spec);
         findings.check_network_labels(spec);
+        findings.check_route_labels(spec);
         if spec.rollback.failure_action == Some(FailureAction::Rollback) {
             findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
         }
@@ -104,6 +106,20 @@ impl Findings {
             self.reject(&format!("label \"{SOCKET_LABEL}\""), value, "expected \"read\"");
         } else if let Some(value) = spec.task.container.labels.get(SOCKET_LABEL) {
             self.reject(&format!("container label \"{SOCKET_LABEL}\""), value, NOT_A_CONTAINER_LABEL);
+        }
+    }
+
+    fn check_route_labels(&mut self, spec: &ServiceSpec) {
+        let of_container = &spec.task.container.labels;
+        for key in spec.labels.keys().chain(of_container.keys()).filter(|key| is_misspelled_route_label(key))
+        {
+            self.warn(&format!("label {key}"), &format!("did you mean {ROUTE_LABEL_PREFIX}N?"));
+        }
+        for (key, value) in of_container {
+            if key.starts_with(ROUTE_LABEL_PREFIX) && !spec.labels.contains_key(key) {
+                let key: String = key.chars().take(MAX_PATH).collect();
+                self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);
+            }
         }
     }
 
