@@ -9,8 +9,8 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use swarm_model::{
-    Driver, Grants, IpamConfig, Labels, Network, NetworkSpec, PortRange, PublishMode, STACK_LABEL, Service,
-    ServiceSpec as StoredSpec,
+    Driver, Grants, HttpRoute, IpamConfig, Labels, Network, NetworkSpec, PortRange, PublishMode,
+    ROUTE_LABEL_PREFIX, STACK_LABEL, Service, ServiceSpec as StoredSpec,
 };
 use swarm_services::parse_stored;
 use swarm_spec::{EndpointSpec, Field, Mode, Port, SecretOrConfigDocument, ServiceSpec, UpdateConfig};
@@ -62,6 +62,7 @@ pub fn check_service(state: &State, grants: &Grants, stored: &StoredSpec) -> Res
     check_object_labels(grants, labels)?;
     check_labels(grants, &task.container.labels)?;
     ports.iter().try_for_each(|port| check_port(grants, port))?;
+    stored.routes.iter().try_for_each(|route| check_route(state, grants, route))?;
     for mount in &task.container.mounts {
         check_labels(grants, &mount.volume.labels)?;
         volumes::check_mount(state, grants, &stored.name, mount)?;
@@ -115,6 +116,17 @@ fn check_port(grants: &Grants, port: &Port) -> Result<(), Violation> {
         Ok(())
     } else {
         Err(Violation::Port(needed))
+    }
+}
+
+pub fn check_route(state: &State, grants: &Grants, route: &HttpRoute) -> Result<(), Violation> {
+    let HttpRoute { host, path: _, scheme: _, action: _, certificate: _ } = route;
+    if !grants.hosts.iter().any(|granted| granted.grants(host)) {
+        return Err(Violation::Host(host.clone()));
+    }
+    match state.certificate_secret(route).filter(|secret| !grants.owns(&secret.stack)) {
+        Some(secret) => Err(Violation::outside("secret", &secret.name)),
+        None => Ok(()),
     }
 }
 
@@ -174,7 +186,8 @@ fn check_labels(grants: &Grants, labels: &Labels) -> Result<(), Violation> {
         return Err(Violation::StackLabel(grants.stack.clone()));
     }
     let is_reserved = |key: &str| RESERVED_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    match labels.keys().find(|key| is_reserved(key) && !ALLOWED_LABELS.contains(&key.as_str())) {
+    let is_allowed = |key: &str| ALLOWED_LABELS.contains(&key) || key.starts_with(ROUTE_LABEL_PREFIX);
+    match labels.keys().find(|key| is_reserved(key) && !is_allowed(key)) {
         Some(key) => Err(Violation::Label(excerpt(key))),
         None => Ok(()),
     }

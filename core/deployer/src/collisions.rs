@@ -71,9 +71,9 @@ impl<'s> Rivals<'s> {
         for network in networks.filter(|network| looks_own(network.name().as_str())) {
             self.check_owner("network", network.name().as_str(), network.stack.as_deref())?;
         }
-        for file in
-            spec.files.iter().filter_map(|used| state.file(&used.file)).filter(|file| looks_own(&file.name))
-        {
+        let mounted = spec.files.iter().filter_map(|used| state.file(&used.file));
+        let certificates = spec.routes.iter().filter_map(|route| state.certificate_secret(route));
+        for file in mounted.chain(certificates).filter(|file| looks_own(&file.name)) {
             self.check_owner(file.kind.as_str(), &file.name, file.stack.as_deref())?;
         }
         for source in spec

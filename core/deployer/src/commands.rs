@@ -94,6 +94,10 @@ impl CommandCheck<'_> {
         if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {
             return Err(Violation::outside(missing.kind.as_str(), missing.file));
         }
+        let mut without_secret = spec.routes.iter().filter(|route| state.certificate_secret(route).is_none());
+        if let Some(missing) = without_secret.find_map(|route| route.certificate.as_ref()) {
+            return Err(Violation::outside("secret", missing));
+        }
         aliases::check(state, grants, id, spec)?;
         // An older node mounts any volume, and publishes the ports that an image's label names.
         match state.nodes().find(|node| node.engine.is_some() && node.features < DEPLOYER_LEVEL) {
@@ -120,6 +124,9 @@ impl CommandCheck<'_> {
         allow_list::check_secret_or_config(self.grants, &update.document)?;
         let Some(data) = &update.data else { return Ok(()) };
         let is_new = *data != file.data;
+        if is_new {
+            self.check_certificate_users(file)?;
+        }
         let gets_data = |service: &&Service| {
             service
                 .spec
@@ -135,6 +142,20 @@ impl CommandCheck<'_> {
             }
             self.controlled_service(&service.id)?;
             self.check_automatic_rollback(service, &service.spec)?;
+        }
+        Ok(())
+    }
+
+    /// A new certificate is served at once for every route that names the secret.
+    fn check_certificate_users(&self, file: &SecretOrConfig) -> Result<(), Violation> {
+        for (route, service) in self.state.routes() {
+            if self.state.certificate_secret(route).is_none_or(|secret| secret.id != file.id) {
+                continue;
+            }
+            if !self.grants.owns(&service.stack) {
+                return Err(Violation::SharedFile(file.name.clone()));
+            }
+            allow_list::check_route(self.state, self.grants, route)?;
         }
         Ok(())
     }

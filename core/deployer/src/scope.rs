@@ -58,6 +58,11 @@ impl StackScope {
             Refusal::FileInUse { kind, name, services } if !services.iter().all(is_own) => {
                 Refusal::InUse(format!("{kind} {name:?}"))
             }
+            Refusal::RouteConflict { route, service, .. } if !is_own(service) => {
+                Refusal::InUse(format!("route {route:?}"))
+            }
+            Refusal::HostOfOtherStack { host, .. } => Refusal::InUse(format!("host \"{host}\"")),
+            Refusal::ProxyPortTaken { port, user } if !is_own(user) => Refusal::InUse(format!("port {port}")),
             Refusal::TooManyReplicas { limit, .. } => {
                 Refusal::Limit { what: "replicas".into(), limit: *limit }
             }

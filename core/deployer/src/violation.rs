@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use swarm_model::{DnsName, PortRange, STACK_LABEL};
+use swarm_model::{DnsName, PortRange, STACK_LABEL, SiteName};
 use swarm_spec::HostAccess;
 use swarm_state::Refusal;
 
@@ -40,6 +40,8 @@ pub enum Violation {
     VolumeName(String),
     #[error("you may not publish port {0}; ask an admin for an identity with `--allow-port {0}`")]
     Port(PortRange),
+    #[error("you may not route host \"{0}\"; ask an admin for an identity with `--allow-host '{0}'`")]
+    Host(SiteName),
     #[error("a deployer may not let the engine choose a host port; specify the published port")]
     AnyHostPort,
     #[error(

@@ -127,6 +127,7 @@ impl TestCluster {
             networks: ["proxy".parse().unwrap()].into(),
             ports: ["8080-8081".parse().unwrap()].into(),
             volumes: ["media".into()].into(),
+            hosts: ["*.shop.test".parse().unwrap()].into(),
         };
         cluster.admin(Command::CreateUser(CreateUser {
             user: id("ci"),

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod read_socket;
+mod routes;
 
 use crate::StackScope;
 use alloc::string::ToString;
