@@ -4,6 +4,7 @@
 //! and the changes cannot disagree. A plan depends only on the stack and the cluster's present state, so the plan after an
 //! interrupted deploy is the remainder of the first one.
 
+mod certificates;
 mod changes;
 mod conflicts;
 mod deployed;
@@ -121,7 +122,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let networks = new_networks.filter_map(|network| {
         Some(Step::new(&network.name, Some(network.at), Action::CreateNetwork(network.spec.clone()?.into())))
     });
-    let files = stack.files.iter().filter_map(|file| file_step(name, file, deployed));
+    let files = stack.files.iter().filter_map(|file| file_step(name, stack, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
     let unlisted = orphans::find(name, stack, deployed);
     let (orphans, mut pruned) = if prune {
@@ -149,7 +150,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     })
 }
 
-fn file_step(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Step> {
+fn file_step(name: &str, stack: &Stack, file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Step> {
     let (kind, contents) = (file.kind, file.contents.clone()?);
     let action = match deployed.files.get(&(kind, file.name.clone())) {
         None => Action::CreateFile { kind, contents },
@@ -157,8 +158,11 @@ fn file_step(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Op
         Some(known) => {
             // The stack's own services get the new data in their own step, so that each is updated once. Also deferred are those that
             // stop using the file, and those that this deploy leaves alone.
-            let own = deployed.services.values().filter(|service| service.stack() == Some(stack));
-            let users = own.filter(|service| deployed.can_redeploy() && service.uses(kind, &known.id));
+            let own = deployed.services.values().filter(|service| service.stack() == Some(name));
+            let is_user = |service: &DeployedService| {
+                service.uses(kind, &known.id) || certificates::drops_host(stack, service, file)
+            };
+            let users = own.filter(|service| deployed.can_redeploy() && is_user(service));
             let deferred = users.map(|service| service.id.clone()).collect();
             Action::UpdateFile { kind, id: known.id.clone(), contents, data: known.data, deferred }
         }
