@@ -244,6 +244,29 @@ macro_rules! control_rpcs {
                 handler: |call| check::check_changes(call.ctx, call.permit, &call.object).await,
             }
 
+            // ---- HTTP routes
+            ListRoutes list_routes(ListRoutesRequest) -> ListRoutesResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view routes",
+                handler: |call| Ok(routes::list(call.ctx, call.permit.scope())),
+            }
+            CheckRoutes check_routes(CheckRoutesRequest) -> CheckRoutesResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view routes",
+                handler: |call| check_routes::check(call.ctx, &call.permit).await,
+            }
+            ListCertificates list_certificates(ListCertificatesRequest) -> ListCertificatesResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view certificates",
+                handler: |call| Ok(certificates::list(call.ctx, call.permit.scope())),
+            }
+            // Each order counts against the CA's rate limits, which all stacks share.
+            RenewCertificate renew_certificate(RenewCertificateRequest) -> RenewCertificateResponse {
+                roles: Operators, deployer: Denied, audit: always, freshness: Current,
+                action: "renew certificates",
+                handler: |call| certificates::renew(call.ctx, call.permit).await,
+            }
+
             // ---- Secrets and configs
             CreateFile create_file(CreateFileRequest) -> CreateFileResponse {
                 roles: Admins, deployer: Scoped, audit: always, freshness: Any,

@@ -69,6 +69,9 @@ impl Ledger {
                 | Event::TaskChanged { .. }
                 | Event::VolumesChanged
                 | Event::MovePhaseChanged
+                | Event::EdgeChanged
+                | Event::EdgeNodeChanged(_)
+                | Event::CertificatesChanged
                 | Event::FileChanged(_) => {}
             }
         }

@@ -86,8 +86,30 @@ impl AuditSummary for v1::UpdateClusterRequest {
             (!self.added_addr_pools.is_empty()).then(|| {
                 format!("add address pools {}", list(self.added_addr_pools.iter().map(String::as_str)))
             }),
+            self.http.as_ref().map(http_settings).filter(|summary| !summary.is_empty()),
         ];
         named.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Leaves out the directory, whose URL can contain a token, and the root, which can contain a key by mistake.
+fn http_settings(change: &v1::HttpSettingsChange) -> String {
+    let items = |given: &v1::TextList| list(given.items.iter().map(String::as_str));
+    let named = [
+        change.acme_directory.is_some().then(|| "ACME directory".to_owned()),
+        change.acme_root.is_some().then(|| "ACME root".to_owned()),
+        change.acme_email.as_ref().map(|email| format!("ACME email {email:?}")),
+        change.http_port.map(|port| format!("HTTP port {port}")),
+        change.https_port.map(|port| format!("HTTPS port {port}")),
+        change.trusted_proxies.as_ref().map(|given| format!("trusted proxies [{}]", items(given))),
+        change.edge_constraints.as_ref().map(|given| format!("edge constraints [{}]", items(given))),
+    ];
+    named.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+impl AuditSummary for v1::RenewCertificateRequest {
+    fn audit_summary(&self) -> String {
+        format!("certificate of {}", self.host)
     }
 }
 

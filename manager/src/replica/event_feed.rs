@@ -237,6 +237,9 @@ impl KnownObjects {
             | Event::KeyGenerationsChanged
             | Event::VolumesChanged
             | Event::MovePhaseChanged
+            | Event::EdgeChanged
+            | Event::EdgeNodeChanged(_)
+            | Event::CertificatesChanged
             | Event::NetworkClosingChanged(_)
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)

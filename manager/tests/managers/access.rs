@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 19] = [
+const VIEWER_METHODS: [&str; 22] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -43,8 +43,11 @@ const VIEWER_METHODS: [&str; 19] = [
     "Control/GetDrain",
     "Control/Examine",
     "Control/AskNode",
+    "Control/ListRoutes",
+    "Control/CheckRoutes",
+    "Control/ListCertificates",
 ];
-const DEPLOYER_METHODS: [&str; 24] = [
+const DEPLOYER_METHODS: [&str; 27] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -69,13 +72,17 @@ const DEPLOYER_METHODS: [&str; 24] = [
     "Control/RunJob",
     "Control/StopJob",
     "Control/RebalanceService",
+    "Control/ListRoutes",
+    "Control/CheckRoutes",
+    "Control/ListCertificates",
 ];
-const OPERATOR_METHODS: [&str; 6] = [
+const OPERATOR_METHODS: [&str; 7] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
     "Control/UpdateNetwork",
+    "Control/RenewCertificate",
     "Control/ListFiles",
 ];
 

@@ -11,6 +11,7 @@ mod lists;
 mod poll;
 mod removed;
 mod rotation;
+mod routes;
 mod sessions;
 mod single_manager;
 mod skew;

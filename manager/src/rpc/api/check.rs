@@ -127,7 +127,7 @@ impl StateCopy {
             }
             Request::UpdateFile(params) => {
                 let before = secrets_and_configs::find(state, scope, params.kind, &params.reference)?;
-                let update = secrets_and_configs::update_command(&before, params)?;
+                let update = secrets_and_configs::update_command(state, scope, &before, params)?;
                 result.has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
                 Command::UpdateFile(update)
             }

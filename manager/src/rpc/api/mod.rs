@@ -2,7 +2,10 @@
 
 mod backup;
 pub mod catalog;
+mod certificate_secrets;
+pub(crate) mod certificates;
 mod check;
+mod check_routes;
 mod cluster;
 mod drain;
 mod endpoint;
@@ -22,6 +25,7 @@ mod policy_counts;
 mod rebalance;
 mod records;
 mod root;
+mod routes;
 mod secrets_and_configs;
 mod service;
 mod service_list;

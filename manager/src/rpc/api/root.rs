@@ -4,9 +4,9 @@ use crate::access::Authorized;
 use crate::rpc::api::cluster::no_cluster;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
-use swarm_identity::RootCa;
-use swarm_model::pem::has_private_key;
-use swarm_model::{Cluster, Node, NodeState, SettingsChange};
+use swarm_identity::{RootCa, certificate_alone};
+use swarm_model::pem::{certificates, has_private_key};
+use swarm_model::{Cluster, HttpSettingsChange, Node, NodeState, SettingsChange};
 use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_state::{Command, Refusal, Reply, RotateRoot, State, Verb, routes_to_avoid};
@@ -52,7 +52,29 @@ fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, 
             "an IPv4 subnet",
         )?,
         avoid: Vec::new(),
+        http: params.http.clone().map(http_change).transpose()?.unwrap_or_default(),
     })
+}
+
+fn http_change(given: v1::HttpSettingsChange) -> Result<HttpSettingsChange, Status> {
+    let mut change = HttpSettingsChange::try_from(given)?;
+    if let Some(root) = change.acme_root.as_mut().filter(|root| !root.is_empty()) {
+        *root = read_acme_root(root).map_err(Status::invalid_argument)?;
+    }
+    Ok(change)
+}
+
+/// Keeps only the certificates, because viewers can read the settings.
+fn read_acme_root(pem: &str) -> Result<String, &'static str> {
+    if has_private_key(pem) {
+        return Err("the ACME root contains a private key; give only the CA's certificate");
+    }
+    let roots = certificates(pem);
+    let mut blocks = roots.split_inclusive("-----END CERTIFICATE-----\n");
+    if roots.is_empty() || blocks.any(|block| certificate_alone(block.as_bytes()).is_err()) {
+        return Err("the ACME root must be one or more certificates in PEM format");
+    }
+    Ok(roots)
 }
 
 /// Starts the replacement of the root CA. The records must be up to date. `rotation` shows the progress.

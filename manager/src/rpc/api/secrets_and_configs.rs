@@ -1,5 +1,6 @@
 //! Creates, changes, removes and lists secrets and configs.
 
+use super::certificate_secrets;
 use super::records::Records;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
@@ -54,7 +55,7 @@ pub async fn update(
     let request = request_id(&params.request_id)?;
     let before = find(&*ctx.replica, permit.scope(), params.kind, &params.reference)?;
     object.set(&before.name, before.id.as_str());
-    let update = update_command(&before, params)?;
+    let update = update_command(&*ctx.replica, permit.scope(), &before, params)?;
     let name_object = naming(format!("{} {:?}", before.kind, before.name));
     let command = permit.map(|()| Command::UpdateFile(update));
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
@@ -63,7 +64,12 @@ pub async fn update(
     }
 }
 
-pub fn update_command(before: &SecretOrConfig, params: v1::UpdateFileRequest) -> Result<UpdateFile, Status> {
+pub fn update_command(
+    records: &impl Records,
+    scope: &StackScope,
+    before: &SecretOrConfig,
+    params: v1::UpdateFileRequest,
+) -> Result<UpdateFile, Status> {
     let SecretOrConfigSpec { name, document, .. } = read(before.kind, &params.document)?;
     if name != before.name {
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
@@ -73,13 +79,15 @@ pub fn update_command(before: &SecretOrConfig, params: v1::UpdateFileRequest) ->
     let deferred = params.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
     let deferred =
         deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;
-    Ok(UpdateFile {
+    let update = UpdateFile {
         file: before.id,
         document: document.into(),
         data,
         if_revision: params.if_revision,
         deferred,
-    })
+    };
+    certificate_secrets::check_update(records, scope, before, &update)?;
+    Ok(update)
 }
 
 /// `kind` is a `v1::SecretOrConfigKind`.

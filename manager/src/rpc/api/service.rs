@@ -6,6 +6,7 @@ use super::service_warnings::{
     anonymous_volume_warning, cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings,
 };
 use super::volume::record_existing;
+use super::{certificate_secrets, routes};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
@@ -110,6 +111,9 @@ fn read_spec(
     {
         return Err(Status::failed_precondition(NETWORK_LABELS_NEED_UPGRADE));
     }
+    records.read(|state| routes::check_level(state, &mut accepted, previous))?;
+    certificate_secrets::check_service(records, scope, &accepted.spec, previous)?;
+    accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
     Ok(accepted)
@@ -146,6 +150,9 @@ pub fn update_command(
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
     if params.rollback {
+        if let Some(target) = before.rollback_target() {
+            certificate_secrets::check_service(records, scope, &target.spec, Some(&before.spec))?;
+        }
         return Ok((rollback_command(before, params)?, Vec::new()));
     }
     // An older client drops the `HostIP` of ports, so it is copied from the current spec.

@@ -1,0 +1,103 @@
+//! Lists HTTP routes, and decides whether the cluster can serve those of a spec.
+
+use crate::rpc::ManagerContext;
+use std::collections::BTreeMap;
+use swarm_deployer::StackScope;
+use swarm_model::{HttpRoute, NodeState, ROUTES_LEVEL, Service, ServiceId, ServiceSpec};
+use swarm_proto::v1;
+use swarm_services::{AcceptedService, has_same_route_labels};
+use swarm_state::State;
+use tonic::Status;
+
+/// A message names at most this many nodes.
+const MAX_NAMED_NODES: usize = 5;
+
+pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListRoutesResponse {
+    v1::ListRoutesResponse { routes: ctx.replica.read(|state| listed_routes(state, scope)) }
+}
+
+fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
+    let (settings, ready) = (state.http_settings(), count_ready_targets(state));
+    let mut listed = Vec::new();
+    for (route, service) in state.routes().into_iter().filter(|(_, service)| scope.includes(&service.stack)) {
+        listed.push(v1::ListedRoute {
+            route: route.to_string(),
+            url: settings.url_of(route),
+            service: service.id.to_string(),
+            service_name: service.spec.name.to_string(),
+            stack: service.stack.as_deref().unwrap_or_default().to_owned(),
+            ready_tasks: route.target().and_then(|port| ready.get(&(service.id, port)).copied()).unwrap_or(0),
+        });
+    }
+    listed
+}
+
+/// The number of ready tasks for each service and target port.
+fn count_ready_targets(state: &State) -> BTreeMap<(ServiceId, u16), u32> {
+    let mut counts = BTreeMap::new();
+    let Some(ingress) = state.ingress() else { return counts };
+    for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.is_ready()) {
+        let is_up = state.node(&endpoint.node).is_some_and(|node| node.status.state != NodeState::Down);
+        let Some(target) = endpoint.route_target.as_ref().filter(|_| is_up) else { continue };
+        for port in &target.ports {
+            *counts.entry((target.service, *port)).or_default() += 1;
+        }
+    }
+    counts
+}
+
+pub fn urls(state: &State, service: &Service) -> Vec<String> {
+    if service.spec.routes.is_empty() {
+        return Vec::new();
+    }
+    let settings = state.http_settings();
+    service.spec.routes.iter().map(|route| settings.url_of(route)).collect()
+}
+
+/// Rejects new routes while a node is too old for them. Labels that an older release has stored only stay without effect, because
+/// their service must remain updatable.
+pub fn check_level(
+    state: &State,
+    accepted: &mut AcceptedService,
+    previous: Option<&ServiceSpec>,
+) -> Result<(), Status> {
+    let spec = &mut accepted.spec;
+    if spec.routes.is_empty() || previous.is_some_and(|previous| previous.routes == spec.routes) {
+        return Ok(());
+    }
+    let Some(reason) = needed_upgrade(state) else { return Ok(()) };
+    if !previous.is_some_and(|previous| has_same_route_labels(&previous.labels, &spec.labels)) {
+        return Err(Status::failed_precondition(reason));
+    }
+    spec.routes.clear();
+    accepted.warnings.push(format!("the route labels have no effect: {reason}"));
+    Ok(())
+}
+
+fn needed_upgrade(state: &State) -> Option<String> {
+    let members = state.nodes().filter(|node| node.status.state != NodeState::Disconnected);
+    let mut older = members.filter(|node| node.features < ROUTES_LEVEL);
+    let named: Vec<String> =
+        older.by_ref().take(MAX_NAMED_NODES).map(|node| format!("{:?}", node.hostname)).collect();
+    let nodes = match (named.as_slice(), older.count()) {
+        ([], _) if state.feature_level() >= ROUTES_LEVEL => return None,
+        ([], _) => {
+            return Some("a manager is too old for HTTP routes; upgrade all managers first".to_owned());
+        }
+        ([only], _) => format!("node {only}"),
+        (_, 0) => format!("nodes {}", named.join(", ")),
+        (_, more) => format!("nodes {} and {more} more", named.join(", ")),
+    };
+    Some(format!("swarmd on {nodes} is too old for HTTP routes; upgrade all nodes first"))
+}
+
+/// A warning if requests reach the tasks of an encrypted network in clear text.
+pub fn clear_text_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    spec.routes.iter().find_map(HttpRoute::target)?;
+    let ingress = state.ingress().filter(|ingress| !ingress.spec.encrypted)?.name();
+    let mut networks = spec.networks.iter().filter_map(|attachment| state.network(&attachment.network));
+    let encrypted = networks.find(|network| network.spec.encrypted)?.name();
+    Some(format!(
+        "network \"{encrypted}\" is encrypted, but the requests of routes cross network \"{ingress}\" in clear text"
+    ))
+}

@@ -1,0 +1,98 @@
+//! HTTP routes with the user's own certificates, so that nothing is ordered.
+
+use crate::harness::Host;
+use serde_json::json;
+use swarm_proto::v1;
+use tonic::Status;
+
+/// A certificate for the host, and its key.
+fn pem(host: &str, last_year: i32) -> (String, String) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+    (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+}
+
+fn bundle(host: &str, last_year: i32) -> String {
+    let (certificate, key) = pem(host, last_year);
+    certificate + &key
+}
+
+async fn create_secret(host: &Host, name: &str, data: String) {
+    let (kind, document) = (v1::SecretOrConfigKind::Secret.into(), json!({ "Name": name }).to_string());
+    let request = v1::CreateFileRequest { kind, document, data: data.into(), ..Default::default() };
+    host.control().await.create_file(request).await.unwrap();
+}
+
+fn document(site: &str, secret: &str) -> String {
+    let labels = json!({ "swarm.route.0": format!("host={site},target=80,certificate={secret}") });
+    json!({ "Name": "web", "Labels": labels, "TaskTemplate": { "ContainerSpec": { "Image": "app" } } })
+        .to_string()
+}
+
+async fn create_service(host: &Host, site: &str, secret: &str) -> Result<String, Status> {
+    let request = v1::CreateServiceRequest { document: document(site, secret), ..Default::default() };
+    Ok(host.control().await.create_service(request).await?.into_inner().id)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unusable_certificate_is_rejected_before_anything_changes() {
+    let host = Host::first().await;
+    let mismatched = pem("a.test", 2100).0 + &pem("a.test", 2100).1;
+    for (name, data, reason) in [
+        ("mismatched", mismatched, "cannot be the certificate"),
+        ("other", bundle("b.test", 2100), "does not cover"),
+        ("old", bundle("a.test", 2001), "has expired"),
+    ] {
+        create_secret(&host, name, data).await;
+        let error = create_service(&host, "a.test", name).await.unwrap_err();
+        assert!(error.message().contains(reason), "{error}");
+    }
+    assert_eq!(host.manager.read(|state| state.services().len()), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificate_drops_a_host_only_together_with_its_route() {
+    let host = Host::first().await;
+    let mut control = host.control().await;
+    create_secret(&host, "tls", bundle("a.test", 2100)).await;
+    let service = create_service(&host, "a.test", "tls").await.unwrap();
+    let alone = v1::UpdateFileRequest {
+        kind: v1::SecretOrConfigKind::Secret.into(),
+        reference: "tls".into(),
+        document: json!({ "Name": "tls" }).to_string(),
+        data: bundle("b.test", 2100).into(),
+        ..Default::default()
+    };
+    let error = control.update_file(alone.clone()).await.unwrap_err();
+    assert!(error.message().contains("does not cover \"a.test\""), "{error}");
+
+    control.update_file(v1::UpdateFileRequest { deferred_services: vec![service], ..alone }).await.unwrap();
+    let (reference, document) = ("web".to_owned(), document("b.test", "tls"));
+    control
+        .update_service(v1::UpdateServiceRequest { reference, document, ..Default::default() })
+        .await
+        .unwrap();
+    let routes = control.list_routes(v1::ListRoutesRequest {}).await.unwrap().into_inner().routes;
+    assert_eq!((routes.len(), routes[0].url.as_str()), (1, "https://b.test"));
+    let listed = control.list_certificates(v1::ListCertificatesRequest {}).await.unwrap().into_inner();
+    let listed = &listed.certificates[0];
+    assert_eq!((listed.secret.as_str(), listed.state()), ("tls", v1::CertificateState::Valid));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acme_root_with_a_key_or_without_a_certificate_is_rejected() {
+    let host = Host::first().await;
+    let (certificate, key) = pem("ca.test", 2100);
+    for (root, is_accepted) in
+        [(format!("{certificate}{key}"), false), ("text".to_owned(), false), (certificate, true)]
+    {
+        let http = Some(v1::HttpSettingsChange { acme_root: Some(root), ..Default::default() });
+        let result = host
+            .control()
+            .await
+            .update_cluster(v1::UpdateClusterRequest { http, ..Default::default() })
+            .await;
+        assert_eq!(result.is_ok(), is_accepted, "{result:?}");
+    }
+}
