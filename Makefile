@@ -11,6 +11,8 @@ FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binut
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
+# For the group `proxy`, which also needs `traefik` in PATH. nghttp2-client has h2load.
+BENCH_PACKAGES += nginx caddy nghttp2-client openssl curl procps
 # Debian's newest Docker is unpacked on first use. Delete target/tools/docker-testing to get a newer one.
 WITH_DOCKER := scripts/with-docker.sh newest containerd
 NEXTEST_VERSION := 0.9.148
@@ -136,7 +138,7 @@ chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SEC
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
 	scripts/planted.sh $(BUGS)
 
-bench: full-packages bench-packages ## compare with Docker and etcd, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
+bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
 	cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
 	cargo build --profile dist --locked -p swarm-kernel --example kernel_tables
 	scripts/with-docker.sh testing classic cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)

@@ -1,4 +1,4 @@
-//! `bench [GROUP…]` measures swarmd, Docker, etcd and a manually configured overlay, and updates their rows in the benchmark pages.
+//! `bench [GROUP…]` measures swarmd, Docker, etcd, other proxies and a manual overlay, and updates their rows in the benchmark pages.
 #![allow(clippy::restriction, reason = "test code may panic")]
 
 mod attach;
@@ -11,6 +11,7 @@ mod doctor;
 mod document;
 mod echo;
 mod failover;
+mod h2load;
 mod handshakes;
 mod hardware;
 mod hollow;
@@ -31,6 +32,7 @@ mod overlay_end;
 mod peers;
 mod planning;
 mod policies;
+mod proxy;
 mod published;
 mod report;
 mod rig;
@@ -108,6 +110,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         "requests through the routing mesh with and without the client's address",
         published::client_ip,
     ),
+    ("proxy", "CPU time and memory of the HTTP proxy against Traefik, Caddy and nginx", proxy::rows),
     ("policy", "TCP under a network policy, and the time until a new caller is allowed", policies::rows),
     ("lost", "a host with a published port is cut off", host_failure::rows),
     ("tables", "100,000 forwarding and as many neighbor entries", kernel_tables::rows),
@@ -160,7 +163,13 @@ fn check_requirements(wanted: &[String]) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "namespaces and engines need root: run it as root");
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let found = |name: &&&str| std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
-    let missing: Vec<_> = PROGRAMS.iter().filter(|name| !found(name)).copied().collect();
+    let has_proxy = wanted.is_empty() || wanted.iter().any(|name| name == "proxy");
+    let programs = PROGRAMS.iter().chain(if has_proxy { proxy::PROGRAMS } else { &[] });
+    let missing: Vec<_> = programs.filter(|name| !found(name)).copied().collect();
+    ensure!(
+        !missing.contains(&"traefik"),
+        "the group \"proxy\" needs traefik in PATH; Debian has no package, so install Traefik 3 from its releases or conda-forge"
+    );
     ensure!(missing.is_empty(), "not installed: {}; `make bench-packages` installs them", missing.join(", "));
     for name in ["swarmd", "swarmctl"] {
         swarm_tests::host::binary(name)?;

@@ -4,6 +4,7 @@ pub mod docker;
 pub mod etcd;
 pub mod handmade;
 pub mod http;
+pub mod proxies;
 
 use std::sync::LazyLock;
 
