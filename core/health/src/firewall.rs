@@ -1,7 +1,7 @@
 //! Says how to let packets between nodes pass a host's firewall, whichever one it has.
 //!
-//! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses and never opens a port to
-//! everybody.
+//! VXLAN and gossip do not authenticate their senders, so a rule names the nodes' addresses. Only the ports of HTTP routes
+//! are opened to everybody.
 //!
 //! A fix reads `Accept TRAFFIC on HOSTS from PEERS: COMMANDS`, or `Let TRAFFIC out on HOSTS to PEERS: COMMANDS`. A manager
 //! parses the part before the colon and generates the commands again. That lets it join the findings of several nodes,
@@ -57,6 +57,15 @@ pub(crate) fn accept_esp(first: (&str, IpAddr), second: (&str, IpAddr)) -> Strin
         peer: (from.into(), from_addr),
     };
     fix(&[accept(first, second), accept(second, first)])
+}
+
+/// The fix if clients cannot connect to these TCP ports. The rules have the IP version of `addr`.
+pub(crate) fn open_to_everybody(ports: &[u16], addr: IpAddr) -> String {
+    let everybody = IpNet::new_assert(addr, 0).trunc();
+    let open = |port: &u16| {
+        format!("Open TCP {port} to clients: {}", commands(Direction::In, Traffic::Tcp(*port), &[everybody]))
+    };
+    ports.iter().map(open).collect::<Vec<_>>().join(". ")
 }
 
 /// Joins these fixes into one that lets the same packets through. `None` if one of them is not about a firewall.

@@ -31,6 +31,7 @@ mod misconfiguration;
 mod recovery;
 mod report;
 pub mod sandbox;
+pub mod sites;
 mod socket_mount;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,205 @@
+//! Finds the problems of a host: those of its certificate, and of its name.
+
+use super::SiteFacts;
+use super::problem::{Cause, Problem, RouteState, sentence};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{IssuedCertificate, OrderFailure, OrderStage, SiteCertificate, SiteName};
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// A user's certificate is reported this long before it expires, but only in the last sixth of its lifetime.
+const EXPIRY_WARNING_MS: u64 = 14 * DAY_MS;
+/// A renewal is overdue after this time, or after a quarter of the time that was left for it.
+const RENEWAL_MS: u64 = HOUR_MS;
+
+const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
+const CHECK_LEADER: &str = "Check that the managers have a leader, and that the leader can reach the CA.";
+const FIX_NAME: &str = "Point every A and AAAA record of the name at an edge node, and open the HTTP port. If the site works \
+    from outside, the cluster only cannot reach its own public address.";
+const FIX_VALIDATION: &str = "Point every A and AAAA record of the name at an edge node, and open port 80 to the internet. The \
+    cluster keeps trying, and the certificate arrives by itself once DNS is right.";
+const FIX_CONNECTION: &str = "Check that the managers can reach the CA, and the cluster's --acme-directory and --acme-root. \
+    The cluster keeps trying.";
+const FIX_REQUEST: &str =
+    "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying.";
+
+#[derive(Debug, Clone)]
+pub struct HostFacts {
+    pub certificate: CertificateFacts,
+    /// Why the name does not resolve to this cluster, one sentence for each address. `None` if it was not checked.
+    pub name_faults: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone)]
+pub enum CertificateFacts {
+    /// The host has no TLS.
+    None,
+    /// The user's own. The error says why the secret is unusable.
+    Own {
+        secret: String,
+        validity: Result<Validity, String>,
+    },
+    Acme(Box<SiteCertificate>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Validity {
+    pub not_before_ms: u64,
+    pub not_after_ms: u64,
+}
+
+impl CertificateFacts {
+    pub fn validity(&self) -> Option<Validity> {
+        match self {
+            Self::None => None,
+            Self::Own { validity, .. } => validity.as_ref().ok().copied(),
+            Self::Acme(record) => {
+                let issued = record.issued.as_ref()?;
+                Some(Validity { not_before_ms: issued.not_before_ms, not_after_ms: issued.not_after_ms })
+            }
+        }
+    }
+}
+
+impl SiteFacts {
+    pub(super) fn host_problems(&self, name: &SiteName) -> Vec<Problem> {
+        let Some(host) = self.hosts.get(name) else { return Vec::new() };
+        let of_certificate = match &host.certificate {
+            CertificateFacts::None => None,
+            CertificateFacts::Own { secret, validity } => self.own_problem(secret, validity),
+            CertificateFacts::Acme(record) => self.acme_problem(record, host),
+        };
+        // A failed order already gives the leader's own check of the name.
+        let has_failed =
+            of_certificate.as_ref().is_some_and(|problem| problem.cause == Some(Cause::OrderFailed));
+        let of_name = name_problem(name, host).filter(|_| !has_failed);
+        of_certificate.into_iter().chain(of_name).collect()
+    }
+
+    /// True if the host has no valid certificate, and the leader orders one as soon as the name resolves to this cluster.
+    pub(super) fn waits_for_name(&self, host: &HostFacts) -> bool {
+        let CertificateFacts::Acme(record) = &host.certificate else { return false };
+        self.valid(record).is_none() && self.last_failure(record).is_some_and(is_about_name)
+    }
+
+    fn own_problem(&self, secret: &str, validity: &Result<Validity, String>) -> Option<Problem> {
+        let (cause, state, predicate) = match *validity {
+            Err(ref why) => (Cause::Unusable, RouteState::Failed, format!("is unusable: {why}")),
+            Ok(Validity { not_before_ms, .. }) if self.now_ms < not_before_ms => {
+                let wait = span(not_before_ms - self.now_ms);
+                (Cause::Unusable, RouteState::Failed, format!("is not valid for another {wait}"))
+            }
+            Ok(Validity { not_after_ms, .. }) if not_after_ms <= self.now_ms => {
+                (Cause::Expired, RouteState::Failed, self.expiry(not_after_ms))
+            }
+            Ok(Validity { not_before_ms, not_after_ms }) => {
+                let warning_ms = EXPIRY_WARNING_MS.min((not_after_ms - not_before_ms) / 6);
+                if not_after_ms - self.now_ms >= warning_ms {
+                    return None;
+                }
+                (Cause::Expiring, RouteState::Works, self.expiry(not_after_ms))
+            }
+        };
+        let reason = sentence(&format!("The certificate in secret \"{secret}\" {predicate}"));
+        Some(Problem::new(cause, state, reason, REPLACE_SECRET))
+    }
+
+    fn acme_problem(&self, record: &SiteCertificate, host: &HostFacts) -> Option<Problem> {
+        if let Some(issued) = self.valid(record) {
+            return self.renewal_problem(record, issued);
+        }
+        let name = &record.host;
+        let is_name_right = host.name_faults.as_ref().is_some_and(Vec::is_empty);
+        let failure = self.last_failure(record).filter(|failure| !(is_about_name(failure) && is_name_right));
+        Some(match (failure, &record.issued) {
+            (Some(failure), None) => {
+                failed_order(&format!("Cannot get a certificate for {name}."), failure, RouteState::Failed)
+            }
+            (Some(failure), Some(expired)) => self.failed_renewal(name, expired, failure, RouteState::Failed),
+            (None, None) => Problem::pending(format!("The certificate for {name} is being ordered.")),
+            (None, Some(expired)) => {
+                let expiry = self.expiry(expired.not_after_ms);
+                let reason = format!("The certificate for {name} {expiry}, and is being renewed.");
+                Problem::new(Cause::Expired, RouteState::Pending, reason, CHECK_LEADER)
+            }
+        })
+    }
+
+    fn renewal_problem(&self, record: &SiteCertificate, issued: &IssuedCertificate) -> Option<Problem> {
+        let name = &record.host;
+        if let Some(failure) = record.failure.as_ref().filter(|failure| failure.directory == self.directory) {
+            return Some(self.failed_renewal(name, issued, failure, RouteState::Works));
+        }
+        let allowed_ms = RENEWAL_MS.min(issued.not_after_ms.saturating_sub(issued.renew_at_ms) / 4);
+        if self.now_ms.saturating_sub(issued.renew_at_ms) <= allowed_ms {
+            return None;
+        }
+        let expiry = self.expiry(issued.not_after_ms);
+        let reason = format!("The certificate for {name} {expiry}, and its renewal is overdue.");
+        Some(Problem::new(Cause::Expiring, RouteState::Works, reason, CHECK_LEADER))
+    }
+
+    fn failed_renewal(
+        &self,
+        name: &SiteName,
+        issued: &IssuedCertificate,
+        failure: &OrderFailure,
+        state: RouteState,
+    ) -> Problem {
+        let expiry = self.expiry(issued.not_after_ms);
+        failed_order(&format!("Cannot renew the certificate for {name}, which {expiry}."), failure, state)
+    }
+
+    fn valid<'r>(&self, record: &'r SiteCertificate) -> Option<&'r IssuedCertificate> {
+        record.issued.as_ref().filter(|issued| self.now_ms < issued.not_after_ms)
+    }
+
+    /// `None` if another attempt is under way, or the failure was at another CA.
+    fn last_failure<'r>(&self, record: &'r SiteCertificate) -> Option<&'r OrderFailure> {
+        let is_ordering = record.order.is_some() || record.is_renewal_requested;
+        record.failure.as_ref().filter(|failure| !is_ordering && failure.directory == self.directory)
+    }
+
+    /// `expires in 3 days`, or `expired 5 hours ago`.
+    fn expiry(&self, not_after_ms: u64) -> String {
+        let span = span(not_after_ms.abs_diff(self.now_ms));
+        if self.now_ms < not_after_ms { format!("expires in {span}") } else { format!("expired {span} ago") }
+    }
+}
+
+fn is_about_name(failure: &OrderFailure) -> bool {
+    failure.stage == OrderStage::Validation && !failure.own_check.is_empty()
+}
+
+fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState) -> Problem {
+    let (step, help) = match failure.stage {
+        OrderStage::Connection => ("The request to the CA failed", FIX_CONNECTION),
+        OrderStage::Request => ("The CA rejected the order", FIX_REQUEST),
+        OrderStage::Validation => ("The CA could not validate the name", FIX_VALIDATION),
+    };
+    let reason = format!("{summary}{} {step}: {}", sentences(&failure.own_check), sentence(&failure.reason));
+    Problem::new(Cause::OrderFailed, state, reason, help)
+}
+
+/// Only a warning, because a cluster behind NAT may not reach its own public address.
+fn name_problem(name: &SiteName, host: &HostFacts) -> Option<Problem> {
+    let faults = host.name_faults.as_ref().filter(|faults| !faults.is_empty())?;
+    let reason = format!("A manager cannot reach this cluster at {name}.{}", sentences(faults));
+    Some(Problem::new(Cause::Name, RouteState::Works, reason, FIX_NAME))
+}
+
+/// Each begins with a space.
+fn sentences(texts: &[String]) -> String {
+    texts.iter().flat_map(|text| [String::from(" "), sentence(text)]).collect()
+}
+
+fn span(ms: u64) -> String {
+    let units = [(DAY_MS, "days"), (HOUR_MS, "hours"), (MINUTE_MS, "minutes")];
+    let (unit_ms, unit) =
+        units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((1_000, "seconds"));
+    format!("{} {unit}", ms / unit_ms)
+}

@@ -1,0 +1,144 @@
+//! Turns the problems of all routes into `doctor`'s findings, one for each cause.
+
+use super::problem::{Cause, Problem, RouteState};
+use super::{ConnectFailure, EdgeFacts, MAX_NAMED, RoutedService, SiteFacts, abridge};
+use crate::cluster::MISSING;
+use crate::firewall::open_to_everybody;
+use crate::{ClusterFinding, Finding, Severity, merge, name_some};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::NodeId;
+
+/// The problems of one finding.
+#[derive(Default)]
+struct Group {
+    reasons: BTreeSet<String>,
+    /// The hosts or routes that are affected. Empty: all.
+    sites: BTreeSet<String>,
+}
+
+/// The key has the cause, the severity, the object and the fix.
+#[derive(Default)]
+struct Groups(BTreeMap<(Cause, Severity, String, &'static str), Group>);
+
+impl SiteFacts {
+    /// `others`: the findings about the rest of the cluster. Problems that they explain are left out.
+    pub fn findings(mut self, others: &[ClusterFinding]) -> Vec<ClusterFinding> {
+        self.forget_explained_silence(others);
+        let closed: Vec<Finding> = self.edges.iter().filter_map(closed_ports).collect();
+        let of_edges = self.edge_problems();
+        let is_edge_broken =
+            !closed.is_empty() || of_edges.iter().any(|problem| problem.state == RouteState::Failed);
+        let with_finding: BTreeSet<&str> = others.iter().filter_map(unhealthy_service).collect();
+        let is_explained = |problem: &Problem, service: &str| match problem.cause {
+            Some(Cause::Name) => is_edge_broken,
+            Some(Cause::NoReadyTask) => with_finding.contains(service),
+            _ => false,
+        };
+        let mut groups = Groups::default();
+        groups.add(of_edges, "", None);
+        for name in self.hosts.keys() {
+            let problems = self.host_problems(name).into_iter().filter(|problem| !is_explained(problem, ""));
+            groups.add(problems, "", Some(name.as_str()));
+        }
+        for (service, route) in self.routes() {
+            let problems = service.problems(route).into_iter();
+            let problems = problems.filter(|problem| !is_explained(problem, &service.name));
+            groups.add(problems, &service.name, Some(&route.name()));
+        }
+        let of_cluster = groups.findings().chain(clear_text_hop(&self.services)).collect();
+        let mut findings = merge(of_cluster, closed, &BTreeSet::new());
+        findings.iter_mut().for_each(|merged| merged.finding.since_ms = self.now_ms);
+        findings
+    }
+
+    /// A task is silent anyway if its node is missing, or has a problem with another node.
+    fn forget_explained_silence(&mut self, others: &[ClusterFinding]) {
+        let cuts_off = |merged: &&ClusterFinding| {
+            merged.finding.other.is_some() || MISSING.contains(&merged.finding.code.as_str())
+        };
+        let cut_off: BTreeSet<NodeId> =
+            others.iter().filter(cuts_off).flat_map(ClusterFinding::nodes).map(|node| node.id).collect();
+        let tasks = self.services.iter_mut().flat_map(|service| &mut service.ready);
+        for task in tasks.filter(|task| cut_off.contains(&task.node.id)) {
+            task.failures.retain(|_, failure| *failure == ConnectFailure::Refused);
+        }
+    }
+}
+
+impl Groups {
+    fn add(&mut self, problems: impl IntoIterator<Item = Problem>, object: &str, site: Option<&str>) {
+        for Problem { cause, state, reason, help } in problems {
+            let Some(cause) = cause else { continue };
+            let severity = if state == RouteState::Works { Severity::Risk } else { Severity::Broken };
+            let group = self.0.entry((cause, severity, object.into(), help)).or_default();
+            group.reasons.insert(reason);
+            group.sites.extend(site.map(String::from));
+        }
+    }
+
+    fn findings(self) -> impl Iterator<Item = Finding> {
+        self.0.into_iter().map(|((cause, severity, object, fix), Group { reasons, sites })| Finding {
+            // Findings about hosts may share a code, so their first host distinguishes them.
+            object: if object.is_empty() { sites.first().cloned().unwrap_or_default() } else { object },
+            what: abridge(reasons.into_iter().collect()).join(" "),
+            breaks: impact(cause, severity, &name_some(sites.iter().map(String::as_str), MAX_NAMED)),
+            fix: fix.into(),
+            ..Finding::new(cause.code(), severity)
+        })
+    }
+}
+
+fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
+    match cause {
+        Cause::NoEdgeNode => "No route is served.".into(),
+        Cause::CannotServe => "Clients that connect there reach no route.".into(),
+        Cause::Name => format!("Clients and the CA may not reach {sites}."),
+        Cause::OrderFailed | Cause::Expired | Cause::Expiring | Cause::Unusable => match severity {
+            Severity::Broken => format!("HTTPS does not work for {sites}."),
+            Severity::Risk => format!("None yet. HTTPS for {sites} stops working at the expiry."),
+        },
+        Cause::NoReadyTask | Cause::TargetRefuses | Cause::TargetSilent => {
+            format!("Requests for {sites} fail while no task accepts them.")
+        }
+    }
+}
+
+/// The name of the service that a finding is about.
+fn unhealthy_service(merged: &ClusterFinding) -> Option<&str> {
+    merged.finding.code.starts_with("service-").then_some(merged.finding.object.as_str())
+}
+
+fn closed_ports(edge: &EdgeFacts) -> Option<Finding> {
+    if edge.closed_ports.is_empty() {
+        return None;
+    }
+    let ports: Vec<String> = edge.closed_ports.iter().map(ToString::to_string).collect();
+    let (ports, host) = (ports.join(" and "), &edge.node.hostname);
+    Some(Finding {
+        what: format!("A firewall blocks connections from a manager to TCP {ports} on edge node {host}."),
+        breaks: "Clients and the CA may not reach the routes there. Unlike published ports, these ports obey the host's \
+            firewall."
+            .into(),
+        fix: open_to_everybody(&edge.closed_ports, edge.addr),
+        object: ports,
+        ..Finding::on(&edge.node, "route-port-closed", Severity::Broken)
+    })
+}
+
+fn clear_text_hop(services: &[RoutedService]) -> Option<Finding> {
+    let exposed = services.iter().filter(|service| service.has_clear_text_hop);
+    let names = name_some(exposed.map(|service| service.name.as_str()), MAX_NAMED);
+    (!names.is_empty()).then(|| Finding {
+        what: format!(
+            "Requests for {names} cross the network \"ingress\", which is not encrypted, although the tasks use an \
+             encrypted network."
+        ),
+        breaks: "Anyone who can capture packets between the nodes can read the requests and responses.".into(),
+        fix: "Unless you trust the network between the nodes, remove the routes and published ports, recreate \"ingress\" \
+            with the option \"encrypted\", and deploy them again.".into(),
+        ..Finding::new("route-clear-text", Severity::Risk)
+    })
+}

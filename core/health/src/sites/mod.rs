@@ -1,0 +1,113 @@
+//! Says why a site does not work. A manager gathers [`SiteFacts`]; a deploy gets the status of each route from them, and `doctor`
+//! one finding for each cause.
+
+mod certificate;
+mod edge;
+mod findings;
+mod problem;
+mod target;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+pub use certificate::{CertificateFacts, HostFacts, Validity};
+pub use edge::{EdgeFacts, EdgeReport};
+use problem::Problem;
+pub use problem::RouteState;
+use swarm_model::{HttpRoute, HttpSettings, SiteName};
+pub use target::{ConnectFailure, ReadyTask, RoutedService};
+
+/// A text names at most this many nodes or sites, and a finding gives at most this many reasons.
+const MAX_NAMED: usize = 3;
+
+#[derive(Debug, Clone, Default)]
+pub struct SiteFacts {
+    pub now_ms: u64,
+    pub settings: HttpSettings,
+    /// The ACME directory in effect.
+    pub directory: String,
+    pub edges: Vec<EdgeFacts>,
+    pub services: Vec<RoutedService>,
+    /// The hosts of the routes of `services`.
+    pub hosts: BTreeMap<SiteName, HostFacts>,
+}
+
+/// Whether a route works, and why not.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RouteStatus {
+    pub url: String,
+    pub service: String,
+    pub state: RouteState,
+    /// Sentences about the problems that have led to `state`. Empty if the route works.
+    pub reasons: Vec<String>,
+    /// The next step. May be empty.
+    pub help: String,
+    pub warnings: Vec<String>,
+}
+
+impl SiteFacts {
+    pub fn route_statuses(&self) -> Vec<RouteStatus> {
+        let of_edges = self.edge_problems();
+        let mut statuses = Vec::new();
+        for (service, route) in self.routes() {
+            let (of_host, of_target) = (self.host_problems(&route.host), service.problems(route));
+            let problems: Vec<&Problem> = of_edges.iter().chain(&of_host).chain(&of_target).collect();
+            statuses.push(status(self.settings.url_of(route), service, &problems));
+        }
+        statuses
+    }
+
+    /// The hosts whose names a deploy has to check now. A check may take seconds, so those that can only add a warning wait until
+    /// the deploy has nothing else to wait for.
+    pub fn names_to_check(&self) -> Vec<SiteName> {
+        let works = self.route_statuses().iter().all(|status| status.state == RouteState::Works);
+        let is_needed = |host: &HostFacts| match works {
+            true => !matches!(host.certificate, CertificateFacts::Acme(_)),
+            false => self.waits_for_name(host),
+        };
+        self.resolvable_hosts().filter(|(_, host)| is_needed(host)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// All hosts except wildcards, which have no address.
+    pub fn resolvable_hosts(&self) -> impl Iterator<Item = (&SiteName, &HostFacts)> {
+        self.hosts.iter().filter(|(name, _)| !name.is_wildcard())
+    }
+
+    /// True if a host waits for its first certificate from the CA.
+    pub fn has_first_order(&self) -> bool {
+        let mut certificates = self.hosts.values().map(|host| &host.certificate);
+        certificates.any(|facts| matches!(facts, CertificateFacts::Acme(record) if record.issued.is_none()))
+    }
+
+    fn routes(&self) -> impl Iterator<Item = (&RoutedService, &HttpRoute)> {
+        self.services.iter().flat_map(|service| service.routes.iter().map(move |route| (service, route)))
+    }
+}
+
+fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteStatus {
+    let state = problems.iter().map(|problem| problem.state).max().unwrap_or(RouteState::Works);
+    let (mut reasons, mut warnings, mut steps) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for problem in problems {
+        if problem.state == RouteState::Works {
+            warnings.push(problem.reason.clone());
+        } else if problem.state == state {
+            reasons.push(problem.reason.clone());
+            steps.insert(problem.help);
+        }
+    }
+    let help = steps.into_iter().filter(|step| !step.is_empty()).collect::<Vec<_>>().join(" ");
+    RouteStatus { url, service: service.name.clone(), state, reasons: abridge(reasons), help, warnings }
+}
+
+/// Keeps the first reasons, and counts the others.
+fn abridge(mut reasons: Vec<String>) -> Vec<String> {
+    let omitted = reasons.len().saturating_sub(MAX_NAMED);
+    if omitted > 0 {
+        reasons.truncate(MAX_NAMED);
+        reasons.push(alloc::format!("({omitted} more not shown.)"));
+    }
+    reasons
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! One reason why a route does not work, or may stop working.
+
+use alloc::format;
+use alloc::string::String;
+
+/// The best comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RouteState {
+    Works,
+    /// The cluster is still working on it.
+    Pending,
+    /// A task accepts no connection. It may still begin to listen.
+    Unreachable,
+    /// An operator must act.
+    Failed,
+}
+
+/// `doctor` has one finding for all problems with the same cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    NoEdgeNode,
+    CannotServe,
+    Name,
+    OrderFailed,
+    Expired,
+    Expiring,
+    Unusable,
+    NoReadyTask,
+    TargetRefuses,
+    TargetSilent,
+}
+
+impl Cause {
+    pub(super) fn code(self) -> &'static str {
+        match self {
+            Self::NoEdgeNode => "route-no-edge-node",
+            Self::CannotServe => "route-not-served",
+            Self::Name => "route-dns",
+            Self::OrderFailed => "site-certificate-order-failed",
+            Self::Expired => "site-certificate-expired",
+            Self::Expiring => "site-certificate-expiring",
+            Self::Unusable => "site-certificate-unusable",
+            Self::NoReadyTask => "route-no-task",
+            Self::TargetRefuses => "route-target-refused",
+            Self::TargetSilent => "route-target-silent",
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Problem {
+    /// `None` if `doctor` omits it: it passes by itself, is intended, or has a finding elsewhere.
+    pub(super) cause: Option<Cause>,
+    /// The best state that a route with this problem can have. `Works` makes it a warning.
+    pub(super) state: RouteState,
+    pub(super) reason: String,
+    /// May be empty.
+    pub(super) help: &'static str,
+}
+
+impl Problem {
+    pub(super) fn new(cause: Cause, state: RouteState, reason: String, help: &'static str) -> Self {
+        Self { cause: Some(cause), state, reason, help }
+    }
+
+    pub(super) fn pending(reason: String) -> Self {
+        Self { cause: None, state: RouteState::Pending, reason, help: "" }
+    }
+
+    pub(super) fn warning(reason: String) -> Self {
+        Self { cause: None, state: RouteState::Works, reason, help: "" }
+    }
+}
+
+/// Ends a text from elsewhere with exactly one period.
+pub(super) fn sentence(text: &str) -> String {
+    format!("{}.", text.trim_end().trim_end_matches('.'))
+}

@@ -1,0 +1,100 @@
+//! Finds the problems between the edge nodes and the tasks of a route.
+
+use super::problem::{Cause, Problem, RouteState};
+use crate::NodeRef;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{EndpointId, HttpRoute};
+
+const CHECK_TASKS: &str = "Check the service's tasks and their health check.";
+const CHECK_PORT: &str = "The route's target port may be wrong, or the program listens only on localhost. Set the target to \
+    the port in the container, and make the program listen on 0.0.0.0.";
+const CHECK_PATH: &str = "The task may be overloaded, or packets between the nodes are lost. Also check the route's target \
+    port, and that the program does not listen only on localhost.";
+
+#[derive(Debug, Clone)]
+pub struct RoutedService {
+    pub name: String,
+    pub routes: Vec<HttpRoute>,
+    /// How many tasks should run.
+    pub wanted: usize,
+    pub ready: Vec<ReadyTask>,
+    /// True if one of its networks is encrypted, and `ingress` is not.
+    pub has_clear_text_hop: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct ReadyTask {
+    /// On `ingress`.
+    pub endpoint: EndpointId,
+    /// 0 if the service has one task on each node.
+    pub slot: u32,
+    pub node: NodeRef,
+    /// The target ports to which an edge node could not connect.
+    pub failures: BTreeMap<u16, ConnectFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConnectFailure {
+    Refused,
+    /// With the name of an edge node that got no response.
+    Silent(String),
+}
+
+impl ReadyTask {
+    /// A refusal proves that nothing listens, so it replaces another node's silence.
+    pub fn add_failure(&mut self, port: u16, failure: ConnectFailure) {
+        if failure == ConnectFailure::Refused || !self.failures.contains_key(&port) {
+            self.failures.insert(port, failure);
+        }
+    }
+}
+
+impl RoutedService {
+    pub(super) fn problems(&self, route: &HttpRoute) -> Vec<Problem> {
+        let Some(target) = route.target() else { return Vec::new() };
+        if self.ready.is_empty() {
+            return Vec::from([self.without_tasks()]);
+        }
+        let mut problems = Vec::new();
+        for task in &self.ready {
+            let failures = task.failures.iter().filter(|(port, _)| self.may_serve(**port, target));
+            problems.extend(failures.map(|(port, failure)| self.unreachable(task, *port, failure)));
+        }
+        problems
+    }
+
+    /// A task of an earlier version serves at a port that no route has any longer.
+    fn may_serve(&self, port: u16, target: u16) -> bool {
+        port == target || self.routes.iter().all(|route| route.target() != Some(port))
+    }
+
+    fn without_tasks(&self) -> Problem {
+        let name = &self.name;
+        if self.wanted == 0 {
+            return Problem::warning(format!("Service \"{name}\" is scaled to zero, so requests get a 503."));
+        }
+        let reason = format!("Service \"{name}\" has no ready task.");
+        Problem::new(Cause::NoReadyTask, RouteState::Pending, reason, CHECK_TASKS)
+    }
+
+    fn unreachable(&self, task: &ReadyTask, port: u16, failure: &ConnectFailure) -> Problem {
+        let (service, host) = (&self.name, &task.node.hostname);
+        let task = match task.slot {
+            0 => format!("Task {service}@{host} on {host}"),
+            slot => format!("Task {service}.{slot} on {host}"),
+        };
+        let (cause, reason, help) = match failure {
+            ConnectFailure::Refused => {
+                (Cause::TargetRefuses, format!("{task} refuses connections to port {port}."), CHECK_PORT)
+            }
+            ConnectFailure::Silent(edge) => {
+                let reason = format!("{task} does not respond to connections from {edge} to port {port}.");
+                (Cause::TargetSilent, reason, CHECK_PATH)
+            }
+        };
+        Problem::new(cause, RouteState::Unreachable, reason, help)
+    }
+}

@@ -1,0 +1,228 @@
+use super::RouteState::{Failed, Pending, Unreachable, Works};
+use super::*;
+use crate::{ClusterFinding, Finding, NodeRef, Severity};
+use alloc::boxed::Box;
+use alloc::{format, vec};
+use swarm_model::{
+    BackendProtocol, EndpointId, IssuedCertificate, KeyText, NodeId, OrderFailure, OrderStage, RouteAction,
+    Scheme, SiteCertificate,
+};
+
+const DAY_MS: u64 = 86_400_000;
+const TODAY: u64 = 1_000;
+const CA: &str = "https://ca.test/dir";
+
+fn node(number: u8) -> NodeRef {
+    NodeRef { id: NodeId::from_random([number; 16]), hostname: format!("h{number}") }
+}
+
+fn host() -> SiteName {
+    "shop.test".parse().unwrap()
+}
+
+fn route(path: &str, target: u16) -> HttpRoute {
+    let action = RouteAction::Forward { target, backend: BackendProtocol::Http1, strip_path: false };
+    HttpRoute { host: host(), path: path.into(), scheme: Scheme::Https, action, certificate: None }
+}
+
+/// Two edge nodes serve two routes to one task.
+fn site(certificate: CertificateFacts) -> SiteFacts {
+    let edge = |number| EdgeFacts {
+        node: node(number),
+        addr: [10, 0, 0, number].into(),
+        report: EdgeReport::Serves,
+        closed_ports: vec![],
+    };
+    let endpoint = EndpointId::from_random([1; 16]);
+    let service = RoutedService {
+        name: "web".into(),
+        routes: vec![route("/", 8000), route("/api", 9000)],
+        wanted: 1,
+        ready: vec![ReadyTask { endpoint, slot: 1, node: node(2), failures: BTreeMap::new() }],
+        has_clear_text_hop: false,
+    };
+    SiteFacts {
+        now_ms: TODAY * DAY_MS,
+        directory: CA.into(),
+        edges: vec![edge(1), edge(2)],
+        services: vec![service],
+        hosts: [(host(), HostFacts { certificate, name_faults: None })].into(),
+        ..SiteFacts::default()
+    }
+}
+
+fn ordered(record: SiteCertificate) -> SiteFacts {
+    site(CertificateFacts::Acme(Box::new(record)))
+}
+
+fn own(first_day: u64, last_day: u64) -> SiteFacts {
+    let validity = Ok(Validity { not_before_ms: first_day * DAY_MS, not_after_ms: last_day * DAY_MS });
+    site(CertificateFacts::Own { secret: "pem".into(), validity })
+}
+
+fn issued(last_day: u64) -> Option<IssuedCertificate> {
+    Some(IssuedCertificate {
+        pem: KeyText(String::new()),
+        directory: CA.into(),
+        issuer: String::new(),
+        not_before_ms: (last_day - 90) * DAY_MS,
+        not_after_ms: last_day * DAY_MS,
+        renew_at_ms: (last_day - 30) * DAY_MS,
+    })
+}
+
+fn failed_validation() -> SiteCertificate {
+    let failure = OrderFailure {
+        at_ms: 0,
+        directory: CA.into(),
+        stage: OrderStage::Validation,
+        reason: "timeout".into(),
+        own_check: vec!["[2001:db8::1]:80 does not respond".into()],
+        count: 1,
+        retry_at_ms: 0,
+    };
+    SiteCertificate { failure: Some(failure), ..SiteCertificate::new(host()) }
+}
+
+fn with_name_faults(mut facts: SiteFacts, faults: &[&str]) -> SiteFacts {
+    facts.hosts.get_mut(&host()).unwrap().name_faults = Some(faults.iter().map(|&f| f.into()).collect());
+    facts
+}
+
+fn first(facts: &SiteFacts) -> RouteStatus {
+    facts.route_statuses().remove(0)
+}
+
+fn codes(facts: &SiteFacts) -> Vec<String> {
+    facts.clone().findings(&[]).into_iter().map(|merged| merged.finding.code).collect()
+}
+
+#[test]
+fn route_needs_every_connected_edge_node_and_at_least_one() {
+    let mut facts = site(CertificateFacts::None);
+    facts.edges[0].report = EdgeReport::Down;
+    assert_eq!(first(&facts).warnings, ["Edge node h1 is down."]);
+    let reports = [EdgeReport::Serves, EdgeReport::Behind, EdgeReport::Silent, EdgeReport::Down];
+    for (report, state) in reports.into_iter().zip([Works, Pending, Pending, Failed]) {
+        facts.edges[1].report = report;
+        assert_eq!(first(&facts).state, state);
+        assert_eq!(codes(&facts).is_empty(), state != Failed);
+    }
+    facts.edges.clear();
+    assert_eq!(codes(&facts), ["route-no-edge-node"]);
+}
+
+#[test]
+fn held_port_on_all_nodes_is_one_finding_that_explains_the_name() {
+    let mut facts = with_name_faults(site(CertificateFacts::None), &["another server responds"]);
+    facts.edges.iter_mut().for_each(|edge| edge.report = EdgeReport::CannotServe("port 80 is in use".into()));
+    assert_eq!(first(&facts).reasons, ["Edge nodes h1 and h2 cannot serve routes: port 80 is in use."]);
+    assert_eq!(codes(&facts), ["route-not-served"]);
+}
+
+#[test]
+fn closed_port_on_all_nodes_is_one_finding_with_commands() {
+    let mut facts = site(CertificateFacts::None);
+    facts.edges.iter_mut().for_each(|edge| edge.closed_ports = vec![443]);
+    let findings = facts.findings(&[]);
+    assert_eq!((findings.len(), findings[0].also.len()), (1, 1));
+    assert!(findings[0].finding.fix.contains("allow proto tcp from 0.0.0.0/0 to any port 443"));
+}
+
+#[test]
+fn refused_port_names_the_task_and_affects_only_its_route() {
+    let mut facts = site(CertificateFacts::None);
+    let task = &mut facts.services[0].ready[0];
+    task.add_failure(8000, ConnectFailure::Refused);
+    task.add_failure(8000, ConnectFailure::Silent("h1".into()));
+    let statuses = facts.route_statuses();
+    assert_eq!((statuses[0].state, statuses[1].state), (Unreachable, Works));
+    assert_eq!(statuses[0].reasons, ["Task web.1 on h2 refuses connections to port 8000."]);
+    assert_eq!(codes(&facts), ["route-target-refused"]);
+}
+
+#[test]
+fn problems_of_tasks_are_omitted_if_another_finding_explains_them() {
+    let mut facts = site(CertificateFacts::None);
+    facts.services[0].ready[0].add_failure(8000, ConnectFailure::Silent("h1".into()));
+    assert_eq!(codes(&facts), ["route-target-silent"]);
+    let down = ClusterFinding::from(Finding::on(&node(2), "node-down", Severity::Broken));
+    assert!(facts.clone().findings(&[down]).is_empty());
+
+    facts.services[0].ready.clear();
+    assert_eq!(codes(&facts), ["route-no-task"]);
+    let fails = Finding { object: "web".into(), ..Finding::new("service-fails", Severity::Broken) };
+    assert!(facts.findings(&[fails.into()]).is_empty());
+}
+
+#[test]
+fn service_without_tasks_is_pending_unless_scaled_to_zero() {
+    let mut facts = site(CertificateFacts::None);
+    facts.services[0].ready.clear();
+    assert_eq!(first(&facts).state, Pending);
+    facts.services[0].wanted = 0;
+    assert_eq!((first(&facts).state, first(&facts).warnings.len()), (Works, 1));
+}
+
+#[test]
+fn failed_order_gives_the_address_and_the_response_of_the_ca() {
+    let facts = with_name_faults(ordered(failed_validation()), &["still wrong"]);
+    let RouteStatus { state, reasons, help, .. } = first(&facts);
+    assert_eq!(state, Failed);
+    assert!(reasons[0].contains("[2001:db8::1]:80") && reasons[0].ends_with("timeout."), "{reasons:?}");
+    assert!(help.contains("keeps trying"));
+    assert_eq!(codes(&facts), ["site-certificate-order-failed"]);
+}
+
+#[test]
+fn failed_order_is_pending_if_the_leader_is_about_to_order_again() {
+    let failed = ordered(failed_validation());
+    assert_eq!(failed.names_to_check(), [host()]);
+    let other_ca = SiteFacts { directory: "https://other.test".into(), ..failed.clone() };
+    let requested = ordered(SiteCertificate { is_renewal_requested: true, ..failed_validation() });
+    for facts in [other_ca, requested, with_name_faults(failed, &[])] {
+        assert_eq!(first(&facts).state, Pending);
+    }
+}
+
+#[test]
+fn failed_or_overdue_renewal_is_a_warning_until_the_expiry() {
+    let failed = |last_day| ordered(SiteCertificate { issued: issued(last_day), ..failed_validation() });
+    assert_eq!([TODAY + 1, TODAY].map(|day| first(&failed(day)).state), [Works, Failed]);
+    let idle =
+        |last_day| ordered(SiteCertificate { issued: issued(last_day), ..SiteCertificate::new(host()) });
+    assert!(codes(&idle(TODAY + 30)).is_empty());
+    assert_eq!(codes(&idle(TODAY + 29)), ["site-certificate-expiring"]);
+    assert_eq!(codes(&idle(TODAY)), ["site-certificate-expired"]);
+}
+
+#[test]
+fn own_certificate_warns_late_if_its_lifetime_is_short() {
+    let warns = |age, left| !first(&own(TODAY - age, TODAY + left)).warnings.is_empty();
+    assert_eq!([warns(300, 14), warns(300, 13), warns(4, 2), warns(6, 1)], [false, true, false, true]);
+    assert_eq!([own(1, TODAY), own(TODAY + 1, TODAY + 9)].map(|facts| first(&facts).state), [Failed; 2]);
+}
+
+#[test]
+fn name_is_checked_last_and_only_warns() {
+    let mut facts = own(1, 2 * TODAY);
+    assert_eq!(facts.names_to_check(), [host()]);
+    let status = first(&with_name_faults(facts.clone(), &["no address"]));
+    assert_eq!((status.state, status.warnings.len()), (Works, 1));
+    facts.edges[0].report = EdgeReport::Behind;
+    assert!(facts.names_to_check().is_empty());
+    let proven = ordered(SiteCertificate { issued: issued(TODAY + 80), ..SiteCertificate::new(host()) });
+    assert!(proven.names_to_check().is_empty());
+}
+
+#[test]
+fn thousand_wrong_names_are_one_short_finding() {
+    let mut facts = with_name_faults(site(CertificateFacts::None), &["no address"]);
+    let wrong = facts.hosts[&host()].clone();
+    facts.hosts.extend(
+        (1..1_000).map(|number| (format!("s{number}.test").parse::<SiteName>().unwrap(), wrong.clone())),
+    );
+    let findings = facts.findings(&[]);
+    assert_eq!(findings.len(), 1);
+    assert!(findings[0].finding.what.ends_with("(997 more not shown.)"));
+}
