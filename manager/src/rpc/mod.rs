@@ -14,6 +14,7 @@ pub mod health;
 pub mod membership;
 pub mod node_requests;
 pub mod raft_access;
+pub mod sites;
 pub mod streams;
 pub mod survey;
 mod unhealthy_jobs;

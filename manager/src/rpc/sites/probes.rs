@@ -1,0 +1,164 @@
+//! Asks the edge nodes, connects to their ports, and fetches the cluster's challenge at host names.
+
+use crate::rpc::ManagerContext;
+use crate::rpc::acknowledgements::wait_for_all;
+use crate::rpc::node_requests::ask;
+use futures::StreamExt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+use swarm_health::sites::{ConnectFailure, EdgeReport, ReadyTask, SiteFacts};
+use swarm_model::{HttpChallenge, NodeId, Revision, ServiceId, SiteName, is_control_character};
+use swarm_proto::v1::{self, answer, question};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+const ACKNOWLEDGE_DEADLINE: Duration = Duration::from_secs(1);
+/// A node responds as soon as it has tried the tasks.
+const NODE_DEADLINE_MS: u64 = 3_000;
+const CONNECT_DEADLINE: Duration = Duration::from_millis(1_500);
+const ALL_NODES: Limits = Limits { concurrent: 256, total: Duration::from_secs(5) };
+const ALL_PORTS: Limits = Limits { concurrent: 256, total: Duration::from_secs(2) };
+/// Each lookup occupies a thread. One name takes up to five seconds.
+const ALL_NAMES: Limits = Limits { concurrent: 64, total: Duration::from_secs(6) };
+/// A node's error is repeated for each route.
+const MAX_ERROR_CHARS: usize = 300;
+
+struct Limits {
+    concurrent: usize,
+    total: Duration,
+}
+
+/// Returns the results of the probes that end in time.
+async fn run_probes<T>(probes: Vec<impl Future<Output = T>>, limits: Limits) -> Vec<T> {
+    let results = futures::stream::iter(probes).buffer_unordered(limits.concurrent);
+    results.take_until(sleep(limits.total)).collect().await
+}
+
+/// Adds the reports of the connected edge nodes to `facts`. A node is behind unless it acknowledges `revision`, if there is one.
+pub(super) async fn ask_edge_nodes(
+    ctx: &ManagerContext,
+    services: &BTreeSet<ServiceId>,
+    revision: Option<Revision>,
+    facts: &mut SiteFacts,
+) {
+    // A node learns only the revisions that change its assignment, so it cannot wait for the cluster's revision itself.
+    let check = v1::CheckEdge { revision: 0, services: services.iter().map(ToString::to_string).collect() };
+    let mut requests = Vec::new();
+    for edge in &facts.edges {
+        if edge.report != EdgeReport::Down {
+            requests.push(ask_edge_node(ctx, edge.node.id, revision, &check));
+        }
+    }
+    let statuses = run_probes(requests, ALL_NODES).await;
+    add_statuses(facts, &statuses.into_iter().flatten().collect());
+}
+
+async fn ask_edge_node(
+    ctx: &ManagerContext,
+    node: NodeId,
+    revision: Option<Revision>,
+    check: &v1::CheckEdge,
+) -> Option<(NodeId, v1::EdgeStatus)> {
+    let has_revision = match revision {
+        Some(revision) => acknowledges(ctx, node, revision).await,
+        None => true,
+    };
+    let kind = Some(question::Kind::CheckEdge(check.clone()));
+    match ask(ctx, node, v1::Question { number: 0, deadline_ms: NODE_DEADLINE_MS, kind }).await {
+        Ok(answer::Kind::EdgeStatus(mut status)) => {
+            status.is_current &= has_revision;
+            Some((node, status))
+        }
+        Ok(_) => None,
+        Err(failed) => {
+            tracing::debug!(%node, reason = %failed, "could not check an edge node");
+            None
+        }
+    }
+}
+
+/// An edge node acknowledges a revision once its proxy has it.
+async fn acknowledges(ctx: &ManagerContext, node: NodeId, revision: Revision) -> bool {
+    let Some(manager) = ctx.replica.read(|state| Some(state.session(&node)?.manager)) else { return false };
+    let wait = wait_for_all(ctx, revision, BTreeMap::from([(manager, vec![node])]));
+    matches!(timeout(ACKNOWLEDGE_DEADLINE, wait).await, Ok(Ok(())))
+}
+
+/// The state decides which tasks there are, so a node cannot add any.
+fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatus>) {
+    let tasks = facts.services.iter_mut().flat_map(|service| &mut service.ready);
+    let mut tasks: BTreeMap<String, &mut ReadyTask> =
+        tasks.map(|task| (task.endpoint.to_string(), task)).collect();
+    for edge in &mut facts.edges {
+        let Some(status) = statuses.get(&edge.node.id) else { continue };
+        edge.report = report_of(status);
+        for target in status.unreachable.iter().filter(|_| edge.report == EdgeReport::Serves) {
+            let (Some(task), Ok(port)) = (tasks.get_mut(&target.endpoint), u16::try_from(target.port)) else {
+                continue;
+            };
+            let failure = match target.is_refused {
+                true => ConnectFailure::Refused,
+                false => ConnectFailure::Silent(edge.node.hostname.clone()),
+            };
+            task.add_failure(port, failure);
+        }
+    }
+}
+
+fn report_of(status: &v1::EdgeStatus) -> EdgeReport {
+    if !status.error.is_empty() {
+        let printable = status.error.chars().filter(|c| !is_control_character(*c));
+        EdgeReport::CannotServe(printable.take(MAX_ERROR_CHARS).collect())
+    } else if status.is_current {
+        EdgeReport::Serves
+    } else {
+        EdgeReport::Behind
+    }
+}
+
+/// Connects to both ports of each node that serves. Such a node listens, so only a firewall can be in the way.
+pub(super) async fn try_ports(facts: &mut SiteFacts) {
+    let ports = [facts.settings.http_port, facts.settings.https_port];
+    let mut attempts = Vec::new();
+    for edge in &facts.edges {
+        if edge.report == EdgeReport::Serves {
+            attempts.extend(ports.map(|port| if_closed(SocketAddr::new(edge.addr, port))));
+        }
+    }
+    let results = run_probes(attempts, ALL_PORTS).await;
+    let closed: BTreeSet<SocketAddr> = results.into_iter().flatten().collect();
+    for edge in &mut facts.edges {
+        let addr = edge.addr;
+        edge.closed_ports
+            .extend(ports.into_iter().filter(|port| closed.contains(&SocketAddr::new(addr, *port))));
+    }
+}
+
+/// Returns the address if connections to it are dropped or rejected. Other errors are this host's own.
+async fn if_closed(addr: SocketAddr) -> Option<SocketAddr> {
+    let is_closed = match timeout(CONNECT_DEADLINE, TcpStream::connect(addr)).await {
+        Ok(Ok(_)) => false,
+        Ok(Err(e)) => matches!(e.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable),
+        Err(_) => true,
+    };
+    is_closed.then_some(addr)
+}
+
+/// Returns the faults of each name that was checked in time.
+pub(super) async fn check_names(
+    ctx: &ManagerContext,
+    names: Vec<SiteName>,
+    http_port: u16,
+) -> BTreeMap<SiteName, Vec<String>> {
+    let Some(cluster) = ctx.replica.read(|state| Some(state.cluster()?.id)) else { return BTreeMap::new() };
+    let challenge = HttpChallenge::of_cluster(cluster);
+    let checks: Vec<_> = names.into_iter().map(|name| check_name(name, http_port, &challenge)).collect();
+    run_probes(checks, ALL_NAMES).await.into_iter().collect()
+}
+
+async fn check_name(name: SiteName, http_port: u16, challenge: &HttpChallenge) -> (SiteName, Vec<String>) {
+    let faults = swarm_acme::fetch_challenge(&name, http_port, challenge).await;
+    (name, faults.iter().map(ToString::to_string).collect())
+}

@@ -1,0 +1,113 @@
+//! Reads the facts about sites that the cluster's state has.
+
+use crate::rpc::ManagerContext;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use swarm_health::NodeRef;
+use swarm_health::sites::{
+    CertificateFacts, EdgeFacts, EdgeReport, HostFacts, ReadyTask, RoutedService, SiteFacts, Validity,
+};
+use swarm_model::{Node, NodeState, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName, Task};
+use swarm_os::now_ms;
+use swarm_planner::count_wanted;
+use swarm_state::{CertificateSource, State};
+
+/// The users' certificates by the name of the secret, each with the hosts that use it.
+type OwnCertificates = BTreeMap<String, (Arc<SecretOrConfigData>, Vec<SiteName>)>;
+
+/// Connected edge nodes count as silent until they respond.
+pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -> SiteFacts {
+    let now_ms = now_ms();
+    let mut facts = ctx.replica.read(|state| SiteFacts {
+        now_ms,
+        settings: state.http_settings(),
+        directory: ctx.acme_directory(state),
+        edges: state.edge_nodes().map(edge_facts).collect(),
+        services: services
+            .iter()
+            .filter_map(|id| Some(routed_service(state, state.service(id)?, now_ms)))
+            .collect(),
+        hosts: BTreeMap::new(),
+    });
+    let routes = facts.services.iter().flat_map(|service| &service.routes);
+    let hosts: BTreeSet<&SiteName> = routes.map(|route| &route.host).collect();
+    for (host, certificate) in read_certificates(ctx, |host| hosts.contains(host)) {
+        facts.hosts.insert(host, HostFacts { certificate, name_faults: None });
+    }
+    facts
+}
+
+/// The certificates of hosts that have routes. Each secret is parsed once, and not while the state is locked.
+pub fn read_certificates(
+    ctx: &ManagerContext,
+    is_wanted: impl Fn(&SiteName) -> bool,
+) -> BTreeMap<SiteName, CertificateFacts> {
+    let (mut certificates, own) = ctx.replica.read(|state| stored_certificates(state, &is_wanted));
+    for (secret, (pem, hosts)) in own {
+        let validity = swarm_acme::read_certificate(&pem.0)
+            .map(|info| Validity { not_before_ms: info.not_before_ms, not_after_ms: info.not_after_ms })
+            .map_err(|e| e.to_string());
+        let facts = CertificateFacts::Own { secret, validity };
+        certificates.extend(hosts.into_iter().map(|host| (host, facts.clone())));
+    }
+    certificates
+}
+
+fn stored_certificates(
+    state: &State,
+    is_wanted: &impl Fn(&SiteName) -> bool,
+) -> (BTreeMap<SiteName, CertificateFacts>, OwnCertificates) {
+    let (mut certificates, mut own) = (BTreeMap::new(), OwnCertificates::new());
+    for site in state.sites().into_values().filter(|site| is_wanted(site.host)) {
+        let host = site.host.clone();
+        match site.certificate {
+            CertificateSource::None => {
+                certificates.insert(host, CertificateFacts::None);
+            }
+            CertificateSource::Acme => {
+                let record = state.certificate(&host).cloned();
+                let record = record.unwrap_or_else(|| SiteCertificate::new(host.clone()));
+                certificates.insert(host, CertificateFacts::Acme(Box::new(record)));
+            }
+            CertificateSource::Secret(secret) => {
+                let (_, hosts) = own.entry(secret.name.clone()).or_insert((secret.data.clone(), Vec::new()));
+                hosts.push(host);
+            }
+        }
+    }
+    (certificates, own)
+}
+
+fn edge_facts(node: &Node) -> EdgeFacts {
+    let report = match node.status.state {
+        NodeState::Ready | NodeState::Unknown => EdgeReport::Silent,
+        NodeState::Pending | NodeState::Down | NodeState::Disconnected => EdgeReport::Down,
+    };
+    let reference = NodeRef { id: node.id, hostname: node.hostname.clone() };
+    EdgeFacts { node: reference, addr: node.addr, report, closed_ports: Vec::new() }
+}
+
+fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedService {
+    let spec = &service.spec;
+    let is_ingress_clear = state.ingress().is_some_and(|ingress| !ingress.spec.encrypted);
+    let is_encrypted = state.networks_of_task(spec).any(|network| network.spec.encrypted);
+    RoutedService {
+        name: spec.name.to_string(),
+        routes: spec.routes.clone(),
+        wanted: count_wanted(state, service, now_ms),
+        ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task)).collect(),
+        has_clear_text_hop: is_encrypted && is_ingress_clear && !spec.route_ports().is_empty(),
+    }
+}
+
+fn ready_task(state: &State, task: &Task) -> Option<ReadyTask> {
+    let mut endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
+    let endpoint = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
+    let node = state.node(&task.node).filter(|node| node.status.state != NodeState::Down)?;
+    (task.wanted && endpoint.readiness.is_ready()).then(|| ReadyTask {
+        endpoint: endpoint.id,
+        slot: task.slot,
+        node: NodeRef { id: node.id, hostname: node.hostname.clone() },
+        failures: BTreeMap::new(),
+    })
+}
