@@ -63,6 +63,32 @@ groups:
           summary: "{{ $labels.job }}: a task of service {{ $labels.service }} uses over 90% of its memory limit"
           description: The kernel kills the task at its limit. Run `swarmctl service stats` on a manager.
 
+      # Renewal is due with a third of the lifetime left. A fixed number of days would always fire for six-day certificates.
+      - alert: SwarmdSiteCertificateExpiring
+        expr: >-
+          max by (job, host) (swarmd_site_certificate_expiry_timestamp_seconds) - time()
+          < clamp_max(max by (job, host) (swarmd_site_certificate_expiry_timestamp_seconds
+          - swarmd_site_certificate_issued_timestamp_seconds) / 6, 14 * 86400)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: the certificate of {{ $labels.host }} expires soon or has expired"
+          description: Run `swarmctl certificate ls` on a manager to see why it was not renewed.
+
+      # The minimum rate keeps a single error on an idle site from firing.
+      - alert: SwarmdRouteErrors
+        expr: >-
+          sum by (job, route) (rate(swarmd_http_responses_total{route!="", status=~"5.."}[5m]))
+          / sum by (job, route) (rate(swarmd_http_responses_total[5m])) > 0.05
+          and sum by (job, route) (rate(swarmd_http_responses_total{status=~"5.."}[5m])) > 0.02
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: over 5% of the responses of {{ $labels.route }} are server errors"
+          description: Run `swarmctl doctor` on a manager, and check the service's logs.
+
       - alert: SwarmdSilent
         expr: up{job=~"swarmd.*"} == 0
         for: 5m

@@ -171,3 +171,58 @@ tests:
             exp_annotations:
               summary: "swarmd: a task of service shop_web uses over 90% of its memory limit"
               description: The kernel kills the task at its limit. Run `swarmctl service stats` on a manager.
+
+  - name: certificates for six days and for a year approach their expiry
+    interval: 1m
+    input_series:
+      # The clock starts at 0. These have 2 days, 12 hours, 20 days and 13 days left.
+      - series: swarmd_site_certificate_issued_timestamp_seconds{job="swarmd",instance="host1",host="short.test"}
+        values: "-345600+0x30"
+      - series: swarmd_site_certificate_expiry_timestamp_seconds{job="swarmd",instance="host1",host="short.test"}
+        values: "172800+0x30"
+      - series: swarmd_site_certificate_issued_timestamp_seconds{job="swarmd",instance="host1",host="short-late.test"}
+        values: "-475200+0x30"
+      - series: swarmd_site_certificate_expiry_timestamp_seconds{job="swarmd",instance="host1",host="short-late.test"}
+        values: "43200+0x30"
+      - series: swarmd_site_certificate_issued_timestamp_seconds{job="swarmd",instance="host1",host="long.test"}
+        values: "-29808000+0x30"
+      - series: swarmd_site_certificate_expiry_timestamp_seconds{job="swarmd",instance="host1",host="long.test"}
+        values: "1728000+0x30"
+      - series: swarmd_site_certificate_issued_timestamp_seconds{job="swarmd",instance="host1",host="long-late.test"}
+        values: "-30412800+0x30"
+      - series: swarmd_site_certificate_expiry_timestamp_seconds{job="swarmd",instance="host1",host="long-late.test"}
+        values: "1123200+0x30"
+    alert_rule_test:
+      - alertname: SwarmdSiteCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: swarmd, host: short-late.test, severity: warning}
+            exp_annotations:
+              summary: "swarmd: the certificate of short-late.test expires soon or has expired"
+              description: Run `swarmctl certificate ls` on a manager to see why it was not renewed.
+          - exp_labels: {job: swarmd, host: long-late.test, severity: warning}
+            exp_annotations:
+              summary: "swarmd: the certificate of long-late.test expires soon or has expired"
+              description: Run `swarmctl certificate ls` on a manager to see why it was not renewed.
+
+  - name: one route has many errors, one a small share, and one hardly any requests
+    interval: 1m
+    input_series:
+      - series: swarmd_http_responses_total{job="swarmd",instance="host1",route="shop.test",status="200"}
+        values: 0+90x30
+      - series: swarmd_http_responses_total{job="swarmd",instance="host1",route="shop.test",status="502"}
+        values: 0+10x30
+      - series: swarmd_http_responses_total{job="swarmd",instance="host1",route="busy.test",status="200"}
+        values: 0+990x30
+      - series: swarmd_http_responses_total{job="swarmd",instance="host1",route="busy.test",status="500"}
+        values: 0+10x30
+      - series: swarmd_http_responses_total{job="swarmd",instance="host1",route="idle.test",status="503"}
+        values: 0+0.5x30
+    alert_rule_test:
+      - alertname: SwarmdRouteErrors
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: swarmd, route: shop.test, severity: warning}
+            exp_annotations:
+              summary: "swarmd: over 5% of the responses of shop.test are server errors"
+              description: Run `swarmctl doctor` on a manager, and check the service's logs.

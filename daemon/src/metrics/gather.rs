@@ -71,7 +71,9 @@ fn of_member(running: &RunningNode) -> Vec<Metric> {
     ));
     metrics.extend(of_worker(&running.worker));
     if let Some(server) = running.manager_server() {
-        metrics.extend(of_manager(&server.manager.figures()));
+        let figures = server.manager.figures();
+        metrics.extend(of_manager(&figures));
+        metrics.extend(of_site_certificates(&figures));
         metrics.extend(of_port(server.connections.counts()));
     }
     metrics
@@ -225,6 +227,22 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
             "Calls missing from the audit log because it could not keep up, or because too many unauthenticated clients were rejected.",
             figures.audit_lines_lost,
         ),
+    ]
+}
+
+fn of_site_certificates(figures: &Figures) -> [Metric; 2] {
+    let certificates = || figures.site_certificates.iter();
+    [
+        labeled_gauge(
+            "swarmd_site_certificate_expiry_timestamp_seconds",
+            "Expiry time of the certificate of each host with routes, in seconds since the Unix epoch.",
+        )
+        .by("host", certificates().map(|(host, validity)| (host, validity.not_after_ms / 1000))),
+        labeled_gauge(
+            "swarmd_site_certificate_issued_timestamp_seconds",
+            "Start of the validity of the certificate of each host with routes, in seconds since the Unix epoch.",
+        )
+        .by("host", certificates().map(|(host, validity)| (host, validity.not_before_ms / 1000))),
     ]
 }
 

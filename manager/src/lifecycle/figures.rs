@@ -2,9 +2,11 @@
 
 use crate::rpc::ManagerContext;
 use crate::rpc::health::FindingList;
+use crate::rpc::sites::read_certificates;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::{NodeId, NodeState, Service, ServiceMode, SlotResult};
+use swarm_health::sites::Validity;
+use swarm_model::{NodeId, NodeState, Service, ServiceMode, SiteName, SlotResult};
 use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_state::State;
@@ -27,6 +29,8 @@ pub struct Figures {
     pub endpoints: usize,
     /// For each service, `[running, desired]` containers.
     pub services: BTreeMap<String, [usize; 2]>,
+    /// Of the hosts that have routes and a certificate.
+    pub site_certificates: BTreeMap<SiteName, Validity>,
     pub audit_lines: u64,
     pub audit_lines_lost: u64,
     /// The findings of the whole cluster.
@@ -54,11 +58,17 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
         applied: raft.applied,
         last_index: raft.last_index,
         sessions: ctx.replica.sessions().count(),
+        site_certificates: site_certificates(ctx),
         audit_lines,
         audit_lines_lost,
         findings: ctx.health.findings(),
         ..of_state
     }
+}
+
+fn site_certificates(ctx: &ManagerContext) -> BTreeMap<SiteName, Validity> {
+    let certificates = read_certificates(ctx, |_| true).into_iter();
+    certificates.filter_map(|(host, certificate)| Some((host, certificate.validity()?))).collect()
 }
 
 fn nodes_by_state(state: &State) -> BTreeMap<NodeState, usize> {
