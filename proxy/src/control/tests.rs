@@ -1,0 +1,77 @@
+use super::channel::{Frame, VERSION};
+use super::message::{Request, Response};
+use super::{FileId, Listeners, ProxyClient, ProxySetup, report_failure, serve};
+use std::net::TcpListener;
+use std::time::Duration;
+use swarm_http::RouteTable;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+
+const DEADLINE: Duration = Duration::from_secs(30);
+const FILE: FileId = FileId { device: 1, inode: 2 };
+const SETUP: ProxySetup = ProxySetup { executable: FILE, namespace: FILE, http_port: 80, https_port: 443 };
+
+fn listener() -> TcpListener {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    listener
+}
+
+#[tokio::test]
+async fn next_daemon_gets_the_listeners_back_and_drains_the_proxy() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut first, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    let proxy = tokio::spawn(serve(socket));
+    let listeners = Listeners { http: listener(), https: listener() };
+    let https = listeners.https.local_addr().unwrap();
+    first.configure(RouteTable::default(), None).await.unwrap();
+    first.start(SETUP, &listeners).await.unwrap();
+    drop((first, listeners));
+
+    let mut next = ProxyClient::connect_all(dir.path()).await.pop().unwrap();
+    let (setup, listeners) = next.listeners().await.unwrap().unwrap();
+    assert_eq!((setup, listeners.https.local_addr().unwrap()), (SETUP, https));
+    next.drain().await.unwrap();
+    timeout(DEADLINE, proxy).await.unwrap().unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn proxy_exits_if_its_daemon_goes_away_before_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let (client, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    let path = client.path().to_owned();
+    drop(client);
+    timeout(DEADLINE, serve(socket)).await.unwrap().unwrap();
+    let (again, _socket) = ProxyClient::create(dir.path()).await.unwrap();
+    assert_eq!(again.path(), path, "the stale socket was not replaced");
+}
+
+#[tokio::test]
+async fn unknown_request_fails_and_the_connection_stays_usable() {
+    let dir = tempfile::tempdir().unwrap();
+    let (client, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    tokio::spawn(serve(socket));
+    let mut stream = UnixStream::connect(client.path()).await.unwrap();
+    Frame::new(&"OfTheNextRelease", Vec::new()).unwrap().send(&mut stream).await.unwrap();
+    assert!(matches!(Frame::receive(&mut stream).await.unwrap().decode(), Ok(Response::Failed(_))));
+    Frame::new(&Request::Ping, Vec::new()).unwrap().send(&mut stream).await.unwrap();
+    assert!(matches!(Frame::receive(&mut stream).await.unwrap().decode(), Ok(Response::Done)));
+}
+
+#[tokio::test]
+async fn oversized_frame_and_unknown_version_are_rejected() {
+    for header in [[VERSION, 0xff, 0, 0, 0], [VERSION + 1, 0, 0, 0, 0]] {
+        let (mut sender, mut receiver) = UnixStream::pair().unwrap();
+        sender.write_all(&header).await.unwrap();
+        assert!(timeout(DEADLINE, Frame::receive(&mut receiver)).await.unwrap().is_err());
+    }
+}
+
+#[tokio::test]
+async fn daemon_learns_why_the_proxy_cannot_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut client, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    tokio::spawn(report_failure(socket, "no such user".into()));
+    assert_eq!(client.ping().await.unwrap_err().to_string(), "no such user");
+}
