@@ -8,7 +8,8 @@ use crate::files::two_slots::TwoSlots;
 use prost::Message;
 use std::io;
 use std::path::{Path, PathBuf};
-use swarm_model::{Assignment, Change, NodeAssignment, SHARED_SPECS_LEVEL, WorkerSettings};
+use std::sync::Arc;
+use swarm_model::{Assignment, Change, EdgeAssignment, NodeAssignment, SHARED_SPECS_LEVEL, WorkerSettings};
 use swarm_proto::v1::change::Change as WireChange;
 use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
 
@@ -32,6 +33,7 @@ pub(crate) struct SavedAssignment {
 ///
 /// - the secrets of pairs, from which IPsec keys are derived (see `PairSecret` in `core/model/src/esp.rs`)
 /// - the keys of gossip, which have their own file in memory
+/// - the certificates and keys of HTTP routes
 /// - logins for registries: containers start again without pulling their image
 /// - the cluster's root CAs, because they are valid only as a manager sends them
 /// - on a locked manager, the specs and output of tasks: see `task_specs`
@@ -86,9 +88,10 @@ impl FileEncoder {
     }
 }
 
-/// Drops the pair secrets and root CAs. They are never loaded from disk, even if an earlier release wrote them.
+/// Drops the pair secrets, the keys of HTTP routes and the root CAs. They are never loaded from disk, even if an earlier release wrote them.
 fn without_unused(mut whole: v1::CompleteAssignment) -> v1::CompleteAssignment {
     whole.pairs.clear();
+    whole.edge.iter_mut().for_each(|edge| edge.certificates.clear());
     whole.defaults.iter_mut().for_each(|defaults| defaults.roots.clear());
     whole
 }
@@ -102,8 +105,13 @@ fn without_secret(change: Change) -> Option<Change> {
             gossip_keys: Vec::new(),
             ..settings
         })),
+        Change::Edge(edge) => Some(Change::Edge(edge.map(without_certificates))),
         other => Some(other),
     }
+}
+
+fn without_certificates(edge: Arc<EdgeAssignment>) -> Arc<EdgeAssignment> {
+    Arc::new(EdgeAssignment { certificates: None, ..Arc::unwrap_or_clone(edge) })
 }
 
 pub(super) fn decode(decoder: &mut AssignmentDecoder, bytes: &[u8]) -> Result<NodeAssignment, String> {
@@ -133,6 +141,8 @@ fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
     if let Err(why) = saved.records.iter().try_for_each(apply) {
         tracing::warn!("cannot load the latest assignment changes from {}: {why}", path.display());
     }
+    // The file does not distinguish omitted certificates from an empty list, which would make the proxy drop those that it has.
+    assigned.edge = assigned.edge.take().map(without_certificates);
     Ok(Some(assigned))
 }
 
@@ -229,5 +239,32 @@ impl SavedAssignment {
         let length = record.len();
         let is_added = self.file.add_record(|| Ok(record))?;
         Ok(is_added.then_some(length))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_model::KeyText;
+
+    #[test]
+    fn keys_of_http_routes_are_not_written() {
+        let edge = Some(Arc::new(EdgeAssignment {
+            http_port: 80,
+            https_port: 443,
+            trusted_proxies: Vec::new(),
+            routes: Vec::new(),
+            challenges: Vec::new(),
+            certificates: Some([("example.com".parse().unwrap(), KeyText("PRIVATE".into()))].into()),
+        }));
+        let mut encoder = FileEncoder::default();
+        let mut written = encoder.whole(&NodeAssignment { edge: edge.clone(), ..NodeAssignment::default() });
+        let changes = vec![Change::Edge(edge)];
+        written.extend(encoder.record(vec![Assignment::Incremental {
+            applies_to: 0,
+            results_in: 1,
+            changes,
+        }]));
+        assert!(!String::from_utf8_lossy(&written).contains("PRIVATE"));
     }
 }
