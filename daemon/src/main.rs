@@ -27,7 +27,7 @@ mod metrics;
 use clap::Parser;
 use daemon::Daemon;
 use local_api::socket;
-use process::{core_dumps, directory_locks, log, manual, privileges, standby, systemd};
+use process::{core_dumps, directory_locks, log, manual, privileges, proxy, standby, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,9 +55,17 @@ fn main() -> ExitCode {
     if args.man {
         return manual::print();
     }
+    let exit_code = |outcome: anyhow::Result<()>| {
+        outcome.map_err(print_error).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    };
     if args.standby {
-        let outcome = args.resolve_for_standby().and_then(|config| standby::run(&config));
-        return outcome.map_err(print_error).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+        return exit_code(args.resolve_for_standby().and_then(|config| standby::run(&config)));
+    }
+    if args.proxy {
+        return exit_code(proxy::run());
+    }
+    if args.stop_proxies {
+        return exit_code(args.resolve_for_standby().and_then(|config| proxy::stop_all(&config)));
     }
     let settings = args.resolve().and_then(|config| {
         let filter = log::filter(&config.log_level)?;
@@ -70,13 +78,7 @@ fn main() -> ExitCode {
             return ExitCode::from(USAGE);
         }
     };
-    match start(config, filter) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            print_error(error);
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(start(config, filter))
 }
 
 fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {

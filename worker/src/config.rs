@@ -1,7 +1,7 @@
 //! The worker's configuration, and the paths of its files.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use swarm_kernel::{DataPathSource, FastPathMode};
 use swarm_model::{NodeId, SandboxId};
 
@@ -98,6 +98,11 @@ impl NodeAddresses {
 /// The addresses in the form that `swarm_kernel` needs.
 pub(crate) fn data_path_source(addresses: &NodeAddresses) -> DataPathSource {
     DataPathSource { addr: addresses.data_path_addr, is_translated: addresses.is_translated() }
+}
+
+/// The directory with the control sockets of the HTTP proxies.
+pub(crate) fn proxy_dir(run_dir: &Path) -> PathBuf {
+    run_dir.join("proxy")
 }
 
 impl WorkerConfig {

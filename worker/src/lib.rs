@@ -10,6 +10,7 @@ mod context;
 mod diagnosis;
 mod dns;
 mod docker;
+mod edge;
 mod error;
 mod files;
 #[doc(hidden)]
@@ -35,6 +36,7 @@ pub use context::health_board::{Examination, HealthBoard};
 pub use diagnosis::figures::NetworkFigures;
 pub use diagnosis::status::{Tunnel, WorkerStatus};
 pub use docker::{Standby, move_plugin_link, swarm_mode_conflict};
+pub use edge::{PROXY_NAME, stop_proxies};
 pub use error::WorkerError;
 pub use lifecycle::handle::{PendingRun, WorkerHandle};
 pub use lifecycle::leave::LeaveOutcome;

@@ -36,7 +36,7 @@ impl Args {
     /// Like `resolve`, but skips an invalid configuration file: that file may be the reason why the daemon does not run.
     pub fn resolve_for_standby(mut self) -> anyhow::Result<Config> {
         if let Some(Err(error)) = self.config.as_deref().map(read) {
-            eprintln!("swarmd: the standby uses the default settings: {error:#}");
+            eprintln!("swarmd: using the default settings: {error:#}");
             self.config = None;
         }
         self.resolve()

@@ -1,6 +1,7 @@
 //! Collects this host's metrics. Their names must not change, because dashboards and alerts use them.
 
 use super::networks::of_networks;
+use super::routes::of_routes;
 use super::tasks::of_tasks;
 use super::text::{Kind, Metric, number};
 use crate::daemon::{Daemon, Phase};
@@ -29,11 +30,13 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
             metrics.extend(of_member(&running));
             metrics.extend(of_networks(&running.worker.network_figures().await));
             metrics.extend(of_tasks(&running.worker.task_figures().await));
+            metrics.push(of_routes(running.worker.response_counts().await));
         }
         Phase::Locked(locked) => {
             metrics.extend(of_worker(&locked.worker));
             metrics.extend(of_networks(&locked.worker.network_figures().await));
             metrics.extend(of_tasks(&locked.worker.task_figures().await));
+            metrics.push(of_routes(locked.worker.response_counts().await));
         }
         Phase::Outside { .. } | Phase::Joining(_) => {}
     }

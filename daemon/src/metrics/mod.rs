@@ -5,6 +5,7 @@
 
 mod gather;
 mod networks;
+mod routes;
 mod tasks;
 mod text;
 

@@ -1,9 +1,10 @@
-//! Prepares the process, writes its log and its manual page, and starts the standby.
+//! Prepares the process, writes its log and its manual page, and runs the standby and the HTTP proxy.
 
 pub mod core_dumps;
 pub mod directory_locks;
 pub mod log;
 pub mod manual;
 pub mod privileges;
+pub mod proxy;
 pub mod standby;
 pub mod systemd;

@@ -53,7 +53,7 @@ fn standby_for(config: &Config) -> Option<Standby> {
 }
 
 /// The daemon's supervisor may have passed it a pipe or a lock, and may wait until that is closed.
-fn close_inherited_descriptors() {
+pub(super) fn close_inherited_descriptors() {
     let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     // The list is complete before the first descriptor is closed, because it includes the directory's own.
     let open: Vec<RawFd> = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();

@@ -1,5 +1,6 @@
 //! Holds the state that the worker's tasks and operations share, grouped by subject.
 
+pub mod edge_status;
 pub mod engine_setup;
 pub mod engine_status;
 pub mod health_board;
@@ -19,6 +20,7 @@ use crate::live::LiveSandboxes;
 use crate::mesh::Balancer;
 use crate::store::{KnownNetworks, Store};
 use crate::{WorkerConfig, WorkerError};
+use edge_status::EdgeStatus;
 use engine_status::EngineStatus;
 use health_board::HealthBoard;
 use parking_lot::Mutex;
@@ -46,6 +48,7 @@ pub(crate) struct WorkerContext {
     pub(crate) sandboxes: Sandboxes,
     pub(crate) names: Arc<NameService>,
     pub(crate) balancer: Arc<Balancer>,
+    pub(crate) edge: EdgeStatus,
     pub(crate) engine: EngineStatus,
     pub(crate) readiness: Arc<SandboxReadiness>,
     pub(crate) task_board: Arc<TaskBoard>,

@@ -7,8 +7,8 @@ use super::traffic::read_traffic;
 use crate::cluster::session::{AnswerQuestion, FindingSource};
 use crate::context::WorkerContext;
 use crate::context::health_board::Examination;
-use crate::service_tasks;
 use crate::streams::StreamServer;
+use crate::{edge, service_tasks};
 use futures::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +89,9 @@ impl Answerer {
             }
             question::Kind::ReadPolicyCounts(v1::ReadPolicyCounts {}) => {
                 Ok(answer::Kind::PolicyCounts(read_policy_counts(worker).await?))
+            }
+            question::Kind::CheckEdge(request) => {
+                Ok(answer::Kind::EdgeStatus(edge::check_edge(worker, &request, within).await))
             }
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))

@@ -14,6 +14,8 @@ use tokio::time::Instant;
 /// How long a starting worker waits for a manager before it changes the kernel. The stored assignment may be slightly older than the
 /// kernel's state, so it is used only if no manager has answered by then.
 const MANAGER_WAIT: Duration = Duration::from_secs(3);
+/// How long an acknowledgment waits for the HTTP proxy. It covers the replacement of a proxy that hangs.
+const PROXY_WAIT: Duration = Duration::from_secs(15);
 /// The maximum number of endpoints released with one request.
 const RELEASE_AT_ONCE: usize = 250;
 const RELEASE_DEADLINE: Duration = Duration::from_secs(10);
@@ -92,13 +94,14 @@ struct Reconciled {
     mesh_target: u64,
 }
 
-/// Tells the manager which revision the kernel matches. Stopping tasks get their signal when all nodes have done that. This runs apart
+/// Tells the manager which revision the kernel and the HTTP proxy match. Stopping tasks get their signal when all nodes have done that. This runs apart
 /// from [`report_applied_revisions`], so that new names do not wait for load-balancing rules.
 async fn acknowledge_revisions(host: Arc<WorkerContext>, mut reconciled: watch::Receiver<Reconciled>) {
     let work = async {
         while reconciled.changed().await.is_ok() {
             let Reconciled { revision, mesh_target } = *reconciled.borrow_and_update();
             host.balancer.wait_loaded(mesh_target).await;
+            host.balancer.leaving.run_until_cancelled(host.edge.reached(revision, PROXY_WAIT)).await;
             host.cluster.report.programmed.send_replace(revision);
         }
     };
@@ -117,6 +120,7 @@ async fn report_applied_revisions(
             let (revision, result) = (goal.revision, submitted.wait_all().await);
             // The endpoints may be reachable even after an error, so their names are answered in any case.
             host.cluster.assignments.zones.reveal(revision);
+            host.edge.in_kernel.send_replace(Some(revision));
             match result {
                 Ok(()) => {
                     reconciled.send_replace(goal);

@@ -13,7 +13,7 @@ use crate::diagnosis::status::status_of;
 use crate::host::{local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
 use crate::service_tasks::{TaskFigures, task_figures, task_of_process};
-use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, mesh};
+use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, edge, mesh};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use std::time::Duration;
 use swarm_kernel::FastPathTraffic;
 use swarm_model::{Lineage, NodeId, Purpose, Role, SandboxId};
 use swarm_proto::v1;
+use swarm_proxy::ResponseCount;
 use tokio::sync::watch;
 
 /// How long `leave` waits for the managers. It need not wait longer, because they also notice by themselves that a node is missing.
@@ -174,6 +175,11 @@ impl WorkerHandle {
         task_figures(&self.host).await
     }
 
+    /// The responses of this node's HTTP proxy, by route and status.
+    pub async fn response_counts(&self) -> Vec<ResponseCount> {
+        edge::response_counts(&self.host).await
+    }
+
     /// Reads from the kernel how many packets have taken the fast path, for metrics.
     pub fn fast_path_traffic(&self) -> FastPathTraffic {
         self.host.kernel.reconciler.fast_path_traffic()
@@ -295,6 +301,7 @@ impl WorkerHandle {
         let port = self.status().data_path_port;
         let leaving = async move {
             host.balancer.leaving.cancel();
+            edge::stop_proxies(&host.config.run_dir).await;
             let containers = docker::leave(&host).await;
             let sandboxes = sandbox::end_all(&host).await;
             // Namespaces that outlive their sandboxes must not keep the rules of virtual IPs.

@@ -11,6 +11,7 @@ use crate::cluster::session::{self, Calls, Managers, NodeReport, Registration, U
 use crate::cluster::task_board::TaskBoard;
 use crate::concurrency::background::BackgroundTasks;
 use crate::config::data_path_source;
+use crate::context::edge_status::EdgeStatus;
 use crate::context::engine_status::EngineStatus;
 use crate::context::health_board::HealthBoard;
 use crate::context::{ClusterLink, HostKernel, Sandboxes, WorkerContext};
@@ -22,7 +23,7 @@ use crate::host::{loops, other_firewalls, path_mtu};
 use crate::live::LiveSandboxes;
 use crate::mesh::{Balancer, Ipv6Relay};
 use crate::store::{Store, held_endpoints};
-use crate::{WorkerConfig, WorkerError, docker, mesh, sandbox, service_tasks, streams};
+use crate::{WorkerConfig, WorkerError, docker, edge, mesh, sandbox, service_tasks, streams};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::os::unix::fs::DirBuilderExt;
@@ -74,6 +75,7 @@ impl Worker {
                 sandboxes: Sandboxes::new(store, live),
                 names: Arc::new(names),
                 balancer: Arc::new(Balancer::new(tasks.stop.child_token())),
+                edge: EdgeStatus::default(),
                 engine: EngineStatus::default(),
                 readiness: Arc::default(),
                 task_board: Arc::new(TaskBoard::new(&config, takes_tasks)),
@@ -141,15 +143,11 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
         clock_ahead,
         tasks.clone(),
     ));
-    tasks.spawn(mesh::keep_tables(
-        balancer.clone(),
-        liveness.clone(),
-        host.sandboxes.live.clone(),
-        stop.clone(),
-    ));
     let live = host.sandboxes.live.clone();
+    tasks.spawn(mesh::keep_tables(balancer.clone(), liveness.clone(), live.clone(), stop.clone()));
     tasks.spawn(mesh::reset_lost_connections(balancer.clone(), liveness.clone(), live, stop.clone()));
     tasks.spawn(sandbox::keep_router(host.clone()));
+    tasks.spawn(edge::keep_proxy(host.clone()));
     tasks.spawn(mesh::watch_shadowed(balancer.clone(), host.sandboxes.store.clone(), stop.clone()));
     tasks.spawn(mesh::keep_source_ports_apart(balancer.clone(), stop.clone()));
     let relay = Ipv6Relay { balancer: balancer.clone(), liveness: liveness.clone(), tasks: tasks.clone() };

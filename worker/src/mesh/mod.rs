@@ -53,7 +53,7 @@ pub(crate) struct MeshTarget {
 }
 
 impl MeshTarget {
-    /// True if a published port can be reached only through a router on this node.
+    /// True on an edge node, and if a published port can be reached only through a router on this node.
     pub(crate) fn needs_router(&self) -> bool {
         self.mesh.needs_router()
     }
@@ -121,6 +121,10 @@ impl Balancer {
             status.router_error = error;
             changed
         });
+    }
+
+    pub(crate) fn router_trouble(&self) -> String {
+        self.status.borrow().router_error.clone()
     }
 
     /// True if this sandbox has rules of its own.

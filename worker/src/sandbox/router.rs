@@ -1,4 +1,4 @@
-//! Keeps this node's router while a published port can be reached only through it.
+//! Keeps this node's router while a published port can be reached only through it, or an HTTP proxy runs in its namespace.
 //!
 //! The router is a sandbox without a command, on the network `ingress` only. Users do not see it.
 
@@ -7,11 +7,13 @@ use super::end::remove_without_waiting;
 use super::publish::INGRESS;
 use super::request::{self, WantedEndpoint};
 use crate::WorkerError;
+use crate::config::proxy_dir;
 use crate::context::WorkerContext;
 use crate::store::{Origin, Phase, Sandbox};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Backoff, ROUTER_PREFIX, SandboxId};
+use swarm_proxy::control::ProxyClient;
 
 /// How long a router is kept after it was last needed, because published services are often restarted.
 const LINGER: Duration = Duration::from_secs(10);
@@ -40,13 +42,18 @@ pub(crate) async fn keep_router(host: Arc<WorkerContext>) {
         tokio::select! {
             changed = changed => if changed.is_err() { return },
             () = sleep_or_forever(wait) => {
-                if let Some(id) = unneeded_router {
+                if let Some(id) = unneeded_router && !has_proxy(&host).await {
                     remove_without_waiting(&host, id).await;
                 }
             }
             () = host.balancer.leaving.cancelled() => return,
         }
     }
+}
+
+/// A draining proxy still needs the router.
+async fn has_proxy(host: &WorkerContext) -> bool {
+    !ProxyClient::connect_all(&proxy_dir(&host.config.run_dir)).await.is_empty()
 }
 
 /// After a failure, returns when to try again.

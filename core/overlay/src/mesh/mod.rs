@@ -4,7 +4,7 @@
 //! Two address translations do this, because many kernels lack IPVS. First, a table in the host's namespace gives a
 //! connection its target. Endpoints of this host are reached directly, at their gateway interface, and see the
 //! caller's address. All others are reached through the node's router: a sandbox without a command, on the network
-//! `ingress`. The router exists only while a published port has endpoints that are reached through it. Second, the
+//! `ingress`. The router exists only on edge nodes, and while a published port has endpoints behind it. Second, the
 //! router's table passes the connection on to an endpoint. The same port number stands for the same service in both
 //! tables, so the two need not be replaced at the same moment.
 //!
@@ -15,6 +15,7 @@ mod balancing;
 mod client_addresses;
 mod eligible;
 mod host;
+mod http_routes;
 mod lost_targets;
 mod return_path;
 mod router;
@@ -28,6 +29,7 @@ pub use crate::table::flow::{Destination, Flow, Redirect};
 pub use client_addresses::ClientAddresses;
 pub use eligible::{Eligible, Standing};
 pub use host::shadows;
+pub use http_routes::{CandidateArrivals, RouteCandidate, RouteChoice, route_candidates};
 pub use lost_targets::{TARGET_PROBE_MARK, reset_rules};
 pub use return_path::{
     EndpointPath, RETURN_TABLE, ReturnPath, Routing, RoutingRule, Selector, SourceRoute, TableRoute,

@@ -28,6 +28,8 @@ pub struct Mesh {
     /// Virtual IPs, by the sandbox that can call them.
     pub balanced: BTreeMap<SandboxId, Arc<[VirtualService]>>,
     pub clients: ClientAddresses,
+    /// The HTTP proxy runs on this host, in the router's namespace.
+    pub is_edge: bool,
 }
 
 /// The targets of one published port.
@@ -92,13 +94,21 @@ impl Mesh {
         let clients = ClientAddresses::derive(assigned, sandboxes, gateway_cidr, router, |id| {
             gateway_ip_of(id).is_some()
         });
-        Self { gateway_cidr, has_way_out, services, router, balanced, clients }
+        Self {
+            gateway_cidr,
+            has_way_out,
+            services,
+            router,
+            balanced,
+            clients,
+            is_edge: assigned.edge.is_some(),
+        }
     }
 
-    /// True if a published port has endpoints that can be reached only through the router.
+    /// True on an edge node, and if a published port has endpoints that can be reached only through the router.
     pub fn needs_router(&self) -> bool {
         let mut all = self.services.values().flat_map(|service| &service.ingress);
-        all.any(|(_, hop)| matches!(hop, Hop::Ingress(_)))
+        self.is_edge || all.any(|(_, hop)| matches!(hop, Hop::Ingress(_)))
     }
 
     /// The endpoints that are used for each published port.

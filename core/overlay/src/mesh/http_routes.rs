@@ -1,0 +1,126 @@
+//! Chooses the tasks to which the proxy of an edge node sends the requests of each HTTP route.
+
+use super::eligible::{Standing, choose};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::net::{IpAddr, SocketAddrV4};
+use swarm_model::{
+    AssignedRoute, Endpoint, EndpointId, NodeAssignment, NodeId, Readiness, Revision, ServiceId,
+};
+
+/// An endpoint on `ingress` that serves a route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RouteCandidate {
+    pub endpoint: EndpointId,
+    pub standing: Standing,
+    pub address: SocketAddrV4,
+}
+
+/// Each route with its candidates. Empty unless this is an edge node.
+pub fn route_candidates(assigned: &NodeAssignment) -> Vec<(&AssignedRoute, Vec<RouteCandidate>)> {
+    let Some(edge) = &assigned.edge else { return Vec::new() };
+    let mut by_service: BTreeMap<ServiceId, Vec<&Endpoint>> = BTreeMap::new();
+    for endpoint in assigned.endpoints.values() {
+        if let Some(target) = &endpoint.route_target {
+            by_service.entry(target.service).or_default().push(endpoint);
+        }
+    }
+    let candidates_of = |route: &AssignedRoute| -> Vec<RouteCandidate> {
+        let endpoints = by_service.get(&route.service).into_iter().flatten();
+        endpoints.filter_map(|endpoint| candidate(assigned, route, endpoint)).collect()
+    };
+    edge.routes.iter().map(|route| (route, candidates_of(route))).collect()
+}
+
+fn candidate(
+    assigned: &NodeAssignment,
+    route: &AssignedRoute,
+    endpoint: &Endpoint,
+) -> Option<RouteCandidate> {
+    let ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None })?;
+    let address = SocketAddrV4::new(ip, route.port_at(endpoint)?);
+    Some(RouteCandidate { endpoint: endpoint.id, standing: Standing::of(endpoint, assigned), address })
+}
+
+/// The choice for one route.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RouteChoice {
+    /// These tasks get new requests.
+    pub targets: Vec<SocketAddrV4>,
+    /// The tasks on doubted nodes, if a task elsewhere can take their requests. They may still work, as during a restart of their daemon.
+    pub doubted: Vec<SocketAddrV4>,
+}
+
+impl RouteChoice {
+    /// Unlike a published port, a route never uses a starting, paused or stopping task, because the proxy can hold requests.
+    pub fn of(candidates: &[RouteCandidate], doubted: &dyn Fn(&NodeId) -> bool) -> Self {
+        let may_respond =
+            |one: &&RouteCandidate| matches!(one.standing.readiness, Readiness::Ready | Readiness::Unhealthy);
+        let usable: Vec<_> =
+            candidates.iter().filter(may_respond).map(|one| (one.standing, one.address)).collect();
+        let has_alternative = usable.iter().any(|(standing, _)| !doubted(&standing.node));
+        let replaceable = candidates.iter().filter(|one| has_alternative && doubted(&one.standing.node));
+        Self { targets: choose(&usable, doubted).new, doubted: replaceable.map(|one| one.address).collect() }
+    }
+}
+
+/// Remembers the revision at which each candidate appeared. The kernel cannot reach it before it matches that revision.
+#[derive(Debug, Default)]
+pub struct CandidateArrivals(BTreeMap<EndpointId, Revision>);
+
+impl CandidateArrivals {
+    /// `present`: all candidates at `revision`.
+    pub fn update(&mut self, present: &BTreeSet<EndpointId>, revision: Revision) {
+        // Revisions start lower again after a restore from a backup.
+        let arrival = |id: &EndpointId| self.0.get(id).map_or(revision, |first| revision.min(*first));
+        self.0 = present.iter().map(|id| (*id, arrival(id))).collect();
+    }
+
+    pub fn is_reachable(&self, endpoint: &EndpointId, in_kernel: Revision) -> bool {
+        self.0.get(endpoint).is_some_and(|arrival| *arrival <= in_kernel)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core::net::Ipv4Addr;
+
+    /// Task N runs on node N and listens on port N. Returns the numbers of the targets and of the doubted tasks.
+    fn choice(tasks: &[Readiness], doubted: &[u8]) -> (Vec<u16>, Vec<u16>) {
+        let node = |number: u8| NodeId::from_random([number; 16]);
+        let task = |(readiness, number): (&Readiness, u8)| RouteCandidate {
+            endpoint: EndpointId::from_random([number; 16]),
+            standing: Standing { node: node(number), readiness: *readiness, is_drained: false },
+            address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),
+        };
+        let candidates: Vec<_> = tasks.iter().zip(1..).map(task).collect();
+        let choice = RouteChoice::of(&candidates, &|id| doubted.iter().any(|number| node(*number) == *id));
+        let ports = |all: &[SocketAddrV4]| -> Vec<u16> { all.iter().map(SocketAddrV4::port).collect() };
+        (ports(&choice.targets), ports(&choice.doubted))
+    }
+
+    #[test]
+    fn only_ready_tasks_or_else_unhealthy_ones_are_targets() {
+        assert_eq!(choice(&[Readiness::Unhealthy, Readiness::Ready], &[]).0, [2]);
+        assert_eq!(choice(&[Readiness::Starting, Readiness::Unhealthy], &[]).0, [2]);
+        assert!(choice(&[Readiness::Starting, Readiness::Paused, Readiness::Stopping], &[]).0.is_empty());
+    }
+
+    #[test]
+    fn task_on_doubted_node_is_given_up_only_for_another_target() {
+        assert_eq!(choice(&[Readiness::Ready, Readiness::Ready], &[1]), ([2].into(), [1].into()));
+        assert_eq!(choice(&[Readiness::Ready, Readiness::Starting], &[1]), ([1].into(), Vec::new()));
+    }
+
+    #[test]
+    fn new_candidate_is_unreachable_until_the_kernel_has_its_revision() {
+        let [old, new] = [1, 2].map(|number| EndpointId::from_random([number; 16]));
+        let mut arrivals = CandidateArrivals::default();
+        arrivals.update(&[old].into(), 5);
+        arrivals.update(&[old, new].into(), 6);
+        assert!(arrivals.is_reachable(&old, 5) && !arrivals.is_reachable(&new, 5));
+        arrivals.update(&[old, new].into(), 2);
+        assert!(arrivals.is_reachable(&new, 2), "a restored cluster has lower revisions");
+    }
+}

@@ -1,0 +1,86 @@
+//! Reports on the proxy: whether it serves the routes and reaches their tasks, and how it has responded.
+
+use super::router_namespace;
+use crate::context::WorkerContext;
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddrV4;
+use std::time::Duration;
+use swarm_model::{EndpointId, NodeAssignment};
+use swarm_overlay::mesh::route_candidates;
+use swarm_proto::v1;
+use swarm_proxy::ResponseCount;
+use swarm_proxy::control::ProxyClient;
+use tokio::net::TcpSocket;
+use tokio::time::timeout;
+
+/// Leaves time for one retransmitted SYN.
+const CONNECT_DEADLINE: Duration = Duration::from_millis(1500);
+/// One request checks no further targets, because each takes a socket.
+const MAX_CHECKED_TARGETS: usize = 1_000;
+const COUNTS_DEADLINE: Duration = Duration::from_secs(2);
+
+type Target = (EndpointId, SocketAddrV4);
+
+pub(crate) async fn check_edge(
+    host: &WorkerContext,
+    request: &v1::CheckEdge,
+    within: Duration,
+) -> v1::EdgeStatus {
+    let to_connect = CONNECT_DEADLINE.min(within / 2);
+    let has_revision = host.edge.reached(request.revision, within.saturating_sub(to_connect)).await;
+    let status = host.edge.proxy.borrow().clone();
+    let is_current = has_revision && status.is_current;
+    // Until then, the kernel may lack the path to a task.
+    let unreachable =
+        if is_current { unreachable_targets(host, &request.services, to_connect).await } else { Vec::new() };
+    v1::EdgeStatus { is_current, error: status.error, unreachable }
+}
+
+async fn unreachable_targets(
+    host: &WorkerContext,
+    services: &[String],
+    within: Duration,
+) -> Vec<v1::UnreachableTarget> {
+    let Some(router) = router_namespace(host) else { return Vec::new() };
+    let targets = host.cluster.assignments.read(|assigned| ready_targets(assigned, services));
+    let sockets = router.run_async(move || open_sockets(targets)).await.unwrap_or_default();
+    let attempts = sockets.into_iter().map(|(target, socket)| try_to_connect(target, socket, within));
+    join_all(attempts).await.into_iter().flatten().collect()
+}
+
+/// `services`: ids; empty for all.
+fn ready_targets(assigned: &NodeAssignment, services: &[String]) -> BTreeSet<Target> {
+    let routes = route_candidates(assigned).into_iter();
+    let asked =
+        routes.filter(|(route, _)| services.is_empty() || services.contains(&route.service.to_string()));
+    let ready = asked.flat_map(|(_, candidates)| candidates).filter(|one| one.standing.readiness.is_ready());
+    ready.map(|one| (one.endpoint, one.address)).collect()
+}
+
+/// Opens one socket for each target in the calling thread's namespace.
+fn open_sockets(targets: BTreeSet<Target>) -> Vec<(Target, TcpSocket)> {
+    let checked = targets.into_iter().take(MAX_CHECKED_TARGETS);
+    checked.filter_map(|target| Some((target, TcpSocket::new_v4().ok()?))).collect()
+}
+
+async fn try_to_connect(
+    (endpoint, address): Target,
+    socket: TcpSocket,
+    within: Duration,
+) -> Option<v1::UnreachableTarget> {
+    let is_refused = match timeout(within, socket.connect(address.into())).await {
+        Ok(Ok(_)) => return None,
+        Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,
+        Err(_) => false,
+    };
+    Some(v1::UnreachableTarget { endpoint: endpoint.to_string(), port: address.port().into(), is_refused })
+}
+
+/// The counts since the current proxy started. Empty if there is none, or it does not respond.
+pub(crate) async fn response_counts(host: &WorkerContext) -> Vec<ResponseCount> {
+    let Some(socket) = host.edge.proxy.borrow().socket.clone() else { return Vec::new() };
+    let Ok(mut client) = ProxyClient::connect(&socket).await else { return Vec::new() };
+    timeout(COUNTS_DEADLINE, client.responses()).await.ok().and_then(Result::ok).unwrap_or_default()
+}

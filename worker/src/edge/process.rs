@@ -1,0 +1,176 @@
+//! Starts, finds, configures and stops proxy processes.
+
+use super::table::WantedRoutes;
+use crate::config::proxy_dir;
+use nix::sys::signal::Signal;
+use std::ffi::{CStr, OsStr};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_http::RouteTable;
+use swarm_model::EdgeAssignment;
+use swarm_netns::{NetNs, Process};
+use swarm_proxy::control::{ControlError, FileId, Listeners, ProxyClient, ProxySetup};
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+/// The name of the process. It differs from the daemon's, so that `pgrep -x swarmd` does not report a stopped daemon as running.
+pub const PROXY_NAME: &CStr = c"swarmd-proxy";
+/// This path works even if an upgrade has replaced the binary.
+const EXECUTABLE: &str = "/proc/self/exe";
+/// The ports of a killed proxy are free when it has exited.
+const EXIT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// The proxy that accepts connections. Dropping this leaves it running.
+pub(super) struct RunningProxy {
+    pub(super) client: ProxyClient,
+    pub(super) setup: ProxySetup,
+    process: Option<Process>,
+    sent_table: Option<RouteTable>,
+    /// The assignment whose certificates the proxy has.
+    sent_keys: Option<Arc<EdgeAssignment>>,
+}
+
+impl RunningProxy {
+    fn new(client: ProxyClient, setup: ProxySetup, process: Option<Process>) -> Self {
+        Self { client, setup, process, sent_table: None, sent_keys: None }
+    }
+
+    /// Returns when the new proxy has its table and certificates, and accepts connections.
+    pub(super) async fn start(
+        run_dir: &Path,
+        router: &NetNs,
+        setup: ProxySetup,
+        listeners: &Listeners,
+        wanted: &WantedRoutes,
+    ) -> Result<Self, ControlError> {
+        let (client, socket) = ProxyClient::create(&proxy_dir(run_dir)).await?;
+        let child = router.run_async(move || spawn(socket)).await.map_err(io::Error::other)??;
+        let process = child.id().and_then(|pid| Process::open(pid.try_into().ok()?).ok());
+        tokio::spawn(reap(child));
+        let mut proxy = Self::new(client, setup, process);
+        if let Err(error) = proxy.configure_and_start(listeners, wanted).await {
+            proxy.kill().await;
+            return Err(error);
+        }
+        Ok(proxy)
+    }
+
+    async fn configure_and_start(
+        &mut self,
+        listeners: &Listeners,
+        wanted: &WantedRoutes,
+    ) -> Result<(), ControlError> {
+        self.configure(wanted).await?;
+        self.client.start(self.setup, listeners).await
+    }
+
+    /// Takes over from an earlier daemon. If that was killed during a replacement, two proxies serve, and one is drained.
+    pub(super) async fn adopt(run_dir: &Path) -> Option<(Self, Listeners)> {
+        let mut serving = Vec::new();
+        for mut client in ProxyClient::connect_all(&proxy_dir(run_dir)).await {
+            let process = process_of(&client);
+            match client.listeners().await {
+                Ok(Some((setup, listeners))) => serving.push((Self::new(client, setup, process), listeners)),
+                // The proxy exits by itself.
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "killing an HTTP proxy that does not respond");
+                    kill(process).await;
+                }
+            }
+        }
+        let executable = own_executable().ok();
+        serving.sort_by_key(|(proxy, _)| Some(proxy.setup.executable) == executable);
+        let kept = serving.pop();
+        for (proxy, _) in serving {
+            proxy.drain().await;
+        }
+        kept
+    }
+
+    /// Sends the table and the certificates, if they have changed.
+    pub(super) async fn configure(&mut self, wanted: &WantedRoutes) -> Result<(), ControlError> {
+        // Redirects must name the ports that are open, also while new ones cannot be opened.
+        let ProxySetup { http_port, https_port, .. } = self.setup;
+        let table = RouteTable { http_port, https_port, ..wanted.table.clone() };
+        let has_same_keys = |sent: &Arc<EdgeAssignment>| {
+            Arc::ptr_eq(sent, &wanted.edge) || sent.certificates == wanted.edge.certificates
+        };
+        let has_keys = self.sent_keys.as_ref().is_some_and(has_same_keys);
+        let certificates = if has_keys { None } else { wanted.edge.certificates.clone() };
+        if certificates.is_some() || self.sent_table.as_ref() != Some(&table) {
+            for (site, reason) in self.client.configure(table.clone(), certificates).await? {
+                tracing::warn!("the HTTP proxy cannot use the certificate of {site}: {reason}");
+            }
+        }
+        (self.sent_table, self.sent_keys) = (Some(table), Some(wanted.edge.clone()));
+        Ok(())
+    }
+
+    pub(super) async fn drain(mut self) {
+        if let Err(error) = self.client.drain().await {
+            // An idle proxy may exit before its response is sent.
+            tracing::debug!(%error, "the HTTP proxy has not confirmed its drain");
+            self.kill().await;
+        }
+    }
+
+    pub(super) async fn kill(self) {
+        kill(self.process).await;
+    }
+}
+
+/// Kills all proxies of the daemon with this run directory, also draining ones.
+pub async fn stop_proxies(run_dir: &Path) {
+    let dir = proxy_dir(run_dir);
+    for client in ProxyClient::connect_all(&dir).await {
+        kill(process_of(&client)).await;
+    }
+    let _ = std::fs::remove_dir_all(dir);
+}
+
+pub(super) fn own_executable() -> io::Result<FileId> {
+    std::fs::metadata(EXECUTABLE).map(|file| FileId { device: file.dev(), inode: file.ino() })
+}
+
+fn process_of(client: &ProxyClient) -> Option<Process> {
+    Process::open(client.pid()?).ok()
+}
+
+async fn kill(process: Option<Process>) {
+    let Some(process) = process else { return };
+    match process.signal(Signal::SIGKILL) {
+        Ok(()) => drop(timeout(EXIT_DEADLINE, process.exited()).await),
+        Err(error) => tracing::warn!(%error, pid = process.id().pid, "cannot kill the HTTP proxy"),
+    }
+}
+
+/// The child inherits the calling thread's network namespace, and drops its privileges itself. Its standard input is the control socket.
+fn spawn(socket: UnixListener) -> io::Result<Child> {
+    let mut command = Command::new(EXECUTABLE);
+    command.arg0(OsStr::from_bytes(PROXY_NAME.to_bytes())).arg("--proxy").env_clear().current_dir("/");
+    command.stdin(OwnedFd::from(socket)).stdout(Stdio::null()).stderr(log_destination());
+    // In its own process group, the proxy gets no signals from the daemon's terminal.
+    command.process_group(0).spawn()
+}
+
+/// The proxy shares the daemon's journal or log file. It gets no terminal, and no pipe, whose reader would wait for it to exit.
+fn log_destination() -> Stdio {
+    let kind = std::fs::metadata("/proc/self/fd/2").map(|file| file.file_type());
+    if kind.is_ok_and(|kind| kind.is_file() || kind.is_socket()) { Stdio::inherit() } else { Stdio::null() }
+}
+
+async fn reap(mut child: Child) {
+    if let Ok(status) = child.wait().await
+        && !status.success()
+    {
+        tracing::info!("an HTTP proxy has exited with {status}");
+    }
+}
