@@ -15,5 +15,5 @@ check() {
   echo "$report" | tail -n 1
 }
 
-check swarmd.service 48
+check swarmd.service 51
 check swarmd-standby.service 24

@@ -35,6 +35,9 @@ if ! getent group swarm >/dev/null; then
 fi
 
 %post
+# The HTTP proxy runs as this user, or else as nobody.
+getent passwd swarmd-proxy >/dev/null ||
+  useradd --system --user-group --no-create-home --home-dir / --shell /sbin/nologin swarmd-proxy || :
 # Leftovers of a manual installation. systemd and the shell prefer them to the files of this package.
 for old in /etc/systemd/system/swarmd.service /usr/local/bin/swarmd /usr/local/bin/swarmctl; do
   [ ! -f "$old" ] || echo "warning: $old overrides the file of this package; remove it unless that is intended." >&2
@@ -54,6 +57,8 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
   systemctl stop swarmd || :
   # A separate command, because stopping swarmd starts the standby.
   systemctl stop swarmd-standby || :
+  # The HTTP proxy outlives the daemon.
+  /usr/bin/swarmd --config /etc/swarmd/swarmd.toml --stop-proxies || :
   echo "Running containers keep their networks until this host restarts."
 fi
 
