@@ -193,19 +193,16 @@ pub struct RouteTarget {
     #[prost(uint32, repeated, tag = "2")]
     pub ports: ::prost::alloc::vec::Vec<u32>,
 }
-/// Asks an edge node whether its proxy serves the routes. The node first waits for `revision`, within the question's deadline, and then
+/// Asks an edge node whether its proxy serves the routes. The node first waits until the proxy has its assignment, and then
 /// connects to the ready tasks of the services. Answered with `edge_status`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckEdge {
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-    /// ids; empty: all
-    #[prost(string, repeated, tag = "2")]
+    #[prost(string, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EdgeStatus {
-    /// the proxy has the routes and certificates of that revision
+    /// the proxy has the routes and certificates of the node's assignment
     #[prost(bool, tag = "1")]
     pub is_current: bool,
     /// why the node serves no routes, as a sentence; empty: it does, or is about to

@@ -29,7 +29,8 @@ pub(crate) async fn check_edge(
     within: Duration,
 ) -> v1::EdgeStatus {
     let to_connect = CONNECT_DEADLINE.min(within / 2);
-    let has_revision = host.edge.reached(request.revision, within.saturating_sub(to_connect)).await;
+    let revision = host.cluster.assignments.revision().unwrap_or_default();
+    let has_revision = host.edge.reached(revision, within.saturating_sub(to_connect)).await;
     let status = host.edge.proxy.borrow().clone();
     let is_current = has_revision && status.is_current;
     // Until then, the kernel may lack the path to a task.

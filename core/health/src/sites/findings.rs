@@ -137,8 +137,8 @@ fn clear_text_hop(services: &[RoutedService]) -> Option<Finding> {
              encrypted network."
         ),
         breaks: "Anyone who can capture packets between the nodes can read the requests and responses.".into(),
-        fix: "Unless you trust the network between the nodes, remove the routes and published ports, recreate \"ingress\" \
-            with the option \"encrypted\", and deploy them again.".into(),
+        fix: "Unless you trust the network between the nodes, publish a port instead of the route, and let the \
+            tasks terminate TLS.".into(),
         ..Finding::new("route-clear-text", Severity::Risk)
     })
 }

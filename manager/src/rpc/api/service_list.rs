@@ -116,7 +116,8 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         let address = state.virtual_address(&network, &spec.name)?;
         Some(v1::ServiceAddress { network: network.to_string(), address: address.to_string() })
     };
-    let ingress = if service.ports.is_empty() { None } else { state.ingress().map(|network| network.id) };
+    let is_on_ingress = !service.ports.is_empty() || !spec.route_ports().is_empty();
+    let ingress = state.ingress().filter(|_| is_on_ingress).map(|network| network.id);
     let networks = ingress.into_iter().chain(spec.networks.iter().map(|attachment| attachment.network));
     v1::Service {
         id: service.id.to_string(),

@@ -43,8 +43,7 @@ pub(super) async fn ask_edge_nodes(
     revision: Option<Revision>,
     facts: &mut SiteFacts,
 ) {
-    // A node learns only the revisions that change its assignment, so it cannot wait for the cluster's revision itself.
-    let check = v1::CheckEdge { revision: 0, services: services.iter().map(ToString::to_string).collect() };
+    let check = v1::CheckEdge { services: services.iter().map(ToString::to_string).collect() };
     let mut requests = Vec::new();
     for edge in &facts.edges {
         if edge.report != EdgeReport::Down {
@@ -79,7 +78,7 @@ async fn ask_edge_node(
     }
 }
 
-/// An edge node acknowledges a revision once its proxy has it.
+/// A node learns only the revisions that change its assignment, so its manager has to tell whether it has this one.
 async fn acknowledges(ctx: &ManagerContext, node: NodeId, revision: Revision) -> bool {
     let Some(manager) = ctx.replica.read(|state| Some(state.session(&node)?.manager)) else { return false };
     let wait = wait_for_all(ctx, revision, BTreeMap::from([(manager, vec![node])]));
