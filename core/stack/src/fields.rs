@@ -166,8 +166,15 @@ impl<'n> Fields<'n> {
     /// Reports the keys that were not taken, as their rows say. Those that begin with `x-` are for other programs.
     pub fn finish(self) {
         let taken = self.taken.borrow();
-        let is_unread = |entry: &&Entry| !taken.contains(entry.key.as_str()) && !entry.key.starts_with("x-");
-        for Entry { key, at, node } in self.entries.iter().filter(is_unread) {
+        for Entry { key, at, node } in self.entries.iter().filter(|entry| !taken.contains(entry.key.as_str()))
+        {
+            if key.starts_with("x-") {
+                if resembles_x_ports(key) && !node.defines_anchor() {
+                    let why = "HTTP routes belong directly under a service, as `x-ports`";
+                    self.findings.note(*at, format!("`{key}` has no effect: {why}"));
+                }
+                continue;
+            }
             let Some(&Row { support, text, .. }) = self.section.row(key) else {
                 self.findings.error(*at, format!("unknown key {key}{}", self.hint(key)));
                 continue;
@@ -256,6 +263,13 @@ impl<'n> Fields<'n> {
     pub fn labels(&self, key: &'static str) -> BTreeMap<String, String> {
         self.pairs(key).into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect()
     }
+}
+
+/// A misspelled or misplaced `x-ports` would silently leave a site without its routes.
+fn resembles_x_ports(key: &str) -> bool {
+    const KEY: &str = "x-ports";
+    let is_near = key.len() <= KEY.len() + 1 && strsim::osa_distance(&key.to_ascii_lowercase(), KEY) <= 1;
+    is_near || matches!(key, "x-route" | "x-routes")
 }
 
 fn is_empty(node: &Node) -> bool {

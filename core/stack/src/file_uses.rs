@@ -1,11 +1,11 @@
 //! Where a service mounts its secrets and configs.
 
-use crate::fields::{self, Fields};
+use crate::fields::{self, Fields, Findings};
 use crate::mounts::last_for_each_target;
 use crate::scope::Scope;
 use crate::secrets_and_configs::section_key;
 use crate::yaml::{Node, Value};
-use crate::{keys, mode};
+use crate::{At, keys, mode};
 use swarm_model::SecretOrConfigKind;
 use swarm_spec::{ConfigReference, SecretOrConfigTarget, SecretReference};
 
@@ -34,21 +34,33 @@ fn uses(
                 (source.clone(), default_target(source))
             }
         };
-        let Some(file) = scope.files.get(&(kind, source.clone())) else {
-            findings.error(
-                item.at,
-                format!("{kind} \"{source}\" is not defined; add it under the top-level `{section}` key"),
-            );
-            return None;
-        };
-        scope.budget.spend(item.at, [file.name.len()], findings)?;
-        file.is_used.set(true);
-        Some((item.at, (file.name.clone(), target)))
+        Some((item.at, (resolve(kind, &source, item.at, scope, findings)?, target)))
     };
     let listed = service.items(section).iter().filter_map(read);
     let mut uses = last_for_each_target(listed, |(_, target)| &target.name, findings);
     uses.sort_by(|(a, _), (b, _)| a.cmp(b));
     uses
+}
+
+/// Returns the name in the cluster of the secret or config with this key, and marks it as used.
+pub fn resolve(
+    kind: SecretOrConfigKind,
+    key: &str,
+    at: At,
+    scope: &Scope<'_>,
+    findings: &Findings,
+) -> Option<String> {
+    let Some(file) = scope.files.get(&(kind, key.to_owned())) else {
+        let section = section_key(kind);
+        findings.error(
+            at,
+            format!("{kind} \"{key}\" is not defined; add it under the top-level `{section}` key"),
+        );
+        return None;
+    };
+    scope.budget.spend(at, [file.name.len()], findings)?;
+    file.is_used.set(true);
+    Some(file.name.clone())
 }
 
 fn default_target(name: String) -> SecretOrConfigTarget {

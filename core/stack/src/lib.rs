@@ -26,6 +26,8 @@ mod ports;
 mod problem;
 mod relations;
 mod resources;
+mod route_labels;
+mod routes;
 mod scope;
 mod secrets_and_configs;
 mod sections;

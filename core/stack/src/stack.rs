@@ -20,6 +20,11 @@ pub struct StackService {
 }
 
 impl StackService {
+    /// True if it has HTTP routes, under `x-ports` or as labels.
+    pub fn has_routes(&self) -> bool {
+        crate::route_labels::of_labels(&self.spec.labels).next().is_some()
+    }
+
     /// The names of its networks.
     pub(crate) fn networks(&self) -> impl Iterator<Item = &String> {
         self.spec.task.networks.iter().map(|attachment| &attachment.target)

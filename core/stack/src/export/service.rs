@@ -1,9 +1,13 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
 use super::{References, mounts, user_labels};
+use crate::route_labels;
 use serde_json::{Map, Value as Json, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::{Discovery, FailureAction, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder};
+use swarm_model::{
+    Discovery, FailureAction, HttpRoute, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder,
+};
 use swarm_spec::{
     Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, Healthcheck, Placement, Port, Privileges,
     RestartCondition, RestartPolicy, SeccompMode, SecretOrConfigTarget, ServiceSpec, UpdateConfig, image,
@@ -77,7 +81,10 @@ pub fn describe(key: &str, spec: &ServiceSpec, references: &mut References<'_>) 
     let networks = if spec.task.networks.is_empty() { &spec.legacy_networks } else { &spec.task.networks };
     references.attach(key, networks, &mut service);
     service.put("ports", spec.endpoint.ports.iter().map(port).collect());
-    service.put("deploy", deploy(spec));
+    let mut labels = spec.labels.clone();
+    let listed = route_labels::take_from(&mut labels).into_values();
+    service.put("x-ports", listed.map(|listed| route(listed, references)).collect());
+    service.put("deploy", deploy(spec, &labels));
     service.into_json()
 }
 
@@ -208,7 +215,14 @@ fn port(port: &Port) -> Json {
     ])
 }
 
-fn deploy(spec: &ServiceSpec) -> Json {
+fn route(mut route: HttpRoute, references: &mut References<'_>) -> Json {
+    route.certificate =
+        route.certificate.take().map(|name| references.file(SecretOrConfigKind::Secret, &name));
+    route.to_keys().into_iter().collect()
+}
+
+/// `labels` are the service's labels without its routes.
+fn deploy(spec: &ServiceSpec, labels: &BTreeMap<String, String>) -> Json {
     let (mode, replicas) = match spec.mode.resolve() {
         // The default mode is left out.
         Some(ServiceMode::Replicated { replicas }) => ("", Some(replicas)),
@@ -220,7 +234,7 @@ fn deploy(spec: &ServiceSpec) -> Json {
     keys([
         ("mode", mode.into()),
         ("replicas", replicas.into()),
-        ("labels", user_labels(&spec.labels)),
+        ("labels", user_labels(labels)),
         ("endpoint_mode", endpoint_mode.map(Discovery::as_str).into()),
         ("update_config", update(&spec.update)),
         ("rollback_config", update(&spec.rollback)),

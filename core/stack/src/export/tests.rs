@@ -45,6 +45,17 @@ fn exported_file_describes_the_same_service() {
 }
 
 #[test]
+fn route_labels_are_exported_as_x_ports_with_their_secret() {
+    let file = "services: {web: {image: 'nginx:1', deploy: {labels: {swarm.route.www: 'b.test:80/http'}}, \
+                x-ports: [{host: a.test, target: 80, certificate: tls}]}}\nsecrets: {tls: {file: ./s1}}";
+    let shop = export(&running(file)).remove(0);
+    assert!(shop.text.contains("x-ports") && !shop.text.contains("swarm.route"), "{}", shop.text);
+    assert_eq!(shop.notes.len(), 1, "only the secret needs a note: {:?}", shop.notes);
+    let routes = |text: &str| crate::route_labels::take_from(&mut one(text).services.remove(0).spec.labels);
+    assert_eq!(routes(&shop.text), routes(file));
+}
+
+#[test]
 fn macvlan_network_is_external_and_keeps_its_config_only_network() {
     let mut running = running("services: {web: {image: 'nginx:1'}}");
     running.networks[0]["Driver"] = json!("macvlan");

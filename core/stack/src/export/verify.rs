@@ -3,6 +3,7 @@
 use super::network_name;
 use crate::inputs::{Inputs, Source};
 use crate::load::read_stack;
+use crate::route_labels;
 use crate::stack::{IMAGE, Stack};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,9 @@ fn collect_differences(path: &str, before: &Json, after: &Json, found: &mut Vec<
 fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
     let mut spec = ServiceSpec { name: String::new(), ..spec.with_defaults() };
     remove_stack_labels(&mut spec.labels);
+    for route in route_labels::take_from(&mut spec.labels).values() {
+        route_labels::add_to(&mut spec.labels, route);
+    }
     spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
     let (legacy, task) = (std::mem::take(&mut spec.legacy_networks), &mut spec.task);
     if task.networks.is_empty() {

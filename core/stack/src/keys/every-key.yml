@@ -18,6 +18,10 @@
       networks: {default: , own: {aliases: [a], driver_opts: {com.docker.network.endpoint.sysctls: a=1}}, external: },
       platform: linux/amd64, privileged: true, read_only: true, restart: "no", scale: 2,
       ports: [{target: 1, published: 1, protocol: udp, mode: host}, {target: 2, host_ip: 127.0.0.1}],
+      x-ports: [
+        {host: a.example.com, path: /a, target: 1, backend: h2c, strip_path: true, certificate: external},
+        {host: b.example.com, protocol: http, redirect_to: a.example.com}
+      ],
       security_opt: [no-new-privileges], shm_size: 1m, stdin_open: true, stop_grace_period: 1s, stop_signal: SIGINT,
       sysctls: [a=1], tmpfs: /run, tty: true, ulimits: {nofile: {soft: 1, hard: 2}}, user: app, working_dir: /app,
       volumes: [

@@ -13,7 +13,7 @@ What [`swarmctl stack deploy`](stack-files.md) does with each key of the [Compos
 
 - **supported**: the key is applied. Where it cannot be, such as `replicas` on a global service, a note says so.
 - **ignored**: the key and everything under it have no effect. A note gives its position and the consequence.
-- **rejected**: the key is an error, like an unknown key. Keys that begin with `x-` are skipped.
+- **rejected**: the key is an error, like an unknown key. Other keys that begin with `x-` are skipped.
 ";
 
 fn code(words: &[&str]) -> String {

@@ -85,6 +85,10 @@ pub static SERVICE: Section = Section {
             &["tmpfs"],
             "with all options of `mount -t tmpfs`, such as `size`, `mode`, `uid` and `exec`",
         ),
+        supported(
+            &["x-ports"],
+            "HTTP routes, as `HOST:PORT/https`, `HOST:PORT/http` or a mapping; not a key of the specification",
+        ),
         ignored(&["annotations"], "the container gets no annotations; use `labels`"),
         ignored(&["attach"], "deploying does not print logs; use `swarmctl service logs`"),
         ignored(&["blkio_config"], "disk I/O is not limited"),

@@ -60,6 +60,19 @@ pub static PORT: Section = Section {
     ],
 };
 
+pub static ROUTE: Section = Section {
+    paths: &["services.*.x-ports"],
+    rows: &[
+        supported(&["host", "path"], "a later file replaces the route with the same host and path"),
+        supported(&["protocol"], "`https` (default) or `http`"),
+        supported(&["target"], "the port in the container"),
+        supported(&["backend"], "`http` (default), or `h2c` for gRPC"),
+        supported(&["strip_path"], "the task gets the path without the route's prefix"),
+        supported(&["redirect_to"], "another host; replaces `target`"),
+        supported(&["certificate"], "a top-level secret with the certificate chain and key, as PEM"),
+    ],
+};
+
 pub static FILE_USE: Section = Section {
     paths: &["services.*.secrets", "services.*.configs"],
     rows: &[

@@ -5,7 +5,7 @@ use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use std::collections::BTreeSet;
 
-pub static SECTIONS: [&Section; 35] = [
+pub static SECTIONS: [&Section; 36] = [
     &FILE,
     &INCLUDE,
     &NETWORK,
@@ -23,6 +23,7 @@ pub static SECTIONS: [&Section; 35] = [
     &LOGGING,
     &ATTACHMENT,
     &PORT,
+    &ROUTE,
     &FILE_USE,
     &ULIMIT,
     &MOUNT,
@@ -79,7 +80,16 @@ fn table_has_one_row_for_each_key_of_the_specification() {
         "secrets.*.content",
         "configs.*.driver",
         "configs.*.driver_opts",
+        "services.*.x-ports",
         "services.*.volume_driver",
+        "services.*.x-ports.host",
+        "services.*.x-ports.path",
+        "services.*.x-ports.protocol",
+        "services.*.x-ports.target",
+        "services.*.x-ports.backend",
+        "services.*.x-ports.strip_path",
+        "services.*.x-ports.redirect_to",
+        "services.*.x-ports.certificate",
         "services.*.deploy.resources.limits.devices",
         "services.*.deploy.resources.limits.generic_resources",
         "services.*.deploy.resources.reservations.pids",

@@ -4,20 +4,21 @@ use super::{fingerprint, merge_maps, text};
 use crate::keyed::keyed;
 use crate::yaml::{MergeTag, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::{HttpRoute, SiteName};
 
 /// How many ports the ranges of one list are split into. Further ranges stay unsplit, so that a small file cannot exhaust memory.
 const MAX_SPLIT_PORTS: usize = 256;
 
 /// Appends the later items. An item replaces an earlier one with the same identity.
 pub fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
-    let at = after.at;
+    let (at, is_anchored) = (after.at, before.is_anchored || after.is_anchored);
     let into_items = |node: Node| match node.value {
         Value::List(items) => items,
         _ => [node].into(),
     };
     let items = [before, after].into_iter().flat_map(into_items).collect();
     let items = keyed(items, |item| identity(path, item).unwrap_or_else(|| fingerprint(item)));
-    Node::new(at, Value::List(items.into_vec()))
+    Node { is_anchored, ..Node::new(at, Value::List(items.into_vec())) }
 }
 
 /// Returns the key by which a later item replaces this one. `None` if only an equal item replaces it.
@@ -38,8 +39,18 @@ fn identity(path: &[&str], item: &Node) -> Option<String> {
         "env_file" => short.or_else(|| text(item, "path")).map(ToOwned::to_owned),
         "extra_hosts" => short?.split_once(['=', ':']).map(|(name, address)| format!("{name}={address}")),
         "ports" => Some(port_identity(item)),
+        "x-ports" => route_identity(item),
         _ => None,
     }
+}
+
+/// The route's host and path.
+fn route_identity(item: &Node) -> Option<String> {
+    if let Some(short) = item.as_text() {
+        return short.parse::<HttpRoute>().ok().map(|route| route.name());
+    }
+    let host: SiteName = text(item, "host")?.trim().parse().ok()?;
+    Some(format!("{host}{}", text(item, "path").unwrap_or_default().trim().trim_end_matches('/')))
 }
 
 /// Splits ranges into single ports before the merge, so that a later port can replace part of an earlier range, and the reverse.

@@ -1,10 +1,10 @@
 //! Compares two specs of a service.
 
-use crate::IMAGE;
 use crate::clean_path::clean;
+use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
-use swarm_model::SecretOrConfigKind;
+use swarm_model::{HttpRoute, ROUTE_KEYS, SecretOrConfigKind};
 use swarm_spec::{Mode, Mount, MountType, ServiceSpec, image};
 
 /// A reason to update a service.
@@ -25,11 +25,25 @@ pub enum Change {
         from: String,
         to: String,
     },
+    /// The text is the route's host and path.
+    RouteAdded(String),
+    RouteRemoved(String),
+    RouteChanged {
+        name: String,
+        /// As in the long form of `x-ports`.
+        keys: Vec<&'static str>,
+    },
+    /// The target ports of all routes. Unlike the rest of a route, they are part of each task.
+    TargetPorts {
+        from: Vec<u16>,
+        to: Vec<u16>,
+    },
     /// Any other part of the spec, named as in a stack file.
     Setting(&'static str),
     SecretOrConfigData(SecretOrConfigKind, String),
     RegistryLogin,
     ReleasedPorts(Vec<u16>),
+    ReleasedRoutes(Vec<String>),
     RetryRollout,
     RetryTasks,
 }
@@ -64,8 +78,40 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
             changes.push(Change::BindSource { from: old.source.clone(), to });
         }
     }
+    changes.extend(route_changes(
+        &route_labels::take_from(&mut before.labels),
+        &route_labels::take_from(&mut now.labels),
+    ));
     changes.extend(changed_settings(before, now).map(Change::Setting));
     changes
+}
+
+fn route_changes(before: &BTreeMap<String, HttpRoute>, now: &BTreeMap<String, HttpRoute>) -> Vec<Change> {
+    let removed = before.keys().filter(|name| !now.contains_key(*name));
+    let mut changes: Vec<Change> = removed.cloned().map(Change::RouteRemoved).collect();
+    for (name, route) in now {
+        match before.get(name) {
+            None => changes.push(Change::RouteAdded(name.clone())),
+            Some(old) if old == route => {}
+            Some(old) => {
+                changes.push(Change::RouteChanged { name: name.clone(), keys: changed_keys(old, route) })
+            }
+        }
+    }
+    let (from, to) = (target_ports(before), target_ports(now));
+    if from != to {
+        changes.push(Change::TargetPorts { from, to });
+    }
+    changes
+}
+
+fn changed_keys(before: &HttpRoute, now: &HttpRoute) -> Vec<&'static str> {
+    let (before, now) = (BTreeMap::from_iter(before.to_keys()), BTreeMap::from_iter(now.to_keys()));
+    ROUTE_KEYS.into_iter().filter(|key| before.get(key) != now.get(key)).collect()
+}
+
+fn target_ports(routes: &BTreeMap<String, HttpRoute>) -> Vec<u16> {
+    Vec::from_iter(routes.values().filter_map(HttpRoute::target).collect::<BTreeSet<_>>())
 }
 
 /// Copies the values that a stack file cannot express from `existing`, so that no container is replaced needlessly.

@@ -3,7 +3,7 @@
 use super::Deployed;
 use super::services::changes_mode;
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
-use swarm_model::BOUND_PORTS_LEVEL;
+use swarm_model::{BOUND_PORTS_LEVEL, ROUTES_LEVEL};
 use swarm_spec::check_spec_size;
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
@@ -67,6 +67,13 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
         return Some(format!(
             "service \"{name}\" binds a port to a host IP, which requires feature level {BOUND_PORTS_LEVEL}, but the cluster is at \
              level {level}; upgrade all managers first"
+        ));
+    }
+    // An older manager stores the labels, and serves nothing.
+    if level < ROUTES_LEVEL && service.has_routes() {
+        return Some(format!(
+            "service \"{name}\" has HTTP routes, which require feature level {ROUTES_LEVEL}, but the cluster is at level {level}; \
+             upgrade all managers first"
         ));
     }
     let known = deployed.services.get(name)?;

@@ -9,6 +9,8 @@ use swarm_spec::{Driver, ServiceSpec};
 pub struct Deployed {
     pub feature_level: u32,
     pub nodes: u32,
+    /// The TCP ports on which edge nodes serve routes.
+    pub proxy_ports: Vec<u16>,
     pub networks: BTreeMap<String, NetworkSpec>,
     /// The subnets that each network has now, in CIDR notation.
     pub subnets: BTreeMap<String, Vec<String>>,

@@ -69,7 +69,12 @@ impl UnusedObject {
 impl Change {
     /// For example, `image 1.4 → 1.5, environment STAGE`.
     pub fn list(changes: &[Self]) -> String {
-        join(changes, ", ")
+        let keeps_tasks = !changes.is_empty() && changes.iter().all(Self::affects_only_the_proxy);
+        join(changes, ", ") + if keeps_tasks { " (keeps the tasks)" } else { "" }
+    }
+
+    fn affects_only_the_proxy(&self) -> bool {
+        matches!(self, Self::RouteAdded(_) | Self::RouteRemoved(_) | Self::RouteChanged { .. })
     }
 }
 
@@ -80,10 +85,17 @@ impl fmt::Display for Change {
             Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
             Self::BindSource { from, to } => write!(f, "bind mount {from} → {to}"),
+            Self::RouteAdded(name) => write!(f, "add route {name}"),
+            Self::RouteRemoved(name) => write!(f, "remove route {name}"),
+            Self::RouteChanged { name, keys } => write!(f, "route {name} {}", keys.join(" ")),
+            Self::TargetPorts { from, to } => {
+                write!(f, "target ports {} → {} (replaces the tasks)", port_list(from), port_list(to))
+            }
             Self::Setting(name) => f.write_str(name),
             Self::SecretOrConfigData(kind, name) => write!(f, "{kind} {name}"),
             Self::RegistryLogin => f.write_str("registry login"),
             Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
+            Self::ReleasedRoutes(names) => write!(f, "release route {} for another service", names.join(" ")),
             Self::RetryRollout => f.write_str("retry the paused update"),
             Self::RetryTasks => f.write_str("retry failed tasks"),
         }
@@ -92,6 +104,10 @@ impl fmt::Display for Change {
 
 fn join(items: &[impl ToString], separator: &str) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+}
+
+fn port_list(ports: &[u16]) -> String {
+    if ports.is_empty() { "none".to_owned() } else { join(ports, " ") }
 }
 
 fn image_change(from: &str, to: &str) -> String {

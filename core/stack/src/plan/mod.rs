@@ -6,6 +6,7 @@
 
 mod certificates;
 mod changes;
+mod claims;
 mod conflicts;
 mod deployed;
 mod describe;
@@ -184,8 +185,10 @@ impl Plan {
 }
 
 impl Step {
-    pub fn only_releases_ports(&self) -> bool {
-        matches!(&self.action, Action::UpdateService { changes, .. } if matches!(changes.as_slice(), [Change::ReleasedPorts(_)]))
+    /// True if the step only gives up ports or routes that another service takes over.
+    pub fn is_release(&self) -> bool {
+        let Action::UpdateService { changes, .. } = &self.action else { return false };
+        matches!(changes.first(), Some(Change::ReleasedPorts(_) | Change::ReleasedRoutes(_)))
     }
 
     fn new(name: &str, at: Option<At>, action: Action) -> Self {
@@ -193,5 +196,7 @@ impl Step {
     }
 }
 
+#[cfg(test)]
+mod route_tests;
 #[cfg(test)]
 mod tests;

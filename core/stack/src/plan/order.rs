@@ -1,35 +1,24 @@
-//! Orders the services of a deploy: each one comes after its `depends_on`, and after the services whose published ports it takes over.
+//! Orders the services of a deploy: each one comes after its `depends_on`, and after the services whose published ports or routes it takes
+//! over.
 //!
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
+use super::claims::{Claim, blocking_routes_of, given_up, ports_and_routes};
 use super::{Deployed, DeployedService, Until, Wait};
 use crate::{Condition, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_spec::{Port, PortProtocol, ServiceSpec};
-
-/// A published port's number, and whether it is UDP.
-pub type FixedPort = (u16, bool);
 
 pub enum Turn<'s> {
     Deploy {
         service: &'s StackService,
         after: Vec<Wait>,
     },
-    ReleasePorts {
+    Release {
         service: &'s StackService,
         known: &'s DeployedService,
-        ports: BTreeSet<FixedPort>,
+        claims: BTreeSet<Claim>,
         after: Vec<Wait>,
     },
-}
-
-/// `None` if the cluster chooses the number.
-pub fn fixed_port(port: &Port) -> Option<FixedPort> {
-    (port.published != 0).then_some((port.published, port.protocol == PortProtocol::Udp))
-}
-
-fn fixed_ports(spec: &ServiceSpec) -> BTreeSet<FixedPort> {
-    spec.endpoint.ports.iter().filter_map(fixed_port).collect()
 }
 
 /// A service in the graph of what waits for what. It refers to other services by their index.
@@ -37,11 +26,11 @@ struct Node<'s> {
     service: &'s StackService,
     known: Option<&'s DeployedService>,
     dependencies: Vec<Wait>,
-    /// The services whose ports it takes over.
+    /// The services whose ports or routes it takes over.
     holders: BTreeSet<usize>,
-    /// Its ports that other services take over.
-    given_ports: BTreeSet<FixedPort>,
-    /// The services that take over `given_ports`.
+    /// Its ports and routes that other services take over.
+    given: BTreeSet<Claim>,
+    /// The services that take over `given`.
     takers: BTreeSet<usize>,
     dependents: Vec<usize>,
     /// How many of its dependencies and holders are not ordered yet.
@@ -99,7 +88,7 @@ fn deploy<'s>(
     node.dependents.into_iter().chain(node.takers).collect()
 }
 
-/// Adds the turns that release the ports that `taker` needs. Returns the services that lose a blocker.
+/// Adds the turns that release the ports and routes that `taker` needs. Returns the services that lose a blocker.
 fn release_for<'s>(
     taker: usize,
     nodes: &mut BTreeMap<usize, Node<'s>>,
@@ -113,8 +102,8 @@ fn release_for<'s>(
         // A holder without takers has released its ports already.
         let Some(node) = nodes.get_mut(&holder).filter(|node| !node.takers.is_empty()) else { continue };
         let Some(known) = node.known else { continue };
-        let (service, ports) = (node.service, node.given_ports.clone());
-        turns.push(Turn::ReleasePorts { service, known, ports, after: after.clone() });
+        let (service, claims) = (node.service, node.given.clone());
+        turns.push(Turn::Release { service, known, claims, after: after.clone() });
         unblocked.extend(std::mem::take(&mut node.takers));
     }
     unblocked
@@ -122,17 +111,18 @@ fn release_for<'s>(
 
 fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<usize, Node<'s>> {
     let mut nodes: BTreeMap<usize, Node<'_>> = BTreeMap::new();
-    let mut dropped_by: BTreeMap<FixedPort, Vec<usize>> = BTreeMap::new();
-    let mut added: Vec<(usize, FixedPort)> = Vec::new();
+    let mut dropped_by: BTreeMap<Claim, Vec<usize>> = BTreeMap::new();
+    let mut added: Vec<(usize, Claim)> = Vec::new();
     let mut by_key: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, service) in services.iter().copied().enumerate() {
         let known = deployed.services.get(&service.name);
-        let had = known.map(|known| fixed_ports(&known.spec)).unwrap_or_default();
-        let wanted = fixed_ports(&service.spec);
-        for port in had.difference(&wanted) {
-            dropped_by.entry(*port).or_default().push(index);
+        let had = known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
+        let wanted = ports_and_routes(&service.spec);
+        for claim in known.map(|known| given_up(&known.spec, &service.spec)).unwrap_or_default() {
+            dropped_by.entry(claim).or_default().push(index);
         }
-        added.extend(wanted.difference(&had).map(|port| (index, *port)));
+        let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
+        added.extend(needed.map(|claim| (index, claim)));
         let mut dependencies = Vec::new();
         for dependency in &service.depends_on {
             let Some(other) = by_key.get(dependency.service.as_str()).and_then(|other| nodes.get_mut(other))
@@ -154,17 +144,18 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
             blockers: dependencies.len(),
             dependencies,
             holders: BTreeSet::new(),
-            given_ports: BTreeSet::new(),
+            given: BTreeSet::new(),
             takers: BTreeSet::new(),
             dependents: Vec::new(),
         };
         nodes.insert(index, node);
         by_key.insert(&service.key, index);
     }
-    for (taker, port) in added {
-        for &holder in dropped_by.get(&port).into_iter().flatten() {
+    for (taker, claim) in added {
+        // A service needs no turn for its own claims, as when it replaces published port 80 with a route.
+        for &holder in dropped_by.get(&claim).into_iter().flatten().filter(|holder| **holder != taker) {
             if let Some(node) = nodes.get_mut(&holder) {
-                node.given_ports.insert(port);
+                node.given.insert(claim.clone());
                 node.takers.insert(taker);
             }
             if let Some(node) = nodes.get_mut(&taker)

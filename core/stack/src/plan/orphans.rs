@@ -1,9 +1,9 @@
 //! Finds the services that are no longer in the files, and decides when `--prune` removes them.
 //!
-//! They keep serving until the deploy has succeeded. The exception is a service whose published port or writable mount another one takes
-//! over, as after a rename. It is removed right before that service's step.
+//! They keep serving until the deploy has succeeded. The exception is a service whose published port, route or writable mount another
+//! one takes over, as after a rename. It is removed right before that service's step.
 
-use super::order::{FixedPort, fixed_port};
+use super::claims::{Claim, blocking_routes_of, ports_and_routes};
 use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,18 +25,10 @@ pub fn find<'d>(
     own.filter(|(name, _)| !in_files.contains(name)).collect()
 }
 
-/// Something that two services must not use at the same time.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Claim {
-    Port(FixedPort),
-    Mount(String),
-}
-
 fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
     let mounts =
         spec.task.container.mounts.iter().filter(|mount| !mount.read_only && !mount.source.is_empty());
-    let ports = spec.endpoint.ports.iter().filter_map(fixed_port).map(Claim::Port);
-    ports.chain(mounts.map(|mount| Claim::Mount(mount.source.clone()))).collect()
+    ports_and_routes(spec).into_iter().chain(mounts.map(|mount| Claim::Mount(mount.source.clone()))).collect()
 }
 
 pub struct Pruned<'d> {
@@ -59,12 +51,13 @@ impl<'d> Pruned<'d> {
     pub fn make_way_for(
         &mut self,
         service: &StackService,
-        known: Option<&DeployedService>,
+        deployed: &Deployed,
         after: &mut Vec<Wait>,
     ) -> Vec<Step> {
-        let had = known.map(|known| claims(&known.spec)).unwrap_or_default();
+        let had = deployed.services.get(&service.name).map(|known| claims(&known.spec)).unwrap_or_default();
         let wanted = claims(&service.spec);
-        let holders = wanted.difference(&had).filter_map(|claim| self.holders.get(claim)).flatten();
+        let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
+        let holders = needed.filter_map(|claim| self.holders.get(&claim)).flatten();
         let holders: BTreeSet<&String> = holders.copied().collect();
         let mut steps = Vec::new();
         for name in &holders {

@@ -1,26 +1,27 @@
-//! Plans the steps for services: at most one update for each, unless it has to release a port early.
+//! Plans the steps for services: at most one update for each, unless it has to release a port or route early.
 
 use super::changes::{Change, spec_changes, with_existing_values};
-use super::order::{Turn, fixed_port, turns};
+use super::claims::Claim;
+use super::order::{Turn, turns};
 use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
-use crate::{Stack, StackService};
+use crate::{Stack, StackService, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
-use swarm_spec::{Port, ServiceSpec};
+use swarm_spec::ServiceSpec;
 
 pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
-    // The specs of the services that have released ports.
+    // The specs of the services that have released ports or routes.
     let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
     for turn in turns(stack, deployed) {
         match turn {
-            Turn::ReleasePorts { service, known, ports, after } => {
-                let mut spec = known.spec.clone();
-                let is_released = |port: &Port| fixed_port(port).is_some_and(|fixed| ports.contains(&fixed));
-                spec.endpoint.ports.retain(|port| !is_released(port));
+            Turn::Release { service, known, claims, after } => {
+                let spec = without(&known.spec, &claims);
                 released.insert(&service.name, spec.clone());
-                let changes = vec![Change::ReleasedPorts(ports.iter().map(|(number, _)| *number).collect())];
+                let mut changes = releases(claims);
+                let effects = spec_changes(&known.spec, &spec).into_iter();
+                changes.extend(effects.filter(|change| matches!(change, Change::TargetPorts { .. })));
                 let (id, spec) = (known.id.clone(), spec.into());
                 steps.push(step(
                     service,
@@ -29,7 +30,7 @@ pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec
                 ));
             }
             Turn::Deploy { service, mut after } => {
-                steps.extend(pruned.make_way_for(service, deployed.services.get(&service.name), &mut after));
+                steps.extend(pruned.make_way_for(service, deployed, &mut after));
                 let create = || Action::CreateService(service.spec.clone().into());
                 let Some(known) = deployed.services.get(&service.name) else {
                     steps.push(step(service, after, create()));
@@ -48,6 +49,29 @@ pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec
         }
     }
     steps
+}
+
+fn without(spec: &ServiceSpec, claims: &BTreeSet<Claim>) -> ServiceSpec {
+    let is_kept = |claim: Option<Claim>| claim.is_none_or(|claim| !claims.contains(&claim));
+    let mut spec = spec.clone();
+    spec.endpoint.ports.retain(|port| is_kept(Claim::of_port(port)));
+    spec.labels.retain(|label, value| {
+        is_kept(route_labels::of_label(label, value).map(|route| Claim::Route(route.name())))
+    });
+    spec
+}
+
+fn releases(claims: BTreeSet<Claim>) -> Vec<Change> {
+    let (mut ports, mut names) = (Vec::new(), Vec::new());
+    for claim in claims {
+        match claim {
+            Claim::Port { published, .. } => ports.push(published),
+            Claim::Route(name) => names.push(name),
+            Claim::Mount(_) => {}
+        }
+    }
+    let ports = (!ports.is_empty()).then_some(Change::ReleasedPorts(ports));
+    ports.into_iter().chain((!names.is_empty()).then_some(Change::ReleasedRoutes(names))).collect()
 }
 
 fn step(service: &StackService, after: Vec<Wait>, action: Action) -> Step {

@@ -28,13 +28,13 @@ fn execute(deployed: &mut Deployed, step: &Step) {
     }
 }
 
-fn cluster_with(text: &str) -> Deployed {
+pub(super) fn cluster_with(text: &str) -> Deployed {
     let mut deployed = Deployed { feature_level: FEATURE_LEVEL, ..Deployed::default() };
     plan_for(text, &deployed).steps.iter().for_each(|step| execute(&mut deployed, step));
     deployed
 }
 
-fn plan_for(text: &str, deployed: &Deployed) -> Plan {
+pub(super) fn plan_for(text: &str, deployed: &Deployed) -> Plan {
     plan("shop", &one(text), deployed, false).unwrap()
 }
 

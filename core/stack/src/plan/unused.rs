@@ -1,7 +1,7 @@
 //! Finds the networks, secrets and configs of a stack that no service uses after a deploy with `--prune`, which does not remove them.
 
 use super::{Action, Deployed, DeployedService, Step, orphans};
-use crate::Stack;
+use crate::{Stack, route_labels};
 use std::collections::BTreeMap;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
@@ -23,7 +23,7 @@ pub enum ObjectKind {
 /// A spec's reference to an object.
 struct Reference<'s> {
     kind: ObjectKind,
-    name: &'s str,
+    name: String,
     /// The path of a secret or config in the container.
     target: Option<&'s str>,
 }
@@ -117,14 +117,16 @@ fn references(spec: &ServiceSpec) -> Vec<Reference<'_>> {
     let configs = container.configs.iter().map(|used| (SecretOrConfigKind::Config, &used.name, &used.file));
     let files = secrets.chain(configs).map(|(kind, name, file)| Reference {
         kind: ObjectKind::SecretOrConfig(kind),
-        name: name.as_str(),
+        name: name.clone(),
         target: Some(file.name.as_str()),
     });
     let attachments = spec.task.networks.iter().chain(&spec.legacy_networks);
     let networks = attachments.map(|used| Reference {
         kind: ObjectKind::Network,
-        name: used.target.as_str(),
+        name: used.target.clone(),
         target: None,
     });
-    networks.chain(files).collect()
+    let certificates = route_labels::of_labels(&spec.labels).filter_map(|route| route.certificate);
+    let kind = ObjectKind::SecretOrConfig(SecretOrConfigKind::Secret);
+    networks.chain(files).chain(certificates.map(|name| Reference { kind, name, target: None })).collect()
 }

@@ -16,6 +16,8 @@ pub struct Node {
     pub merge_tag: MergeTag,
     /// It was written without quotes and variables, so other readers may take it for a number or boolean.
     pub is_literal: bool,
+    /// It was written with `&NAME`. False for the copies that aliases make.
+    pub is_anchored: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +46,17 @@ pub enum MergeTag {
 
 impl Node {
     pub fn new(at: At, value: Value) -> Self {
-        Self { at, value, merge_tag: MergeTag::None, is_literal: false }
+        Self { at, value, merge_tag: MergeTag::None, is_literal: false, is_anchored: false }
+    }
+
+    /// True if this value, or one inside it, has an anchor.
+    pub fn defines_anchor(&self) -> bool {
+        match &self.value {
+            _ if self.is_anchored => true,
+            Value::List(items) => items.iter().any(Self::defines_anchor),
+            Value::Map(entries) => entries.iter().any(|entry| entry.node.defines_anchor()),
+            Value::Null | Value::Text(_) => false,
+        }
     }
 
     pub fn get(&self, key: &str) -> Option<&Node> {

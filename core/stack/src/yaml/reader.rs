@@ -131,13 +131,13 @@ impl<'t> Reader<'t> {
             _ => return Err(Problem::new(at, "a value is missing")),
         };
         let value = if merge_tag == MergeTag::Reset { Value::Null } else { value };
-        let node = Node { at, value, merge_tag, is_literal };
+        let node = Node { at, value, merge_tag, is_literal, is_anchored: false };
         if let Some(anchor) = anchor {
             let size = node.size();
             count_copy(&mut self.copied, size, at)?;
             self.anchors.insert(anchor, (node.clone(), size));
         }
-        Ok(node)
+        Ok(Node { is_anchored: anchor.is_some(), ..node })
     }
 
     fn alias(&mut self, anchor: usize, at: At, depth: usize) -> Result<Node, Problem> {

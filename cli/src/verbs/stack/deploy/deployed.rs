@@ -35,8 +35,12 @@ pub async fn read(
     let subnets = |(name, network): (&String, &v1::Network)| {
         (name.clone(), network.subnets.iter().map(|subnet| subnet.cidr.clone()).collect())
     };
+    let v1::Cluster { feature_level, settings, .. } = overview.cluster.unwrap_or_default();
+    let http = settings.and_then(|settings| settings.http);
+    let proxy_ports = http.into_iter().flat_map(|http| [http.http_port, http.https_port]);
     let mut deployed = Deployed {
-        feature_level: overview.cluster.unwrap_or_default().feature_level,
+        feature_level,
+        proxy_ports: proxy_ports.filter_map(|port| u16::try_from(port).ok()).collect(),
         nodes: overview.nodes,
         networks: cluster.networks.iter().filter_map(network).collect(),
         subnets: cluster.networks.iter().map(subnets).collect(),

@@ -24,7 +24,7 @@ pub struct Execution<'e> {
     skipped: BTreeMap<&'e str, &'e str>,
     /// For each service that a later step waits for: its version right after this deploy changed it. Detects concurrent deploys.
     versions: BTreeMap<&'e str, Option<u64>>,
-    /// The services that have released ports and not yet had their update.
+    /// The services that have released ports or routes and not yet had their update.
     released: BTreeSet<&'e str>,
     /// Removed services whose containers may still be running.
     stopping: Vec<&'e v1::Service>,
@@ -73,7 +73,7 @@ impl<'e> Execution<'e> {
         }
         for name in &self.released {
             say(&format!(
-                "warning: service \"{name}\" has released its ports, and they stay closed until a deploy succeeds"
+                "warning: service \"{name}\" has released ports or routes, and they stay closed until a deploy succeeds"
             ));
         }
         if !detach {
@@ -140,7 +140,7 @@ impl<'e> Execution<'e> {
     }
 
     async fn note_done(&mut self, step: &'e Step) -> Result<(), CliError> {
-        if step.only_releases_ports() {
+        if step.is_release() {
             self.released.insert(&step.name);
         } else {
             self.released.remove(step.name.as_str());

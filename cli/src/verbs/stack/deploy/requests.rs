@@ -72,8 +72,8 @@ impl<'d> Requests<'d> {
                 Request::UpdateService(v1::UpdateServiceRequest {
                     reference: id.clone(),
                     document: self.service_document(spec),
-                    // Releasing ports keeps the old image, which may be from another registry.
-                    registry_login: if step.only_releases_ports() { String::new() } else { login() },
+                    // A release keeps the old image, which may be from another registry.
+                    registry_login: if step.is_release() { String::new() } else { login() },
                     is_redeploy: *is_redeploy,
                     knows_host_ip: true,
                     request_id,

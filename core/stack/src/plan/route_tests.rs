@@ -1,0 +1,93 @@
+//! Tests the plans of stacks with HTTP routes.
+
+use super::tests::{cluster_with, plan_for};
+use super::*;
+use crate::tests::one;
+use swarm_model::ROUTES_LEVEL;
+
+fn web(routes: &str) -> String {
+    format!("services: {{web: {{image: w, x-ports: [{routes}]}}}}\nsecrets: {{tls: {{file: ./s1}}}}")
+}
+
+#[test]
+fn plan_says_whether_a_route_change_replaces_tasks() {
+    let deployed = cluster_with(&web("'a.test:80', 'b.test:80'"));
+    for (routes, expected) in [
+        ("'a.test:80', 'c.test:80'", "remove route b.test, add route c.test (keeps the tasks)"),
+        ("'a.test:80', 'b.test:80/http'", "route b.test protocol (keeps the tasks)"),
+        ("'a.test:80', 'b.test:90'", "route b.test target, target ports 80 → 80 90 (replaces the tasks)"),
+    ] {
+        assert_eq!(plan_for(&web(routes), &deployed).lines(), [format!("~ service shop_web: {expected}")]);
+    }
+    assert_eq!(plan_for(&web("'b.test:80', 'a.test:80'"), &deployed).lines(), [""; 0]);
+}
+
+#[test]
+fn new_certificate_data_updates_only_the_secret() {
+    let file = web("{host: a.test, target: 80, certificate: tls}");
+    let mut deployed = cluster_with(&file);
+    deployed.files.values_mut().for_each(|secret| secret.data = Comparison::Different);
+    assert_eq!(plan_for(&file, &deployed).lines(), ["~ secret shop_tls: data"]);
+}
+
+#[test]
+fn prune_does_not_name_the_certificate_of_an_inactive_service() {
+    let file = |more: &str| {
+        format!(
+            "services: {{db: {{image: d}}, web: {{image: w, x-ports: [{{host: a.test, target: 80, certificate: tls}}], {more}}}}}\n\
+             secrets: {{tls: {{file: ./s1}}}}"
+        )
+    };
+    let deployed = cluster_with(&file(""));
+    let unused = |text: &str| plan("shop", &one(text), &deployed, true).unwrap().unused.len();
+    assert_eq!((unused(&file("profiles: [web]")), unused("services: {db: {image: d}}")), (0, 1));
+}
+
+#[test]
+fn moved_route_is_given_up_before_it_is_taken() {
+    let file = |a: &str, b: &str| {
+        format!("services: {{a: {{image: a, x-ports: [{a}]}}, b: {{image: b, x-ports: [{b}]}}}}")
+    };
+    let (x, y) = ("'x.test:80'", "'y.test:80'");
+    let moved = plan_for(&file(x, ""), &cluster_with(&file("", x)));
+    assert_eq!(moved.steps.iter().map(|step| step.name.as_str()).collect::<Vec<_>>(), ["shop_b", "shop_a"]);
+    let swapped = plan_for(&file(x, y), &cluster_with(&file(y, x))).lines();
+    let expected = [
+        "~ service shop_b: release route x.test for another service, target ports 80 → none (replaces the tasks)",
+        "~ service shop_a: remove route y.test, add route x.test (keeps the tasks)",
+        "~ service shop_b: add route y.test, target ports none → 80 (replaces the tasks)",
+    ];
+    assert_eq!(swapped, expected);
+}
+
+#[test]
+fn shared_host_changes_its_protocol_after_one_service_releases_it() {
+    let file = |protocol: &str| {
+        format!(
+            "services: {{a: {{image: a, x-ports: ['x.test:80/{protocol}']}}, \
+             b: {{image: b, x-ports: [{{host: x.test, path: /b, target: 80, protocol: {protocol}}}]}}}}"
+        )
+    };
+    let steps = plan_for(&file("https"), &cluster_with(&file("http"))).steps;
+    let order: Vec<_> = steps.iter().map(|step| (step.name.as_str(), step.is_release())).collect();
+    assert_eq!(order, [("shop_b", true), ("shop_a", false), ("shop_b", false)]);
+}
+
+#[test]
+fn pruned_service_goes_first_only_if_it_blocks_a_route() {
+    for (keys, goes_first) in
+        [("x-ports: ['a.test:80']", true), ("ports: ['443:443']", true), ("x-ports: ['b.test:80']", false)]
+    {
+        let mut deployed = cluster_with(&format!("services: {{old: {{image: o, {keys}}}}}"));
+        deployed.proxy_ports = vec![80, 443];
+        let pruned = plan("shop", &one(&web("'a.test:80'")), &deployed, true).unwrap();
+        assert_eq!(pruned.steps[0].name == "shop_old", goes_first, "{keys}");
+    }
+}
+
+#[test]
+fn routes_are_rejected_below_their_feature_level() {
+    let deployed = Deployed { feature_level: ROUTES_LEVEL - 1, ..Deployed::default() };
+    let conflicts = plan("shop", &one(&web("'a.test:80'")), &deployed, false).unwrap_err();
+    assert!(conflicts[0].text.contains("has HTTP routes, which require feature level"), "{conflicts:?}");
+}
