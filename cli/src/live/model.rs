@@ -124,6 +124,8 @@ struct EndpointObject {
 struct ServiceObject {
     #[serde(flatten)]
     service: ServiceRow,
+    #[serde(rename = "URLs")]
+    urls: Vec<String>,
     tasks: Vec<TaskRow>,
     job: Option<JobRow>,
 }
@@ -226,7 +228,13 @@ impl Model {
             let mut own_tasks = tasks.remove(service.id.as_str()).unwrap_or_default();
             own_tasks.sort_by(|a, b| natural(&a.name, &b.name));
             let job = service.job.is_some().then(|| JobRow::new(service, now_ms));
-            services.push(ServiceObject { service: ServiceRow::new(service.clone()), tasks: own_tasks, job });
+            let urls = service.urls.clone();
+            services.push(ServiceObject {
+                service: ServiceRow::new(service.clone()),
+                urls,
+                tasks: own_tasks,
+                job,
+            });
         }
         services.sort_by(|a, b| natural(&a.service.name, &b.service.name));
         services

@@ -1,7 +1,7 @@
 // Renders the side panel: the selected object or the cluster overview, and the problems and events.
 
 import { byName, hostname } from './cluster.js';
-import { age, h, perSecond, when } from './dom.js';
+import { age, h, perSecond, siteLink, when } from './dom.js';
 import { cpu, lastRun, memory, progress, schedule } from './services.js';
 
 const MAX_LISTED = 100;
@@ -159,7 +159,7 @@ const jobFacts = job => [
 
 /** @type {(cluster: Cluster, id: string, service: Service) => Elements} */
 function serviceDetails(cluster, id, service) {
-  const { Name, Mode, Running, Wanted, Image, Update, Ports, Labels, Tasks, Job } = service;
+  const { Name, Mode, Running, Wanted, Image, Update, Ports, URLs, Labels, Tasks, Job } = service;
   /** @type {(task: Task) => Child} */
   const task = ({ ID, Name: name, Image: image, Node, NodeDown, State, Since, Message, Output }) => {
     const usage = cluster.usage[ID];
@@ -182,6 +182,7 @@ function serviceDetails(cluster, id, service) {
       ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
       ['Last update', Update],
+      ['URLs', URLs.map(siteLink)],
       ['Published', Ports],
       // The table shows the stack and the image.
       ['Labels', labels(Labels).filter(label => !label.startsWith('com.docker.stack.'))],

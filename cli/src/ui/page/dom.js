@@ -47,6 +47,12 @@ export function h(tag, attributes = {}, ...children) {
   return element;
 }
 
+/**
+ * A link to a route, or plain text for a wildcard or another scheme. It sends no referrer, which would reveal this page's address.
+ * @type {(url: string) => Child}
+ */
+export const siteLink = url => /^https?:\/\/[^*]+$/u.test(url) ? h('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, url) : url;
+
 /** @type {(time: string) => Child} */
 export const when = time => time && h('time', { datetime: time, title: time }, local(time));
 

@@ -1,7 +1,7 @@
 // Renders the table of stacks and their services, with CPU and memory usage.
 
 import { byName, folded, shortage } from './cluster.js';
-import { age, binarySize, count, h } from './dom.js';
+import { age, binarySize, count, h, siteLink } from './dom.js';
 
 const STACK_LABEL = 'com.docker.stack.namespace';
 const COLUMNS = ['Service', 'Tasks', 'CPU', 'Memory', 'Nodes', 'Image and ports'];
@@ -25,7 +25,8 @@ const isKnown = value => Number.isFinite(value);
 export function serviceTable(cluster, search) {
   const words = folded(search).split(/\s+/).filter(Boolean);
   const services = [...cluster.services.values()].filter(service => {
-    const text = folded([service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...hostsOf(service)].join('\n'));
+    const text = folded([service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...service.URLs,
+      ...hostsOf(service)].join('\n'));
     return words.every(word => text.includes(word));
   });
   services.sort((a, b) => rank(a) - rank(b) || Number(!stackOf(a)) - Number(!stackOf(b)) || byName(a.Name, b.Name));
@@ -45,7 +46,7 @@ export function serviceTable(cluster, search) {
 
 /** @type {(service: Service, usage?: Usage) => HTMLElement} */
 function row(service, usage) {
-  const { ID, Name, Mode, Running, Wanted, Image, Ports, Update, Job } = service;
+  const { ID, Name, Mode, Running, Wanted, Image, Ports, URLs, Update, Job } = service;
   const href = `#service/${ID}`;
   const hosts = hostsOf(service);
   const cpuShare = usage?.CPULimitPercent && 100 * (usage.CPUPercent ?? 0) / usage.CPULimitPercent;
@@ -58,7 +59,7 @@ function row(service, usage) {
     h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
     h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'node') : hosts.join(', '),
       usage?.Error && h('small', { class: 'warning' }, usage.Error)),
-    h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', '))));
+    h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', ')), URLs.map(url => h('small', {}, siteLink(url)))));
 }
 
 /** @type {(job: Job) => string} */

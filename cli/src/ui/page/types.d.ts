@@ -121,6 +121,8 @@ interface Service {
   Image: string;
   Update: string;
   Ports: string[];
+  /** Of its HTTP routes. */
+  URLs: string[];
   Labels: Record<string, string>;
   Tasks: Task[];
   /** `null` if the service is not a job, or the manager has an older release. */
