@@ -25,6 +25,7 @@ pub mod list_help {
     pub const SECRETS: &str = "`swarmctl secret ls` lists the secrets";
     pub const CONFIGS: &str = "`swarmctl config ls` lists the configs";
     pub const VOLUMES: &str = "`swarmctl volume ls` lists the volumes and their nodes";
+    pub const CERTIFICATES: &str = "`swarmctl certificate ls` lists the hosts";
     pub const CONTEXTS: &str = "`swarmctl context ls` lists the contexts";
     pub const USERS: &str = "`swarmctl user ls` lists the users";
     pub const JOIN_TOKENS: &str = "`swarmctl join-token ls` lists the tokens";

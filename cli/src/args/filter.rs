@@ -46,6 +46,9 @@ pub const NETWORKS: Keys = Keys(&[
     ("label", ANY),
 ]);
 pub const POLICIES: Keys = Keys(&[("name", ANY), ("mode", &["enforce", "audit"])]);
+pub const ROUTES: Keys = Keys(&[("host", ANY), ("service", ANY), ("stack", ANY)]);
+pub const CERTIFICATES: Keys =
+    Keys(&[("host", ANY), ("stack", ANY), ("state", &["valid", "ordering", "failed", "expired", "unused"])]);
 pub const NODES: Keys = Keys(&[
     ("id", ANY),
     ("name", ANY),

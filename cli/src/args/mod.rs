@@ -14,6 +14,7 @@ pub mod network;
 pub mod node;
 pub mod output;
 pub mod policy;
+pub mod route;
 pub mod sandbox;
 pub mod service;
 pub mod shell;
@@ -76,6 +77,12 @@ pub enum Command {
     /// List, run and stop jobs
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// List HTTP routes
+    #[command(subcommand)]
+    Route(route::RouteCommand),
+    /// List and renew the TLS certificates of HTTP routes; for the cluster's own CA, see `ca`
+    #[command(subcommand)]
+    Certificate(route::CertificateCommand),
     /// Manage secrets
     #[command(
         subcommand,

@@ -4,9 +4,9 @@ use super::filter;
 use super::output::{ListOutput, OneOutput};
 use super::values::{
     address, count, duration_ms, ipv4_subnet, label, manager, path, positive, prefix_length, reference,
-    udp_port, whole_number, yes_or_no,
+    trimmed, udp_port, whole_number, yes_or_no,
 };
-use clap::{ArgAction, Args, Subcommand, ValueEnum};
+use clap::{ArgAction, Args, Subcommand, ValueEnum, ValueHint};
 use ipnet::Ipv4Net;
 use std::path::PathBuf;
 
@@ -271,6 +271,27 @@ pub struct UpdateArgs {
     /// Pause or resume scheduling; while paused, containers keep running but no tasks are started or replaced
     #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
     pub scheduling: Option<SchedulingArg>,
+    /// ACME directory of the CA that issues certificates for HTTP routes; '' restores the default, Let's Encrypt
+    #[arg(long, value_name = "URL", value_parser = trimmed::<String>)]
+    pub acme_directory: Option<String>,
+    /// Path to a PEM root certificate to trust when connecting to the ACME directory; '' removes it
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub acme_root: Option<String>,
+    /// Contact address of the ACME account; '' removes it
+    #[arg(long, value_name = "ADDRESS", value_parser = trimmed::<String>)]
+    pub acme_email: Option<String>,
+    /// Port on which edge nodes serve routes over HTTP (initially 80)
+    #[arg(long, value_name = "N", value_parser = positive(u16::MAX))]
+    pub http_port: Option<u16>,
+    /// Port on which edge nodes serve routes over HTTPS (initially 443)
+    #[arg(long, value_name = "N", value_parser = positive(u16::MAX))]
+    pub https_port: Option<u16>,
+    /// Trust the X-Forwarded-* and Forwarded headers from this address or subnet (repeatable); replaces the list, and '' clears it
+    #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
+    pub trusted_proxies: Vec<String>,
+    /// Serve routes only on nodes that match, as in `node.labels.edge==true` (repeatable); replaces the list, and '' selects all nodes
+    #[arg(long = "edge-constraint", value_name = "EXPR")]
+    pub edge_constraints: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -5,7 +5,7 @@ use super::output::ListOutput;
 use super::values::{duration_ms, path, reference, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
-use swarm_model::{DnsName, PortRange};
+use swarm_model::{DnsName, PortRange, SiteName};
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -36,6 +36,9 @@ pub struct UserCreateArgs {
     /// Allow the deployer to publish this port or range (repeatable)
     #[arg(long, requires = "stack", value_name = "PORT[-PORT]", value_delimiter = ',', value_parser = trimmed::<PortRange>)]
     pub allow_port: Vec<PortRange>,
+    /// Allow the deployer to add HTTP routes for this host, or with `*.NAME` for all hosts below NAME (repeatable)
+    #[arg(long, requires = "stack", value_name = "NAME", value_delimiter = ',', value_parser = trimmed::<SiteName>)]
+    pub allow_host: Vec<SiteName>,
     /// Allow the deployer to mount this volume, which the stack did not create (repeatable)
     #[arg(long, requires = "stack", value_name = "VOLUME", value_delimiter = ',', value_parser = reference)]
     pub allow_volume: Vec<String>,

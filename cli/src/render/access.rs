@@ -99,15 +99,15 @@ pub struct UserRow {
     expires_at: String,
     /// Empty unless the user is a deployer.
     stack: String,
-    /// As in `exec`, `network=proxy`, `port=8080` and `volume=media`.
+    /// As in `exec`, `network=proxy`, `port=8080`, `volume=media` and `host=shop.example.com`.
     grants: Vec<String>,
 }
 
 impl UserRow {
     pub fn new(user: v1::User) -> Self {
-        let v1::Grants { stack, exec, networks, ports, volumes } = user.grants.unwrap_or_default();
+        let v1::Grants { stack, exec, networks, ports, volumes, hosts } = user.grants.unwrap_or_default();
         let mut grants = Vec::from_iter(exec.then(|| "exec".to_owned()));
-        for (kind, values) in [("network", networks), ("port", ports), ("volume", volumes)] {
+        for (kind, values) in [("network", networks), ("port", ports), ("volume", volumes), ("host", hosts)] {
             grants.extend(values.iter().map(|value| format!("{kind}={value}")));
         }
         Self {

@@ -2,6 +2,7 @@
 
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
+use super::route::HttpSettingsView;
 use super::words::{self, capital};
 use super::{Object, View};
 use serde::Serialize;
@@ -125,6 +126,9 @@ struct ClusterView {
     cert_grace: String,
     root_rotation_in_progress: bool,
     root_rotation: Option<RotationView>,
+    /// `None` if the manager's release has no HTTP routes.
+    #[serde(rename = "HTTP")]
+    http: Option<HttpSettingsView>,
 }
 
 /// The progress of a root CA rotation.
@@ -245,6 +249,7 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
         root_rotation_in_progress: response.rotation.is_some(),
         root_rotation: response.rotation.map(rotation_view),
+        http: settings.http.map(HttpSettingsView::new),
     }
 }
 
@@ -263,7 +268,8 @@ impl View for InfoObject {
     fn example() -> Self {
         let root_rotation = Some(RotationView::default());
         let findings = vec![FindingObject::default()];
-        let cluster = Some(ClusterView { root_rotation, findings, ..ClusterView::default() });
+        let http = Some(HttpSettingsView::default());
+        let cluster = Some(ClusterView { root_rotation, findings, http, ..ClusterView::default() });
         Self { cluster, encryption: vec![PeerEncryption::default()], ..Self::default() }
     }
 }
@@ -385,6 +391,9 @@ impl ClusterView {
         if let Some(limit) = self.task_history_limit {
             let limit = if limit < 0 { "unlimited".to_owned() } else { format!("{limit} per slot") };
             lines.indented(1, "Task history", limit);
+        }
+        if let Some(http) = &self.http {
+            http.lines(lines);
         }
     }
 

@@ -16,6 +16,7 @@ pub mod policy;
 mod pretty;
 #[cfg(test)]
 mod reference;
+pub mod route;
 pub mod sandbox;
 pub mod service;
 pub mod sort;

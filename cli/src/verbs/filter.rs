@@ -5,6 +5,7 @@
 use crate::render::event::EventObject;
 use crate::render::network::NetworkRow;
 use crate::render::node::{EndpointRow, NodeRow};
+use crate::render::route::{CertificateRow, RouteRow};
 use crate::render::sandbox::SandboxRow;
 use crate::render::service::{labels, slot_name, task_name};
 use crate::render::{volume, words};
@@ -102,6 +103,24 @@ pub fn policy(policy: &v1::NetworkPolicy, filters: &Filters) -> bool {
     all_keys(filters, |key, value| match key {
         "name" => has_prefix(&policy.name, value),
         "mode" => policy.is_audit == (value == "audit"),
+        _ => false,
+    })
+}
+
+pub fn route(row: &RouteRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "host" => contains(&row.host, value),
+        "service" => row.service.eq_ignore_ascii_case(value),
+        "stack" => row.stack.eq_ignore_ascii_case(value),
+        _ => false,
+    })
+}
+
+pub fn certificate(row: &CertificateRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "host" => contains(&row.host, value),
+        "stack" => row.stack.eq_ignore_ascii_case(value),
+        "state" => row.state == value,
         _ => false,
     })
 }

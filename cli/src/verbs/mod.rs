@@ -1,10 +1,12 @@
 //! Runs the commands: each sends its requests and prints the response.
 
+mod certificate;
 mod context;
 mod doctor;
 mod filter;
 mod input;
 mod job;
+mod level;
 mod network;
 mod new_file;
 mod node;
@@ -12,6 +14,7 @@ mod output;
 mod passphrase;
 mod policy;
 mod poller;
+mod route;
 #[cfg(target_os = "linux")]
 mod sandbox;
 mod service;
@@ -85,6 +88,8 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
         Command::Network(command) => network::dispatch(target, command).await,
         Command::Policy(command) => policy::dispatch(target, command).await,
         Command::Job(command) => job::dispatch(target, command).await,
+        Command::Route(command) => route::dispatch(target, command).await,
+        Command::Certificate(command) => certificate::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,
         Command::Secret(command) => {

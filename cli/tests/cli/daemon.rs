@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
-use crate::{data, service_data};
+use crate::{data, routes, service_data};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -38,6 +38,8 @@ struct FakeState {
     events: Option<broadcast::Sender<EventItem>>,
     /// The log of every service, or the error that opening a stream gets.
     log: Result<String, Status>,
+    /// The responses to the checks of routes, in order. The last one repeats.
+    route_checks: Vec<v1::CheckRoutesResponse>,
 }
 
 type EventItem = Result<v1::WatchEventsResponse, Status>;
@@ -82,6 +84,7 @@ impl Daemon {
             is_stale: false,
             events: None,
             log: Err(Status::unimplemented("")),
+            route_checks: Vec::new(),
         };
         let daemon = Self { dir, state: Arc::new(Mutex::new(state)) };
         let listener = UnixListener::bind(daemon.socket()).unwrap();
@@ -166,6 +169,20 @@ impl Daemon {
     /// The requests so far, in Rust's debug format.
     pub fn asked(&self) -> Vec<String> {
         self.state.lock().unwrap().asked.clone()
+    }
+
+    /// The number of requests of this type so far.
+    pub fn count_asked(&self, kind: &str) -> usize {
+        self.asked().iter().filter(|asked| asked.starts_with(kind)).count()
+    }
+
+    pub fn set_route_checks(&self, responses: Vec<v1::CheckRoutesResponse>) {
+        self.state.lock().unwrap().route_checks = responses;
+    }
+
+    fn next_route_check(&self) -> v1::CheckRoutesResponse {
+        let responses = &mut self.state.lock().unwrap().route_checks;
+        if responses.len() > 1 { responses.remove(0) } else { responses.first().cloned().unwrap_or_default() }
     }
 
     pub fn socket(&self) -> PathBuf {
@@ -578,6 +595,15 @@ answers! {
         let verdict = if request.port == 5432 { v1::PolicyVerdict::Allowed } else { v1::PolicyVerdict::Denied };
         control_answer(daemon, v1::TestPolicyResponse { verdict: verdict.into(), rule: "web:5432".into(), warnings: Vec::new() })
     };
+    list_routes(ListRoutesRequest) -> ListRoutesResponse =
+        |daemon, _| control_answer(daemon, v1::ListRoutesResponse { routes: routes::listed() });
+    check_routes(CheckRoutesRequest) -> CheckRoutesResponse = |daemon, _| control_answer(daemon, daemon.next_route_check());
+    list_certificates(ListCertificatesRequest) -> ListCertificatesResponse = |daemon, _| {
+        let certificates = routes::certificates(daemon.count_asked("RenewCertificateRequest") as u64);
+        control_answer(daemon, v1::ListCertificatesResponse { certificates })
+    };
+    renew_certificate(RenewCertificateRequest) -> RenewCertificateResponse =
+        |daemon, _| control_answer(daemon, v1::RenewCertificateResponse {});
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =
         |daemon, _| control_answer(daemon, v1::ListEndpointsResponse { endpoints: daemon.cluster().endpoints });
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse = |daemon, _| {

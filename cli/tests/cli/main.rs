@@ -9,6 +9,7 @@ mod data;
 mod failures;
 mod golden;
 mod inputs;
+mod routes;
 mod sandboxes;
 mod service_data;
 mod stack_files;

@@ -52,10 +52,17 @@ pub async fn poll(
 }
 
 async fn fetch(client: &Client, id: &str) -> Result<(v1::Service, Vec<v1::Task>), CliError> {
+    through_outage(|| async move { Ok((find(client, id).await?, client.tasks(id).await?)) }).await
+}
+
+/// Repeats a read while the cluster is unavailable, as during an election.
+pub async fn through_outage<T, F>(read: impl Fn() -> F) -> Result<T, CliError>
+where
+    F: Future<Output = Result<T, CliError>>,
+{
     let poller = Poller::every(POLL_INTERVAL);
     loop {
-        let both = async { Ok::<_, CliError>((find(client, id).await?, client.tasks(id).await?)) };
-        match both.await {
+        match read().await {
             Err(error) if poller.may_retry(&error, OUTAGE_TIMEOUT) => poller.pause().await,
             Err(error) if error.exit_code() == exit::UNAVAILABLE => return Err(error.with_help(CONTINUES)),
             result => return result,

@@ -7,6 +7,7 @@ use crate::args::service::ServiceArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::{print, say};
+use crate::verbs::route::wait::until_routes_work;
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
 use swarm_stack::plan::{Change, spec_changes};
@@ -14,9 +15,11 @@ use swarm_stack::plan::{Change, spec_changes};
 pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
+    let mut has_routes = !service.urls.is_empty();
     // Without an earlier version, the manager rejects the request.
     if let Some(changes) = changes(&service)? {
         check_keeps_running(&service.name, &changes)?;
+        has_routes |= changes.iter().any(|change| matches!(change, Change::RouteAdded(_)));
         if service.rollback.is_none() {
             say(
                 "warning: the manager runs an older release; after several failed updates, the rollback may change more than this",
@@ -33,7 +36,9 @@ pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
     let update = v1::UpdateServiceRequest { rollback: true, if_revision, ..request(&service)? };
     let watch = Watch::new(&client, [&service]).await?.for_rollback();
     call(client.control().update_service(update)).await?;
-    wait(watch, &[service], args.detach).await
+    let routed = Vec::from_iter((has_routes && !args.detach).then(|| service.id.clone()));
+    wait(watch, &[service], args.detach).await?;
+    until_routes_work(&client, routed).await
 }
 
 /// True if a rollback would give the service another container, so that it is worth suggesting. An older manager does not say.

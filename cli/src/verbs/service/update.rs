@@ -9,6 +9,7 @@ use crate::args::service::UpdateArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::print_warnings;
+use crate::verbs::route::wait::until_routes_work;
 use std::collections::BTreeMap;
 use swarm_proto::v1;
 use swarm_spec::{ServiceSpec, image};
@@ -53,7 +54,9 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let update = v1::UpdateServiceRequest { document, registry_login, if_revision, ..request(&service)? };
     let watch = Watch::new(&client, [&service]).await?;
     print_warnings(&call(client.control().update_service(update)).await?.warnings);
-    wait(watch, &[service], args.detach).await
+    let routed = Vec::from_iter((!service.urls.is_empty() && !args.detach).then(|| service.id.clone()));
+    wait(watch, &[service], args.detach).await?;
+    until_routes_work(&client, routed).await
 }
 
 /// The error text is printed after "service NAME".

@@ -104,7 +104,7 @@ async fn watch(client: &Client, progress: &mut Progress) -> Result<(), CliError>
 }
 
 /// Reads a certificate from a file that may also hold its key.
-fn certificate(path: &Path) -> Result<String, CliError> {
+pub(super) fn certificate(path: &Path) -> Result<String, CliError> {
     let file = GivenFile::open(path).and_then(GivenFile::read).map_err(|e| unreadable(path, &e))?;
     certificate_alone(&file).map_err(|e| unusable(path, &e))
 }

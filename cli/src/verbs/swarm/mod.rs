@@ -3,6 +3,7 @@
 pub mod backup;
 pub mod ca;
 pub mod events;
+mod http_settings;
 pub mod info;
 pub mod init;
 pub mod join;

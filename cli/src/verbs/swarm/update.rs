@@ -1,17 +1,19 @@
 //! `update`: changes settings of the cluster.
 
-use super::unlock_key;
+use super::{http_settings, unlock_key};
 use crate::args::swarm::{SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use swarm_model::SettingsChange;
+use crate::verbs::level;
+use swarm_model::{HttpSettingsChange, ROUTES_LEVEL, SettingsChange};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
-    let wanted = settings_change(&args);
-    // Only a manager knows the pools that the new ones must not overlap.
-    super::check(&SettingsChange { added_addr_pools: Vec::new(), ..wanted.clone() })?;
+    let wanted = SettingsChange { http: http_settings::change(&args)?, ..settings_change(&args) };
+    // Only a manager knows the pools that the new ones must not overlap, and the port that a new one must differ from.
+    let http = HttpSettingsChange { http_port: None, https_port: None, ..wanted.http.clone() };
+    super::check(&SettingsChange { added_addr_pools: Vec::new(), http, ..wanted.clone() })?;
     let client = Client::connect(target).await?;
     update_settings(&client, wanted).await?;
     match args.autolock {
@@ -45,7 +47,7 @@ fn is_unreachable_manager(node: &v1::Node) -> bool {
     node.manager.as_ref().is_some_and(|manager| manager.reachability() == v1::Reachability::Unreachable)
 }
 
-/// All settings except autolock, which has its own request.
+/// All settings except those for HTTP, and autolock, which has its own request.
 fn settings_change(args: &UpdateArgs) -> SettingsChange {
     SettingsChange {
         cert_expiry_ms: args.cert_expiry,
@@ -66,6 +68,10 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     if wanted == SettingsChange::default() {
         return Ok(());
     }
+    let http = (!wanted.http.is_empty()).then(|| v1::HttpSettingsChange::from(&wanted.http));
+    if http.is_some() {
+        level::require(client, ROUTES_LEVEL, "changing the settings of HTTP routes").await?;
+    }
     let pools: Vec<String> = wanted.added_addr_pools.iter().map(ToString::to_string).collect();
     let request = v1::UpdateClusterRequest {
         added_addr_pools: pools.clone(),
@@ -77,6 +83,7 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         max_snapshots: wanted.max_snapshots,
         task_history: wanted.task_history,
         is_scheduling_paused: wanted.is_scheduling_paused,
+        http,
         request_id: request_id()?,
         ..Default::default()
     };

@@ -4,11 +4,12 @@ use crate::args::user::{UserCreateArgs, UserRoleArg};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, say};
+use crate::verbs::level;
 use crate::verbs::new_file::NewFile;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use swarm_identity::{UserIdentity, new_key_and_csr};
-use swarm_model::{DEPLOYER_LEVEL, Grants, User};
+use swarm_model::{DEPLOYER_LEVEL, Grants, ROUTES_LEVEL, User};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> {
@@ -21,8 +22,11 @@ pub async fn run(target: &Target, args: UserCreateArgs) -> Result<(), CliError> 
     let out = Output::open(&path, args.force)?;
     let (key, csr_der) = new_key_and_csr().map_err(|e| CliError::Failed(e.to_string()))?;
     let client = Client::connect(target).await?;
-    if grants.is_some() {
-        check_level(&client).await?;
+    // An older manager would ignore the hosts, and only say that the role's number is invalid.
+    if !args.allow_host.is_empty() {
+        level::require(&client, ROUTES_LEVEL, "`--allow-host`").await?;
+    } else if grants.is_some() {
+        level::require(&client, DEPLOYER_LEVEL, "the deployer role").await?;
     }
     let request = v1::CreateUserRequest {
         name: args.name,
@@ -55,22 +59,10 @@ fn grants(args: &UserCreateArgs) -> Result<Option<Grants>, CliError> {
         networks: args.allow_network.iter().cloned().collect(),
         ports: args.allow_port.iter().copied().collect(),
         volumes: args.allow_volume.iter().cloned().collect(),
+        hosts: args.allow_host.iter().cloned().collect(),
     };
     grants.check().map_err(|reason| CliError::from_message(CliError::Usage, &reason))?;
     Ok(Some(grants))
-}
-
-/// An older manager would only say that the role's number is invalid.
-async fn check_level(client: &Client) -> Result<(), CliError> {
-    let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
-    let level = overview.cluster.unwrap_or_default().feature_level;
-    if level >= DEPLOYER_LEVEL {
-        return Ok(());
-    }
-    let cause = format!(
-        "the deployer role requires feature level {DEPLOYER_LEVEL}, but the cluster is at level {level}"
-    );
-    Err(CliError::Failed(cause).with_help("upgrade all managers first"))
 }
 
 enum Output {

@@ -14,6 +14,7 @@ use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
+use crate::verbs::route::wait::until_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
@@ -77,7 +78,12 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     }
     // After a failed deploy, services may still use these objects.
     plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
-    if args.dry_run || args.detach { Ok(()) } else { deployed::check_unchanged(&client, &stack).await }
+    if args.dry_run || args.detach {
+        return Ok(());
+    }
+    deployed::check_unchanged(&client, &stack).await?;
+    let routed = stack.services.iter().filter(|service| service.has_routes());
+    until_routes_work(&client, routed.map(|service| service.name.clone()).collect()).await
 }
 
 /// The images whose stored login the deploy replaces without having resolved their tag. A wrong login would otherwise fail only when a task

@@ -1,0 +1,175 @@
+//! The printed form of HTTP routes, their certificates, and the cluster's settings for both.
+
+use super::pretty::Lines;
+use super::words::capital;
+use super::{Row, View};
+use serde::Serialize;
+use swarm_model::{HttpRoute, RouteAction, rfc3339};
+use swarm_proto::v1::{self, CertificateState};
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RouteRow {
+    #[serde(rename = "URL")]
+    url: String,
+    pub host: String,
+    path: String,
+    pub service: String,
+    pub stack: String,
+    /// The port in the container; 0 for a redirect.
+    target: u16,
+    /// Empty unless the route is a redirect.
+    redirect_to: String,
+    ready_tasks: u32,
+}
+
+impl RouteRow {
+    pub fn new(listed: v1::ListedRoute) -> Self {
+        let v1::ListedRoute { route, url, service_name, stack, ready_tasks, .. } = listed;
+        let row = Self { url, service: service_name, stack, ready_tasks, ..Self::default() };
+        // A newer manager may send keys that this release cannot read.
+        let Ok(HttpRoute { host, path, action, .. }) = route.parse::<HttpRoute>() else { return row };
+        let (target, redirect_to) = match action {
+            RouteAction::Forward { target, .. } => (target, String::new()),
+            RouteAction::Redirect { to } => (0, to.to_string()),
+        };
+        Self { host: host.to_string(), path, target, redirect_to, ..row }
+    }
+}
+
+impl View for RouteRow {
+    fn example() -> Self {
+        Self::default()
+    }
+}
+
+impl Row for RouteRow {
+    const HEADERS: &'static [&'static str] = &["URL", "SERVICE", "TARGET", "READY TASKS"];
+
+    fn cells(&self, _: bool) -> Vec<String> {
+        let (target, ready_tasks) = match self.redirect_to.as_str() {
+            "" => (self.target.to_string(), self.ready_tasks.to_string()),
+            host => (format!("redirect to {host}"), "-".to_owned()),
+        };
+        vec![self.url.clone(), self.service.clone(), target, ready_tasks]
+    }
+
+    fn id(&self, _: bool) -> &str {
+        &self.url
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CertificateRow {
+    pub host: String,
+    pub stack: String,
+    pub state: &'static str,
+    /// Empty if the cluster orders the certificate.
+    secret: String,
+    issuer: String,
+    not_before: String,
+    not_after: String,
+    /// Of the renewal or the next attempt; empty if none is planned.
+    next_order: String,
+    /// Why the last order has failed.
+    errors: Vec<String>,
+}
+
+impl CertificateRow {
+    pub fn new(listed: v1::ListedCertificate) -> Self {
+        let state = match listed.state() {
+            CertificateState::Valid => "valid",
+            CertificateState::Ordering => "ordering",
+            CertificateState::Failed => "failed",
+            CertificateState::Expired => "expired",
+            CertificateState::Unused => "unused",
+            CertificateState::Unspecified => "unknown",
+        };
+        Self {
+            host: listed.host,
+            stack: listed.stack,
+            state,
+            secret: listed.secret,
+            issuer: listed.issuer,
+            not_before: rfc3339(listed.not_before_ms),
+            not_after: rfc3339(listed.not_after_ms),
+            next_order: rfc3339(listed.next_order_ms),
+            errors: listed.errors,
+        }
+    }
+}
+
+impl View for CertificateRow {
+    fn example() -> Self {
+        Self::default()
+    }
+}
+
+impl Row for CertificateRow {
+    const HEADERS: &'static [&'static str] =
+        &["HOST", "STATE", "SOURCE", "ISSUER", "EXPIRES", "NEXT ORDER", "ERROR"];
+
+    fn cells(&self, _: bool) -> Vec<String> {
+        let source =
+            if self.secret.is_empty() { "ACME".to_owned() } else { format!("secret {}", self.secret) };
+        vec![
+            self.host.clone(),
+            capital(self.state),
+            source,
+            self.issuer.clone(),
+            self.not_after.clone(),
+            self.next_order.clone(),
+            self.errors.join("; "),
+        ]
+    }
+
+    fn id(&self, _: bool) -> &str {
+        &self.host
+    }
+}
+
+/// The part of `info` about HTTP routes.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HttpSettingsView {
+    /// Empty for the managers' default.
+    #[serde(rename = "ACMEDirectory")]
+    acme_directory: String,
+    /// As PEM.
+    #[serde(rename = "ACMERoot")]
+    acme_root: String,
+    #[serde(rename = "ACMEEmail")]
+    acme_email: String,
+    #[serde(rename = "HTTPPort")]
+    http_port: u32,
+    #[serde(rename = "HTTPSPort")]
+    https_port: u32,
+    trusted_proxies: Vec<String>,
+    edge_constraints: Vec<String>,
+}
+
+impl HttpSettingsView {
+    pub fn new(settings: v1::HttpSettings) -> Self {
+        Self {
+            acme_directory: settings.acme_directory,
+            acme_root: settings.acme_root,
+            acme_email: settings.acme_email,
+            http_port: settings.http_port,
+            https_port: settings.https_port,
+            trusted_proxies: settings.trusted_proxies,
+            edge_constraints: settings.edge_constraints,
+        }
+    }
+
+    pub(super) fn lines(&self, lines: &mut Lines) {
+        lines.indented(1, "Route ports", format!("{} (HTTP), {} (HTTPS)", self.http_port, self.https_port));
+        let edge_nodes = self.edge_constraints.join(", ");
+        lines.indented(1, "Edge nodes", if edge_nodes.is_empty() { "all" } else { edge_nodes.as_str() });
+        lines.indented(1, "Trusted proxies", self.trusted_proxies.join(", "));
+        let directory = if self.acme_directory.is_empty() { "default" } else { self.acme_directory.as_str() };
+        let root = if self.acme_root.is_empty() { "" } else { " (with a custom root)" };
+        lines.indented(1, "ACME directory", format!("{directory}{root}"));
+        lines.indented(1, "ACME email", &self.acme_email);
+    }
+}

@@ -1,0 +1,54 @@
+//! Waits after a rollout until the routes of its services work, and prints their URLs.
+
+use super::progress::{Line, Progress, Status};
+use crate::client::Client;
+use crate::error::{CliError, exit};
+use crate::stdio::{print, print_error, say};
+use crate::verbs::poller::Poller;
+use crate::verbs::service::poll::through_outage;
+use std::time::Duration;
+use swarm_proto::v1;
+
+/// Each check makes all edge nodes connect to the tasks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// `services` are the names or IDs of services that have routes.
+pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result<(), CliError> {
+    // An empty list would select all services of the cluster.
+    if services.is_empty() {
+        return Ok(());
+    }
+    if is_scheduling_paused(client).await? {
+        say("note: the routes were not checked, because scheduling is paused");
+        return Ok(());
+    }
+    let request = v1::CheckRoutesRequest { services };
+    let send = move |request| async move { client.control().check_routes(request).await };
+    let (poller, mut progress) = (Poller::every(CHECK_INTERVAL), Progress::default());
+    loop {
+        let response = through_outage(|| client.read(request.clone(), send)).await?;
+        for line in progress.new_lines(&response) {
+            match line {
+                Line::Result(text) => print(&format!("{text}\n"))?,
+                Line::Message(text) => say(&text),
+            }
+        }
+        match progress.status(&response.routes, poller.waited()) {
+            Status::Working => return Ok(()),
+            Status::Waiting => poller.pause().await,
+            Status::Failed(errors) => {
+                errors.iter().for_each(print_error);
+                return Err(CliError::Reported(exit::FAILED));
+            }
+        }
+    }
+}
+
+async fn is_scheduling_paused(client: &Client) -> Result<bool, CliError> {
+    let send = move |request| async move { client.control().get_cluster(request).await };
+    let overview = through_outage(|| client.read(v1::GetClusterRequest {}, send)).await?;
+    Ok(overview
+        .cluster
+        .and_then(|cluster| cluster.settings)
+        .is_some_and(|settings| settings.is_scheduling_paused))
+}
