@@ -12,6 +12,7 @@ cgroup=swarm-demo-$$     # parent of all containers' cgroups
 created=()               # mount points that the demo has created on this machine
 no_stack=                # why the stack is skipped; empty if it is deployed
 export SWARM_CONTEXT=default
+export SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir   # the demo never contacts a public CA
 unset SWARM_HOST SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }

@@ -1,4 +1,4 @@
-//! Tests the test harness itself, without any daemon.
+//! Tests the test harness itself.
 
 use anyhow::ensure;
 use swarm_tests::capture::Counter;
@@ -27,6 +27,19 @@ fn processes_on_a_host_end_with_the_test() {
         w.host(1).sh("setsid sleep 1000 </dev/null >/dev/null 2>&1 &")?.ok()?;
         w.host(1).sh("pgrep -f 'sleep 1000'")?.ok().map(drop)
     });
+}
+
+#[test]
+fn daemons_have_a_default_ca_on_loopback_also_under_systemd() {
+    for setup in [Setup::hosts(1), Setup::hosts(1).booted()] {
+        scenario(setup, |w| {
+            w.host(1).start()?;
+            let variables =
+                w.host(1).sh("tr '\\0' '\\n' </proc/$(pgrep -ox swarmd)/environ | grep ^SWARMD_")?.ok()?;
+            ensure!(variables.contains("SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:"), "{variables}");
+            Ok(())
+        });
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::control_group::ControlGroup;
 use crate::host::{Host, binary};
 use crate::poll::eventually;
 use crate::run::{COMMAND_LIMIT, Output, run};
+use crate::space::DEFAULT_ACME_DIRECTORY;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
@@ -100,8 +101,8 @@ impl Host {
         self.sh(&format!("systemctl {words}"))
     }
 
-    /// Writes the units: the daemon's unit with the program under test, unless a package brings it, and a drop-in
-    /// that sends its log to this host's log file.
+    /// Writes the units: the daemon's unit with the program under test, unless a package brings it, and drop-ins
+    /// that send its log to this host's log file and replace the default CA.
     fn units(&self, system: System) -> Result<PathBuf> {
         let units = self.log_path().with_file_name("units");
         fs::create_dir_all(units.join("swarmd.service.d"))?;
@@ -119,6 +120,11 @@ impl Host {
         let log = self.log_path();
         let log = format!("[Service]\nStandardOutput=append:{0}\nStandardError=append:{0}\n", log.display());
         fs::write(units.join("swarmd.service.d/log.conf"), log)?;
+        let (name, url) = DEFAULT_ACME_DIRECTORY;
+        fs::write(
+            units.join("swarmd.service.d/acme.conf"),
+            format!("[Service]\nEnvironment={name}={url}\n"),
+        )?;
         Ok(units)
     }
 }

@@ -10,6 +10,9 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+/// Every daemon gets this variable, so that no test orders a certificate from a public CA. Nothing listens at the URL.
+pub const DEFAULT_ACME_DIRECTORY: (&str, &str) = ("SWARMD_DEFAULT_ACME_DIRECTORY", "https://127.0.0.1:1/dir");
+
 /// Network, mount, UTS and process namespaces of a test host. The holder is process 1 in them: when it ends, the kernel
 /// ends every process inside. The holder's standard input is a pipe to the test, so the holder ends with the test.
 pub struct Space {
@@ -100,6 +103,8 @@ impl Space {
         command.env(MARK, &self.mark);
         // Each host has its own `/run`, so no test uses the contexts of the user who runs it.
         command.env("SWARM_CONFIG", "/run/swarmctl").env_remove("SWARM_CONTEXT");
+        // The namespaces have no route to the user's HTTP proxy.
+        command.envs([DEFAULT_ACME_DIRECTORY]).env_remove("HTTPS_PROXY").env_remove("https_proxy");
         command
     }
 

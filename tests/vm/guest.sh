@@ -6,7 +6,7 @@
 BIN=$(cd "${SWARM_BIN_DIR:-target/debug}" && pwd); export PATH="$BIN:$PATH"
 host() { # Starts the daemon on this host, in this shell's namespaces.
   mount -t tmpfs run /run; mount -t tmpfs lib /var/lib
-  swarmd --docker-socket none >"$WORK/swarmd.log" 2>&1 & STARTED="$STARTED $!"
+  SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir swarmd --docker-socket none >"$WORK/swarmd.log" 2>&1 & STARTED="$STARTED $!"
   within 10 swarmctl info >/dev/null 2>&1 || { cat "$WORK/swarmd.log"; exit 1; }
   swarmctl init --advertise-addr 10.99.0.254 >/dev/null
   swarmctl network create --attachable my_net >/dev/null

@@ -6,7 +6,7 @@ MEM=${MEM:-768}
 HIDE='modprobe -a vxlan veth bridge nf_tables nft_masq nft_chain_nat nft_ct nft_objref nf_conntrack nft_meta_bridge; mv /lib/modules /lib/hidden'
 
 daemon() { # daemon ID: starts swarmd. Its log is /run/swarmd.log in the machine
-  on "$1" 'setsid swarmd </dev/null >>/run/swarmd.log 2>&1 &
+  on "$1" 'SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir setsid swarmd </dev/null >>/run/swarmd.log 2>&1 &
     n=0; until swarmctl info >/dev/null 2>&1; do n=$((n + 1)); [ $n -lt 100 ] || { tail -n 20 /run/swarmd.log; exit 1; }; sleep 0.2; done'
 }
 
