@@ -13,7 +13,11 @@ const HOSTS: usize = 3;
 /// The services of the stack, with their numbers of tasks.
 const SERVICES: [(&str, usize); 2] = [("web", 4), ("store", 2)];
 const SOCKET: &str = "unix:///run/swarmd/docker.sock";
-const ASK: &str = "timeout 5 wget -qO- http://127.0.0.1:8080/a";
+/// The requests to the published port and to the HTTP route.
+const REQUESTS: [(&str, &str); 2] = [
+    ("port", "timeout 5 wget -qO- http://127.0.0.1:8080/a"),
+    ("route", "timeout 5 wget -qO- --tries 1 --header Host:shop.example.test http://127.0.0.1/a"),
+];
 const CUT_OFF: &str = "ip link set eth0 down";
 const RECONNECT: &str = "ip link set eth0 up && ip route add default via 10.88.0.253";
 /// The bounds of how long a fault lasts, in seconds.
@@ -38,7 +42,7 @@ enum Fault {
     KillEngine,
     /// The host is alone for a while.
     CutOff,
-    /// The daemon, the engine and all containers end at once, and the daemon's runtime files are lost.
+    /// The daemon, the proxy, the engine and all containers end at once, and the daemon's runtime files are lost.
     KillHost,
     /// No fault, but all tasks are replaced.
     Update,
@@ -91,8 +95,12 @@ fn play(world: &World, seed: u64, time: Duration) -> Result<()> {
 
 fn stack_file() -> String {
     let service = |(name, tasks)| {
-        let ports = if name == "web" { "8080:80" } else { "" };
-        format!("  {name}:\n    image: {IMAGE}\n    ports: [{ports}]{SERVICE}\n      replicas: {tasks}\n")
+        let ports = if name == "web" {
+            "\n    ports: [8080:80]\n    x-ports: [shop.example.test:80/http]"
+        } else {
+            ""
+        };
+        format!("  {name}:\n    image: {IMAGE}{ports}{SERVICE}\n      replicas: {tasks}\n")
     };
     format!("services:\n{}", SERVICES.map(service).concat())
 }
@@ -102,6 +110,7 @@ fn kill_host(engine: &Engine<'_>) -> Result<()> {
     let processes = host.sh("docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
     host.sh(CUT_OFF)?.ok()?;
     host.kill()?;
+    host.kill_proxies()?;
     engine.kill()?;
     host.sh(&format!("kill -9 {processes}; true"))?.ok()?;
     host.clear_run_dir()
@@ -136,7 +145,9 @@ fn inject(world: &World, engine: &Engine<'_>, fault: Fault, lasts: usize, round:
 
 /// Sends requests from each host until the fault is over and all tasks run again. Returns a line for each request that failed.
 fn during(world: &World, fault: impl FnOnce() -> Result<()>, engines: &[Engine<'_>]) -> Result<Vec<String>> {
-    let ask = format!("{ASK} >/dev/null || echo exit code $? $(date +%T.%N)");
+    let ask = REQUESTS
+        .map(|(name, ask)| format!("{ask} >/dev/null || echo {name}: exit code $? $(date +%T.%N)"))
+        .join("; ");
     for host in world.hosts() {
         let asking = format!(
             "touch /run/asking-{0}; while [ -e /run/asking-{0} ]; do {ask}; sleep 0.1; done",
@@ -159,7 +170,8 @@ fn wait_until_whole(world: &World, engines: &[Engine<'_>]) -> Result<()> {
         SERVICES.iter().try_for_each(|(name, tasks)| check_service(world, engines, name, *tasks))?;
         engines.iter().try_for_each(check_web_reaches_store)?;
         // Every host must answer again. Otherwise requests that a returning host still loses would count against the next fault.
-        world.hosts().iter().try_for_each(|host| host.sh(ASK)?.ok().map(drop))
+        let ask = REQUESTS.map(|(_, ask)| ask).join(" && ");
+        world.hosts().iter().try_for_each(|host| host.sh(&ask)?.ok().map(drop))
     };
     within(HEALS, "each task runs once", look).map(drop)
 }
