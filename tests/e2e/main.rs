@@ -43,6 +43,7 @@ mod harness;
 mod hollow;
 mod host_health;
 mod hostile;
+mod http_routes;
 mod init;
 mod interrupted_commands;
 mod jobs;

@@ -17,13 +17,18 @@ pub fn form(w: &World, hosts: usize) -> Result<Vec<Engine<'_>>> {
     let engines: Vec<Engine<'_>> =
         (1..=hosts).map(|host| Engine::start_on(w.host(host), w.dir())).collect::<Result<_>>()?;
     w.form(&vec!["worker"; hosts - 1])?;
+    wait_for_engines(w.host(1), hosts)?;
+    Ok(engines)
+}
+
+/// Waits until `count` nodes have reported their engine.
+pub fn wait_for_engines(manager: &Host, count: usize) -> Result<()> {
     eventually("all nodes take tasks", || {
         let versions = "for id in $(docker node ls -q); do docker node inspect --format '{{.Description.Engine.EngineVersion}}' $id; done";
-        let versions = swarm(w.host(1), versions)?.ok()?;
-        ensure!(versions.lines().filter(|line| !line.trim().is_empty()).count() == hosts, "{versions:?}");
+        let versions = swarm(manager, versions)?.ok()?;
+        ensure!(versions.lines().filter(|line| !line.trim().is_empty()).count() == count, "{versions:?}");
         Ok(())
-    })?;
-    Ok(engines)
+    })
 }
 
 /// The state and the node of each task that should run, one in each line.

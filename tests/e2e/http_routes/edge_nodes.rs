@@ -1,0 +1,75 @@
+//! Edge nodes are lost, reboot, stop being selected, and leave.
+
+use super::{Cluster, Echo, WEB};
+use anyhow::{Result, ensure};
+use std::time::{Duration, Instant};
+use swarm_tests::http::Site;
+use swarm_tests::poll::{DEFAULT_LIMIT, as_soon_as};
+use swarm_tests::{Setup, scenario};
+
+/// The other nodes serve this soon after a host is lost.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(3);
+/// So many requests in a row would reach the lost task, if a proxy still used it.
+const REQUESTS_IN_A_ROW: u32 = 6;
+
+#[test]
+fn site_survives_a_reboot_a_constraint_a_lost_host_and_leave() {
+    scenario(Setup::hosts(3), |w| {
+        let cluster = deploy_on_two_of_three(Cluster::form(w, 2)?)?;
+        let h3 = w.host(3);
+        h3.kill()?;
+        h3.kill_proxies()?;
+        h3.clear_run_dir()?;
+        h3.start()?;
+        cluster.wait_until_served(h3)?;
+
+        cluster.ctl("update --edge-constraint node.hostname!=h3")?.ok()?;
+        cluster.wait_until_closed(h3)?;
+        cluster.site(w.host(2))?.version()?;
+        w.host(1).ctl_args(&["update", "--edge-constraint", ""])?.ok()?;
+        cluster.wait_until_served(h3)?;
+
+        lose_host(&cluster, DEFAULT_LIMIT)?;
+        h3.ctl("leave")?.ok()?;
+        cluster.wait_until_closed(h3)?;
+        ensure!(cluster.ca.issued() == 1, "{}", cluster.ca.log());
+        Ok(())
+    });
+}
+
+#[test]
+fn others_serve_within_three_seconds_after_a_host_is_lost() {
+    scenario(Setup::hosts(3), |w| lose_host(&deploy_on_two_of_three(Cluster::form(w, 2)?)?, FAILOVER_LIMIT));
+}
+
+fn deploy_on_two_of_three(cluster: Cluster<'_>) -> Result<Cluster<'_>> {
+    cluster.deploy(&Echo { replicas: 2, ..WEB }.yaml())?.ok()?;
+    for engine in &cluster.engines {
+        ensure!(!engine.docker("ps -q")?.ok()?.is_empty(), "{} has no task", engine.host.name);
+    }
+    Ok(cluster)
+}
+
+/// Disconnects h2, which has one of the two tasks.
+fn lose_host(cluster: &Cluster<'_>, limit: Duration) -> Result<()> {
+    let w = cluster.world;
+    let others = [cluster.site(w.host(1))?, cluster.site(w.host(3))?];
+    // The proxies now have open connections to both tasks.
+    ensure_all_serve(&others, DEFAULT_LIMIT)?;
+    w.host(2).sh("ip link set eth0 down")?.ok()?;
+    let lost = Instant::now();
+    let served_after = as_soon_as(limit, "the other nodes serve", || {
+        let attempted_after = lost.elapsed();
+        ensure_all_serve(&others, limit / REQUESTS_IN_A_ROW / 2).map(|()| attempted_after)
+    })?;
+    ensure!(served_after <= limit, "the other nodes served after {served_after:?}");
+    Ok(())
+}
+
+fn ensure_all_serve(sites: &[Site], limit: Duration) -> Result<()> {
+    for site in sites {
+        let mut connection = site.connect_within(limit)?;
+        (0..REQUESTS_IN_A_ROW).try_for_each(|_| connection.post()?.ensure_status(200))?;
+    }
+    Ok(())
+}
