@@ -64,10 +64,22 @@ fn check_requests(cluster: &Cluster<'_>, host: &Host) -> Result<()> {
 fn check_proxy_is_unprivileged(host: &Host) -> Result<()> {
     let proxies = host.proxies()?;
     ensure!(proxies.len() == 1, "{proxies:?}");
-    let status =
-        host.sh(&format!("grep -E '^(Uid|Gid|CapPrm|CapEff):' /proc/{}/status", proxies[0]))?.ok()?;
-    let has_no_capabilities = status.matches("\t0000000000000000").count() == 2;
-    ensure!(has_no_capabilities && !status.split_whitespace().any(|id| id == "0"), "{status}");
+    let process = format!("/proc/{}", proxies[0]);
+    let status = host.sh(&format!("cat {process}/status"))?.ok()?;
+    for line in status.lines() {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let is_safe = match words.as_slice() {
+            ["Uid:" | "Gid:", ids @ ..] => !ids.contains(&"0"),
+            ["Groups:", groups @ ..] => groups.is_empty(),
+            ["CapInh:" | "CapPrm:" | "CapEff:" | "CapAmb:", set] => set.bytes().all(|digit| digit == b'0'),
+            ["NoNewPrivs:", flag] => *flag == "1",
+            _ => true,
+        };
+        ensure!(is_safe, "the proxy on {} has {line:?}", host.name);
+    }
+    // The memory of a process belongs to root if the process is not dumpable.
+    let owners = host.sh(&format!("stat -c '%u %a' {process}/mem /run/swarmd/proxy"))?.ok()?;
+    ensure!(owners == "0 600\n0 700", "others can open the proxy's memory or socket: {owners}");
     Ok(())
 }
 

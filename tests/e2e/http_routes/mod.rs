@@ -14,10 +14,13 @@ use std::time::Duration;
 use swarm_tests::docker::{Engine, IMAGE, add_http_echo};
 use swarm_tests::http::Site;
 use swarm_tests::pebble::Pebble;
+use swarm_tests::run::run;
 use swarm_tests::{Host, Output, World, eventually, view};
 
 const SHOP: &str = "shop.example.test";
 const SHOP_ROUTE: &str = "shop.example.test:8000/https";
+/// A deploy with a wrong target port fails only 30 seconds after its rollout.
+const DEPLOY_LIMIT: Duration = Duration::from_secs(120);
 const NINETY_DAYS: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// A cluster whose CA is pebble. [`SHOP`] resolves to all of its hosts.
@@ -65,7 +68,9 @@ impl<'w> Cluster<'w> {
 
     /// Deploys the stack `shop` and waits for the result.
     fn deploy(&self, text: &str) -> Result<Output> {
-        self.ctl(&self.write_stack("shop", text)?)
+        let words = self.write_stack("shop", text)?;
+        let words: Vec<&str> = words.split_whitespace().collect();
+        run(self.world.host(1).ctl_command(&words)?, DEPLOY_LIMIT)
     }
 
     /// [`SHOP`] at this host, from outside of the cluster.
