@@ -1,1 +1,16 @@
 //! The certificates of sites: an ACME client, a check that a name resolves to this cluster, and a reader for PEM.
+//!
+//! The client keeps no state. Each call takes and returns the records of `swarm_model`, so any manager can continue an order.
+
+mod account;
+mod certificate;
+mod error;
+mod exchange;
+mod https;
+mod order;
+mod site_check;
+
+pub use account::{Ca, CaSession};
+pub use certificate::{CertificateInfo, PemError, read_certificate};
+pub use error::{CaError, CaErrorKind};
+pub use site_check::{SiteFault, fetch_challenge};
