@@ -154,7 +154,7 @@ pub use settings_change::SettingsChange;
 pub use silence::Silence;
 pub use site_certificate::{
     AcmeAccount, CertificateOrder, HttpChallenge, IssuedCertificate, KeyText, MAX_CERTIFICATE_BYTES,
-    OrderFailure, OrderStage, SiteCertificate,
+    OrderAttempts, OrderFailure, OrderStage, SiteCertificate,
 };
 pub use site_name::{SiteName, SiteNameError};
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};

@@ -44,11 +44,33 @@ pub struct SiteCertificate {
     pub failure: Option<OrderFailure>,
     /// An operator has asked for an order that starts now.
     pub is_renewal_requested: bool,
+    pub attempts: OrderAttempts,
+}
+
+/// Limits how often the CA is asked. The leader records an attempt before it sends the first request.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderAttempts {
+    /// When the last attempt began.
+    pub last_ms: u64,
+    /// A hash of the ACME directory, root and email of the last attempt.
+    pub settings: u64,
+    /// Attempts in a row that have no result, as after a crash of the leader.
+    pub unfinished: u32,
+    /// The times of the last few failed validations, oldest first.
+    pub failed_validations_ms: Vec<u64>,
 }
 
 impl SiteCertificate {
     pub fn new(host: SiteName) -> Self {
-        Self { host, revision: 0, issued: None, order: None, failure: None, is_renewal_requested: false }
+        Self {
+            host,
+            revision: 0,
+            issued: None,
+            order: None,
+            failure: None,
+            is_renewal_requested: false,
+            attempts: OrderAttempts::default(),
+        }
     }
 }
 

@@ -11,7 +11,8 @@
 //!    picks the nodes. `drain_order` stops the tasks that get none.
 //! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
-//! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move.
+//! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
+//! order the certificates of sites.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -20,6 +21,7 @@ extern crate alloc;
 
 mod adopt;
 mod budget;
+mod certificates;
 mod choose;
 mod classify;
 mod commands;
@@ -47,6 +49,10 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
+pub use certificates::{
+    AcmeSettings, CertificateStep, HostPlan, OrderError, SiteWatch, begin_attempt, plan_certificates,
+    record_failure, record_issue, renewal_time,
+};
 pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};

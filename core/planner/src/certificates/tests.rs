@@ -1,0 +1,161 @@
+use super::CertificateStep::{CheckSite, Order, PollRenewal, Put, Remove};
+use super::*;
+use alloc::vec;
+use alloc::vec::Vec;
+use swarm_model::{CertificateOrder, KeyText};
+
+const NOW: u64 = 1_000 * HOUR_MS;
+
+fn settings() -> AcmeSettings {
+    AcmeSettings { directory: "https://ca.test".into(), root: String::new(), email: String::new() }
+}
+
+fn next(record: &SiteCertificate, now_ms: u64) -> (CertificateStep, u64) {
+    next_for_used(record, &settings(), SiteWatch::default().after_poll(now_ms), now_ms)
+}
+
+fn new_record() -> SiteCertificate {
+    SiteCertificate::new("a.test".parse().unwrap())
+}
+
+/// The certificate lasts 120 seconds from `NOW`.
+fn with_certificate() -> SiteCertificate {
+    let issued = IssuedCertificate {
+        pem: KeyText("pem".into()),
+        directory: settings().directory,
+        issuer: String::new(),
+        not_before_ms: NOW,
+        not_after_ms: NOW + 120_000,
+        renew_at_ms: NOW + 80_000,
+    };
+    let mut record = new_record();
+    begin_attempt(&mut record, &settings(), NOW);
+    record_issue(&mut record, issued);
+    record
+}
+
+fn order(directory: &str) -> Option<CertificateOrder> {
+    let key = KeyText(String::new());
+    Some(CertificateOrder {
+        directory: directory.into(),
+        url: String::new(),
+        key,
+        challenge: None,
+        started_ms: NOW,
+    })
+}
+
+fn error(stage: OrderStage) -> OrderError {
+    OrderError {
+        directory: settings().directory,
+        stage,
+        reason: String::new(),
+        own_check: Vec::new(),
+        retry_after: None,
+        keeps_order: false,
+    }
+}
+
+fn fail(record: &mut SiteCertificate, error: OrderError, now_ms: u64) {
+    begin_attempt(record, &settings(), now_ms);
+    record_failure(record, error, now_ms);
+}
+
+#[test]
+fn missing_requested_or_foreign_certificate_is_ordered_at_once() {
+    let requested = SiteCertificate { is_renewal_requested: true, ..with_certificate() };
+    let mut foreign = with_certificate();
+    foreign.issued.as_mut().unwrap().directory = "https://staging.test".into();
+    for record in [new_record(), requested, foreign] {
+        assert_eq!(next(&record, NOW), (Order, 0));
+    }
+}
+
+#[test]
+fn valid_certificate_is_polled_until_its_renewal() {
+    assert_eq!(next(&with_certificate(), NOW), (PollRenewal, NOW + 12_000));
+    assert_eq!(next(&with_certificate(), NOW + 75_000), (Order, NOW + 80_000));
+}
+
+#[test]
+fn certificate_that_is_due_when_issued_causes_no_loop() {
+    let mut record = with_certificate();
+    record.issued.as_mut().unwrap().renew_at_ms = 0;
+    assert_eq!(next(&record, NOW), (Order, NOW + 12_000));
+}
+
+#[test]
+fn unused_certificate_loses_its_order_and_stays_until_it_expires() {
+    let ordering = SiteCertificate { order: order("https://ca.test"), ..with_certificate() };
+    assert_eq!(next_for_unused(&ordering), (Put(Box::new(with_certificate())), 0));
+    assert_eq!(next_for_unused(&with_certificate()), (Remove, NOW + 120_000));
+    assert_eq!(next_for_unused(&new_record()), (Remove, 0));
+}
+
+#[test]
+fn order_is_continued_unless_it_is_old_or_of_another_directory() {
+    let ordering = |directory| SiteCertificate { order: order(directory), ..with_certificate() };
+    let dropped = (Put(Box::new(with_certificate())), 0);
+    assert_eq!(next(&ordering("https://ca.test"), NOW), (Order, 0));
+    assert_eq!(next(&ordering("https://ca.test"), NOW + 7 * HOUR_MS), dropped);
+    assert_eq!(next(&ordering("https://staging.test"), NOW), dropped);
+}
+
+#[test]
+fn leader_that_crashes_in_a_loop_backs_off() {
+    let mut record = SiteCertificate { is_renewal_requested: true, ..new_record() };
+    for wait_ms in [1_000, 2_000, 4_000] {
+        begin_attempt(&mut record, &settings(), NOW);
+        assert_eq!(next(&record, NOW), (Order, NOW + wait_ms));
+    }
+}
+
+#[test]
+fn backoff_obeys_retry_after_and_ends_with_new_settings() {
+    let mut record = new_record();
+    for (retry_after, wait_ms) in [(None, 2_000), (None, 4_000), (Some(Duration::from_secs(900)), 900_000)] {
+        fail(&mut record, OrderError { retry_after, ..error(OrderStage::Connection) }, NOW);
+        assert_eq!(next(&record, NOW), (Order, NOW + wait_ms));
+    }
+    let changed = AcmeSettings { email: "ops@a.test".into(), ..settings() };
+    let (step, _) = next_for_used(&record, &changed, SiteWatch::default(), NOW);
+    assert_eq!(step, Put(Box::new(SiteCertificate { failure: None, ..record })));
+}
+
+#[test]
+fn check_that_never_failed_does_not_advance_the_order() {
+    let mut record = new_record();
+    fail(&mut record, error(OrderStage::Validation), NOW);
+    let passed = SiteWatch::default().after_check(true, NOW);
+    assert_eq!(next_for_used(&record, &settings(), passed, NOW), (CheckSite, NOW + 10_000));
+    assert_eq!(next(&record, NOW + 20 * MINUTE_MS), (Order, NOW + 20 * MINUTE_MS));
+    let fixed = passed.after_check(false, NOW).after_check(true, NOW);
+    assert_eq!(next_for_used(&record, &settings(), fixed, NOW), (Order, 0));
+}
+
+#[test]
+fn flapping_check_causes_at_most_four_validations_per_hour() {
+    let (mut record, mut times) = (new_record(), Vec::new());
+    for now_ms in (NOW..NOW + 3 * HOUR_MS).step_by(10_000) {
+        let passed = SiteWatch::default().after_check(true, now_ms);
+        if matches!(next_for_used(&record, &settings(), passed, now_ms), (Order, at_ms) if at_ms <= now_ms) {
+            fail(
+                &mut record,
+                OrderError { own_check: vec!["no".into()], ..error(OrderStage::Validation) },
+                now_ms,
+            );
+            times.push(now_ms);
+        }
+    }
+    assert_eq!(times.len(), 12);
+    assert!(times.windows(5).all(|five| five[4] - five[0] >= HOUR_MS));
+}
+
+#[test]
+fn renewal_moves_into_the_window_but_stays_before_the_expiry() {
+    let issued = with_certificate().issued.unwrap();
+    let early = NOW..NOW + 5_000;
+    assert!(early.contains(&renewal_time(&issued, &early)));
+    assert_eq!(renewal_time(&issued, &(NOW..NOW + 90_000)), issued.renew_at_ms);
+    assert_eq!(renewal_time(&issued, &(NOW + HOUR_MS..u64::MAX)), NOW + 108_000);
+}
