@@ -4,7 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use swarm_identity::RootCa;
-use swarm_model::{Availability, ClusterId, ClusterSettings, FEATURE_LEVEL, HostRoutes, Labels};
+use swarm_model::{
+    Availability, ClusterId, ClusterSettings, FEATURE_LEVEL, HostRoutes, LETS_ENCRYPT, Labels,
+};
 use swarm_raft::{StoreKey, Timing};
 
 /// Reads this host's routes.
@@ -32,6 +34,8 @@ pub struct ManagerConfig {
     pub features: u32,
     /// A directory that is emptied by a reboot. Shows after a restart whether `dir` was restored from a disk snapshot in the meantime.
     pub run_dir: Option<PathBuf>,
+    /// The ACME directory while the cluster's settings name none.
+    pub default_acme_directory: String,
 }
 
 impl ManagerConfig {
@@ -48,6 +52,7 @@ impl ManagerConfig {
             host_routes: Arc::new(HostRoutes::default),
             features: FEATURE_LEVEL,
             run_dir: None,
+            default_acme_directory: LETS_ENCRYPT.to_owned(),
         }
     }
 }

@@ -30,6 +30,8 @@ pub struct Config {
     pub timing: Timing,
     /// The feature level that this node reports and uses.
     pub features: u32,
+    /// The ACME directory while the cluster's settings name none.
+    pub default_acme_directory: String,
 }
 
 impl Args {
@@ -85,6 +87,7 @@ impl Args {
             services: self.services.or(file.services).unwrap_or(Services::Auto),
             timing: Timing::default().with_election_timeout(election_timeout),
             features: self.feature_level,
+            default_acme_directory: self.default_acme_directory.clone(),
         })
     }
 }

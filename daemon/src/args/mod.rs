@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use swarm_identity::typed_path;
 use swarm_manager::Timing;
-use swarm_model::{FEATURE_LEVEL, FIRST_RELEASED_LEVEL, duration, typed};
+use swarm_model::{FEATURE_LEVEL, FIRST_RELEASED_LEVEL, LETS_ENCRYPT, duration, typed};
 use swarm_worker::{FastPathMode, ServicesMode};
 
 /// Container orchestrator that replaces Docker Swarm. Run one daemon on each host.
@@ -74,6 +74,9 @@ pub struct Args {
     #[arg(long, value_name = "N", hide = true, default_value_t = FEATURE_LEVEL,
           value_parser = clap::value_parser!(u32).range(i64::from(FIRST_RELEASED_LEVEL)..=i64::from(FEATURE_LEVEL)))]
     feature_level: u32,
+    /// Use this ACME directory while the cluster's settings name none, for tests
+    #[arg(long, value_name = "URL", hide = true, env = "SWARMD_DEFAULT_ACME_DIRECTORY", default_value = LETS_ENCRYPT)]
+    default_acme_directory: String,
     /// Print the man page, for packaging
     #[arg(long, hide = true)]
     pub man: bool,

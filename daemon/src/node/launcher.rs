@@ -284,6 +284,7 @@ impl Launcher {
             former: member.former.clone(),
             features: self.config.features,
             timing: self.config.timing,
+            default_acme_directory: self.config.default_acme_directory.clone(),
             run_dir: Some(self.config.run_dir.clone()),
             ..ManagerConfig::new(self.state.raft(), key, member.advertise)
         })

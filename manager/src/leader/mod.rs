@@ -3,6 +3,7 @@
 //! import.
 
 mod backoff;
+mod certificates;
 mod corrections;
 mod departures;
 mod feature_level;
@@ -19,6 +20,7 @@ mod wrong_address;
 use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
 use crate::rpc::ManagerContext;
 use backoff::Backoff;
+pub use certificates::run_certificates;
 pub use corrections::corrections;
 pub use departures::{Departure, next_departure};
 pub use feature_level::{ManagerReport, next_feature_level};

@@ -15,7 +15,8 @@ use crate::access::{ApiListener, Method};
 use crate::audit::Audit;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
-    end_stale_sessions, log_leader_changes, plan_services, run_hand_overs, run_rounds, run_volume_moves,
+    end_stale_sessions, log_leader_changes, plan_services, run_certificates, run_hand_overs, run_rounds,
+    run_volume_moves,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -133,7 +134,8 @@ impl Manager {
             membership_lock: tokio::sync::Mutex::new(()),
         };
         let leader_silence = Duration::from_millis(config.timing.election_min_ms);
-        let ctx = Arc::new(ManagerContext::new(peers, audit, config.host_routes, leader_silence));
+        let directory = config.default_acme_directory;
+        let ctx = Arc::new(ManagerContext::new(peers, audit, config.host_routes, leader_silence, directory));
         let stop = CancellationToken::new();
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
@@ -141,6 +143,7 @@ impl Manager {
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));

@@ -29,6 +29,8 @@ pub struct StateReplica {
     networks: watch::Sender<u64>,
     /// Notified when a task may have begun its hand-over.
     hand_overs: watch::Sender<()>,
+    /// Notified when a site may need another step for its certificate.
+    certificates: watch::Sender<()>,
     /// How often Raft makes snapshots, from the cluster's settings.
     snapshot_settings: watch::Sender<SnapshotSettings>,
 }
@@ -79,6 +81,9 @@ impl StateReplica {
         if has_hand_overs {
             self.hand_overs.send_replace(());
         }
+        if outcome.events.iter().any(concerns_certificates) {
+            self.certificates.send_replace(());
+        }
         if outcome.events.iter().any(concerns_networks) {
             self.networks.send_replace(index);
         }
@@ -107,6 +112,7 @@ impl StateReplica {
         self.roles.send_modify(|count| *count += 1);
         self.locks.send_modify(|count| *count += 1);
         self.networks.send_replace(revision);
+        self.certificates.send_replace(());
         if let Some(settings) = settings {
             self.snapshot_settings.send_replace(settings);
         }
@@ -125,6 +131,11 @@ impl StateReplica {
     /// Changes when a task may have begun its hand-over.
     pub fn watch_hand_overs(&self) -> watch::Receiver<()> {
         self.hand_overs.subscribe()
+    }
+
+    /// Changes with the routes, the edge nodes, the HTTP settings and the records of certificates.
+    pub fn watch_certificates(&self) -> watch::Receiver<()> {
+        self.certificates.subscribe()
     }
 
     /// A revision at or after the last change of a network.
@@ -205,6 +216,10 @@ fn concerns_managers(state: &State, event: &Event) -> bool {
         Event::NodeRemoved(_) | Event::ManagersChanged => true,
         _ => false,
     }
+}
+
+fn concerns_certificates(event: &Event) -> bool {
+    matches!(event, Event::EdgeChanged | Event::EdgeNodeChanged(_) | Event::CertificatesChanged)
 }
 
 fn concerns_networks(event: &Event) -> bool {

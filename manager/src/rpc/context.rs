@@ -43,6 +43,7 @@ pub struct ManagerContext {
     pub streams: NodeStreams,
     /// After this time without a heartbeat from the leader, another manager may have been elected.
     pub leader_silence: Duration,
+    default_acme_directory: String,
     pub address_hold: AddressHold,
     /// Held while a backup is taken: one at a time.
     pub backups: Arc<tokio::sync::Semaphore>,
@@ -51,7 +52,13 @@ pub struct ManagerContext {
 }
 
 impl ManagerContext {
-    pub fn new(peers: Peers, audit: Audit, host_routes: ReadRoutes, leader_silence: Duration) -> Self {
+    pub fn new(
+        peers: Peers,
+        audit: Audit,
+        host_routes: ReadRoutes,
+        leader_silence: Duration,
+        default_acme_directory: String,
+    ) -> Self {
         let (replica, raft, links) = (peers.replica.clone(), peers.raft.clone(), peers.links.clone());
         let linearizer = Linearizer::new(raft.clone(), links.clone());
         Self {
@@ -69,6 +76,7 @@ impl ManagerContext {
             peers: Arc::new(peers),
             audit,
             leader_silence,
+            default_acme_directory,
             replica,
             raft,
             linearizer,
@@ -79,6 +87,12 @@ impl ManagerContext {
     /// This node's identity, from its certificate.
     pub fn me(&self) -> CallingNode {
         CallingNode::from(&self.peers.credentials.peer())
+    }
+
+    /// The cluster's setting, or else this manager's default.
+    pub fn acme_directory(&self, state: &State) -> String {
+        let chosen = state.cluster().map(|cluster| &cluster.settings.http.acme_directory);
+        chosen.filter(|url| !url.is_empty()).unwrap_or(&self.default_acme_directory).clone()
     }
 
     /// The time between two heartbeats of a node.

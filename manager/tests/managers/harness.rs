@@ -239,6 +239,8 @@ async fn serve(
     let (addr, connections) = (listener.local_addr(), listener.connections());
     let mut config = ManagerConfig::new(dir, raft.key, addr);
     config.timing = raft.timing;
+    // No server can listen on port 0.
+    config.default_acme_directory = "https://127.0.0.1:0/directory".to_owned();
     config.host_routes = Arc::new(host_routes);
     let manager = Manager::start(config, credentials).await.map_err(|e| e.to_string())?;
     tokio::spawn(swarm_identity::serve(listener, manager.tls_routes(), CancellationToken::new()));
