@@ -1,0 +1,151 @@
+//! Rewrites the heads of requests and responses, as RFC 9110, 9112 and 9113 require of a gateway.
+
+use crate::fields::{self, has_member, has_unknown_coding, is_repeated};
+use crate::forwarded::{Origin, add_prefix};
+use crate::reply::{Rejection, Reply};
+use crate::target::path_and_query;
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST, MAX_FORWARDS, TE, TRANSFER_ENCODING};
+use http::uri::{self, PathAndQuery};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, Version, request, response};
+use swarm_model::BackendProtocol;
+
+/// The length of a request's body, as its framing gives it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BodyLength {
+    Empty,
+    Known,
+    Unknown,
+}
+
+/// Describes a request whose head is ready for a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Forward {
+    pub protocol: BackendProtocol,
+    /// The task may respond with 101.
+    pub is_websocket: bool,
+    /// The request may be sent again although a task may have received it.
+    pub is_repeatable: bool,
+}
+
+pub fn check_method_and_framing(head: &request::Parts) -> Result<(), Rejection> {
+    if head.method == Method::CONNECT {
+        Err(Rejection::Method)
+    } else if has_unknown_coding(&head.headers) {
+        Err(Rejection::TransferCoding)
+    } else if is_repeated(&head.headers, &CONTENT_LENGTH) {
+        Err(Rejection::InvalidBody)
+    } else {
+        Ok(())
+    }
+}
+
+/// Decrements `Max-Forwards`, or returns the reply if the proxy is the last hop. TRACE is not echoed, because that reveals cookies.
+pub fn count_hop(head: &mut request::Parts) -> Option<Reply> {
+    let reply = match head.method {
+        Method::OPTIONS => Reply::Options,
+        Method::TRACE => Reply::Rejected(Rejection::Method),
+        _ => return None,
+    };
+    let hops: u64 = head.headers.get(MAX_FORWARDS)?.to_str().ok()?.parse().ok()?;
+    let Some(left) = hops.checked_sub(1) else { return Some(reply) };
+    head.headers.insert(MAX_FORWARDS, left.into());
+    None
+}
+
+pub struct RequestRewrite<'a> {
+    pub origin: Origin<'a>,
+    pub authority: &'a HeaderValue,
+    pub protocol: BackendProtocol,
+    /// Empty if the path stays as it is.
+    pub stripped_prefix: &'a str,
+    pub body: BodyLength,
+}
+
+impl RequestRewrite<'_> {
+    pub fn apply(&self, head: &mut request::Parts) -> Result<Forward, Rejection> {
+        let is_bodiless = self.body == BodyLength::Empty;
+        let is_websocket = is_bodiless && self.protocol == BackendProtocol::Http1 && asks_for_websocket(head);
+        let accepts_trailers = has_member(&head.headers, &TE, "trailers");
+        head.uri = self.uri(head).ok_or(Rejection::InvalidTarget)?;
+
+        // The proxy adds its own fields afterwards, so that `Connection` cannot name them.
+        let headers = &mut head.headers;
+        fields::remove_hop_by_hop(headers);
+        fields::join_lines(headers, COOKIE, "; ");
+        fields::add_via(headers, head.version);
+        self.origin.write_fields(headers, self.authority);
+        if !self.stripped_prefix.is_empty() {
+            add_prefix(headers, self.stripped_prefix);
+        }
+        if accepts_trailers {
+            headers.insert(TE, HeaderValue::from_static("trailers"));
+        }
+        if is_websocket {
+            fields::set_websocket_upgrade(headers);
+        }
+        head.version = self.write_protocol_fields(headers);
+        let is_repeatable = is_bodiless && head.method.is_idempotent();
+        Ok(Forward { protocol: self.protocol, is_websocket, is_repeatable })
+    }
+
+    fn uri(&self, head: &request::Parts) -> Option<Uri> {
+        let is_unchanged =
+            |given: &&PathAndQuery| self.stripped_prefix.is_empty() && given.as_str().starts_with('/');
+        let mut parts = uri::Parts::default();
+        parts.path_and_query = Some(match head.uri.path_and_query().filter(is_unchanged) {
+            Some(given) => given.clone(),
+            None => path_and_query(head, self.stripped_prefix).try_into().ok()?,
+        });
+        if self.protocol == BackendProtocol::H2c {
+            parts.scheme = Some(uri::Scheme::HTTP);
+            parts.authority = Some(self.authority.as_bytes().try_into().ok()?);
+        }
+        Uri::from_parts(parts).ok()
+    }
+
+    fn write_protocol_fields(&self, headers: &mut HeaderMap) -> Version {
+        if self.body == BodyLength::Unknown {
+            headers.remove(CONTENT_LENGTH);
+        }
+        if self.protocol == BackendProtocol::H2c {
+            headers.remove(HOST);
+            return Version::HTTP_2;
+        }
+        headers.insert(HOST, self.authority.clone());
+        if self.body == BodyLength::Unknown {
+            headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        }
+        if headers.contains_key(TE) {
+            fields::extend(headers, CONNECTION, ", ", HeaderValue::from_static("te"));
+        }
+        Version::HTTP_11
+    }
+}
+
+fn asks_for_websocket(head: &request::Parts) -> bool {
+    head.version == Version::HTTP_11
+        && head.method == Method::GET
+        && fields::upgrades_to_websocket(&head.headers)
+        && has_member(&head.headers, &CONNECTION, "upgrade")
+}
+
+/// Prepares a task's response for the client. If its status is 101 afterwards, a WebSocket tunnel follows.
+pub fn rewrite_response(head: &mut response::Parts, request: Forward) -> Result<(), Rejection> {
+    let headers = &mut head.headers;
+    let is_tunnel = head.status == StatusCode::SWITCHING_PROTOCOLS
+        && request.is_websocket
+        && fields::upgrades_to_websocket(headers);
+    if (head.status.is_informational() && !is_tunnel) || has_unknown_coding(headers) {
+        return Err(Rejection::InvalidResponse);
+    }
+    if headers.contains_key(TRANSFER_ENCODING) {
+        headers.remove(CONTENT_LENGTH);
+    }
+    fields::remove_hop_by_hop(headers);
+    fields::add_via(headers, head.version);
+    if is_tunnel {
+        fields::set_websocket_upgrade(headers);
+    }
+    head.version = Version::HTTP_11;
+    Ok(())
+}
