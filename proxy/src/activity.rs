@@ -1,0 +1,109 @@
+//! Records what a client's connection is waiting for. Requests only update counters, which the connection samples at each tick.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
+
+#[derive(Debug, Default)]
+pub struct Activity {
+    /// The number of `Busy` guards, and of those that are blocked.
+    busy: AtomicU32,
+    blocked: AtomicU32,
+    /// It grows with each request and each frame of a response, and wraps around.
+    progress: AtomicU32,
+    has_partial_head: AtomicBool,
+    /// There was no progress during the last tick.
+    is_quiet: AtomicBool,
+    is_probe_due: AtomicBool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    Idle,
+    /// Bytes have arrived, but no whole head.
+    Head,
+    Busy,
+    /// A response waits until the client reads.
+    Blocked,
+}
+
+impl Activity {
+    pub fn begin(self: &Arc<Self>) -> Busy {
+        self.busy.fetch_add(1, Relaxed);
+        self.progress.fetch_add(1, Relaxed);
+        self.expect_head();
+        Busy { activity: self.clone(), is_blocked: false }
+    }
+
+    /// The bytes so far were not part of the next head.
+    pub fn expect_head(&self) {
+        self.has_partial_head.store(false, Relaxed);
+    }
+
+    pub fn note_input(&self) {
+        if self.is_idle() {
+            self.has_partial_head.store(true, Relaxed);
+        }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.busy.load(Relaxed) == 0
+    }
+
+    pub fn phase(&self) -> Phase {
+        match self.is_idle() {
+            true if self.has_partial_head.load(Relaxed) => Phase::Head,
+            true => Phase::Idle,
+            false if self.blocked.load(Relaxed) > 0 => Phase::Blocked,
+            false => Phase::Busy,
+        }
+    }
+
+    pub fn progress(&self) -> u32 {
+        self.progress.load(Relaxed)
+    }
+
+    pub fn is_quiet(&self) -> bool {
+        self.is_quiet.load(Relaxed)
+    }
+
+    pub fn set_quiet(&self, is_quiet: bool) {
+        self.is_quiet.store(is_quiet, Relaxed);
+        self.is_probe_due.store(is_quiet && !self.is_idle(), Relaxed);
+    }
+
+    /// True once after each tick that a request spent without progress.
+    pub fn take_probe(&self) -> bool {
+        self.is_probe_due.load(Relaxed) && self.is_probe_due.swap(false, Relaxed)
+    }
+}
+
+/// A request, an upload or a tunnel holds this while it uses the connection.
+#[derive(Debug)]
+pub struct Busy {
+    activity: Arc<Activity>,
+    is_blocked: bool,
+}
+
+impl Busy {
+    /// The client has something new to read.
+    pub fn wait_for_client(&mut self) {
+        self.activity.progress.fetch_add(1, Relaxed);
+        if !std::mem::replace(&mut self.is_blocked, true) {
+            self.activity.blocked.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub fn stop_waiting(&mut self) {
+        if std::mem::take(&mut self.is_blocked) {
+            self.activity.blocked.fetch_sub(1, Relaxed);
+        }
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.stop_waiting();
+        self.activity.busy.fetch_sub(1, Relaxed);
+    }
+}

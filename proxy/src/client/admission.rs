@@ -1,0 +1,105 @@
+//! Bounds the number of client connections.
+//!
+//! At the limit, a new connection evicts the oldest one that has no request. If all are busy, it evicts the newest one of the address
+//! that has the most, so that a single client cannot lock the others out.
+
+use crate::activity::Activity;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use tokio::task::AbortHandle;
+
+#[derive(Default)]
+pub struct Admission(Mutex<Connections>);
+
+#[derive(Default)]
+struct Connections {
+    next_number: u64,
+    by_number: BTreeMap<u64, Connection>,
+    counts: HashMap<IpAddr, usize>,
+}
+
+struct Connection {
+    group: IpAddr,
+    activity: Arc<Activity>,
+    future: Option<AbortHandle>,
+}
+
+/// A connection's place, which is freed on drop.
+pub struct Slot {
+    admission: Arc<Admission>,
+    number: u64,
+}
+
+impl Admission {
+    /// Closes the connection unless there is room. Otherwise calls `spawn`, whose future must keep the slot.
+    pub fn admit(
+        self: &Arc<Self>,
+        address: IpAddr,
+        limit: usize,
+        spawn: impl FnOnce(Slot, Arc<Activity>) -> AbortHandle,
+    ) {
+        let (group, activity) = (group_of(address), Arc::<Activity>::default());
+        let mut connections = self.0.lock();
+        let mut evicted = None;
+        if connections.by_number.len() >= limit {
+            let Some(victim) = connections.victim_for(group) else { return };
+            evicted = connections.remove(victim);
+        }
+        let number = connections.insert(Connection { group, activity: activity.clone(), future: None });
+        // Aborting and spawning can drop a slot, which takes the lock.
+        drop(connections);
+        if let Some(future) = evicted.and_then(|connection| connection.future) {
+            future.abort();
+        }
+        let future = spawn(Slot { admission: self.clone(), number }, activity);
+        if let Some(connection) = self.0.lock().by_number.get_mut(&number) {
+            connection.future = Some(future);
+        }
+    }
+}
+
+impl Connections {
+    fn victim_for(&self, newcomer: IpAddr) -> Option<u64> {
+        let evictable = self.by_number.iter().filter(|(_, connection)| connection.future.is_some());
+        let mut idle = evictable.clone().filter(|(_, connection)| connection.activity.is_idle());
+        let quiet = idle.clone().find(|(_, connection)| connection.activity.is_quiet());
+        if let Some((number, _)) = quiet.or_else(|| idle.next()) {
+            return Some(*number);
+        }
+        let own_count = self.counts.get(&newcomer).copied().unwrap_or(0);
+        let (largest, count) = self.counts.iter().max_by_key(|(_, count)| **count)?;
+        let (number, _) = evictable.rev().find(|(_, connection)| connection.group == *largest)?;
+        (*count > own_count + 1).then_some(*number)
+    }
+
+    fn insert(&mut self, connection: Connection) -> u64 {
+        self.next_number += 1;
+        *self.counts.entry(connection.group).or_default() += 1;
+        self.by_number.insert(self.next_number, connection);
+        self.next_number
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Connection> {
+        let connection = self.by_number.remove(&number)?;
+        if let Some(count) = self.counts.remove(&connection.group).filter(|count| *count > 1) {
+            self.counts.insert(connection.group, count - 1);
+        }
+        Some(connection)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.admission.0.lock().remove(self.number);
+    }
+}
+
+/// An IPv6 client usually has a whole /64.
+fn group_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
+}

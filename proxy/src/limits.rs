@@ -1,0 +1,62 @@
+//! The bounds of the proxy's queues and waits.
+
+use std::time::Duration;
+
+/// Of a request or a response, in both versions of HTTP.
+pub const MAX_HEAD_BYTES: u32 = 64 * 1024;
+/// Of an HTTP/1 connection, in each direction. A head must fit.
+pub const MAX_BUFFER_BYTES: usize = MAX_HEAD_BYTES as usize;
+/// Of an HTTP/2 connection, with a client or a task.
+pub const MAX_STREAMS: u32 = 128;
+/// The bytes that a peer may send ahead on an HTTP/2 stream.
+pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// The bytes that wait for the peer of an HTTP/2 stream.
+pub const STREAM_BUFFER_BYTES: usize = 32 * 1024;
+
+/// The bounds that tests shorten.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Of clients, on all listeners.
+    pub max_connections: usize,
+    /// Of one route, while it has no task that accepts them.
+    pub max_held_requests: usize,
+    /// Each connection checks its deadlines at this interval, so that a request needs no timer.
+    pub tick: Duration,
+    /// For the TLS handshake, or for the first byte without TLS.
+    pub handshake: Duration,
+    /// For the head of a request.
+    pub head: Duration,
+    /// Between requests. It is longer than the 60 seconds of common load balancers, so that they close first.
+    pub idle: Duration,
+    /// Replaces `idle` during a drain.
+    pub drain_idle: Duration,
+    /// For a client that stops sending a body or reading a response.
+    pub stall: Duration,
+    /// A closing connection discards input for this long, because a reset could destroy the response.
+    pub linger: Duration,
+    /// A request waits this long for a task.
+    pub hold: Duration,
+    /// For connecting to one task.
+    pub connect: Duration,
+    /// For an idle connection to a task. Some servers close theirs after two seconds.
+    pub reuse: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            max_connections: 10_000,
+            max_held_requests: 4_096,
+            tick: Duration::from_secs(1),
+            handshake: Duration::from_secs(10),
+            head: Duration::from_secs(20),
+            idle: Duration::from_secs(75),
+            drain_idle: Duration::from_secs(5),
+            stall: Duration::from_secs(60),
+            linger: Duration::from_secs(5),
+            hold: Duration::from_secs(10),
+            connect: Duration::from_secs(1),
+            reuse: Duration::from_secs(1),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Accepts connections, and offers the operations with which the daemon controls the proxy.
+
+use crate::client::{self, Accepted, Admission, Shared};
+use crate::limits::Limits;
+use crate::routes::{ResponseCount, Routes};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use swarm_http::RouteTable;
+use swarm_model::{KeyText, Scheme, SiteName};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// The pause after `accept` has failed, as it does while the process has no free file descriptor.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// All clones control the same proxy.
+#[derive(Clone)]
+pub struct Proxy {
+    shared: Arc<Shared>,
+    admission: Arc<Admission>,
+    stop_accepting: CancellationToken,
+    /// It tracks the connections and the loops that accept them.
+    running: TaskTracker,
+}
+
+impl Default for Proxy {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Proxy {
+    pub fn new() -> Self {
+        Self::with_limits(Limits::default())
+    }
+
+    pub fn with_limits(limits: Limits) -> Self {
+        let (routes, draining) = (Routes::new(limits), AtomicBool::new(false));
+        Self {
+            shared: Arc::new(Shared { limits, routes, certificates: Arc::default(), draining }),
+            admission: Arc::default(),
+            stop_accepting: CancellationToken::new(),
+            running: TaskTracker::new(),
+        }
+    }
+
+    /// New requests follow the table when this returns.
+    pub fn set_table(&self, table: RouteTable) {
+        self.shared.routes.replace(&table);
+    }
+
+    /// Replaces all certificates. Returns the unusable ones with the reason.
+    pub fn set_certificates(&self, certificates: &BTreeMap<SiteName, KeyText>) -> Vec<(SiteName, String)> {
+        self.shared.certificates.replace(certificates)
+    }
+
+    pub fn responses(&self) -> Vec<ResponseCount> {
+        self.shared.routes.responses()
+    }
+
+    /// Accepts connections until `drain` is called.
+    pub async fn serve(&self, listener: TcpListener, scheme: Scheme) {
+        let _running = self.running.token();
+        match (scheme == Scheme::Https).then(|| self.shared.certificates.clone().acceptor()).transpose() {
+            Ok(tls) => drop(self.stop_accepting.run_until_cancelled(self.accept(listener, tls)).await),
+            Err(error) => tracing::error!(%error, "cannot set up TLS"),
+        }
+    }
+
+    /// Stops accepting, and returns when all connections have ended. No request is lost.
+    pub async fn drain(&self) {
+        self.stop_accepting.cancel();
+        self.shared.draining.store(true, Ordering::Relaxed);
+        self.running.close();
+        self.running.wait().await;
+    }
+
+    async fn accept(&self, listener: TcpListener, tls: Option<TlsAcceptor>) {
+        let mut is_failing = false;
+        loop {
+            match listener.accept().await {
+                Ok((stream, peer)) => {
+                    is_failing = false;
+                    self.admit(Accepted { stream, address: peer.ip(), tls: tls.clone() });
+                }
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+                Err(error) => {
+                    if !std::mem::replace(&mut is_failing, true) {
+                        tracing::warn!(%error, "cannot accept connections");
+                    }
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn admit(&self, accepted: Accepted) {
+        self.admission.admit(accepted.address, self.shared.limits.max_connections, |slot, activity| {
+            self.running.spawn(client::serve(self.shared.clone(), accepted, activity, slot)).abort_handle()
+        });
+    }
+}

@@ -1,0 +1,152 @@
+//! The current table, and the state of routes and tasks that outlives a table.
+
+use crate::limits::Limits;
+use crate::task::Task;
+use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::SocketAddrV4;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use swarm_http::{RouteTable, Router};
+use tokio::sync::{Notify, Semaphore};
+
+/// The number of responses with one status, since the proxy has had the route.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResponseCount {
+    /// `HttpRoute::name`, or empty for requests that match no route.
+    pub route: String,
+    pub status: u16,
+    pub count: u64,
+}
+
+pub struct Route {
+    name: String,
+    tasks: ArcSwap<Vec<Arc<Task>>>,
+    turn: AtomicUsize,
+    /// It wakes the held requests after each new table.
+    pub changed: Notify,
+    pub hold_slots: Semaphore,
+    responses: Mutex<BTreeMap<u16, u64>>,
+}
+
+impl Route {
+    fn new(name: String, limits: &Limits) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            tasks: ArcSwap::default(),
+            turn: AtomicUsize::new(0),
+            changed: Notify::new(),
+            hold_slots: Semaphore::new(limits.max_held_requests),
+            responses: Mutex::default(),
+        })
+    }
+
+    /// Takes turns among the tasks. Suspect tasks and `avoided` come last.
+    pub fn pick(&self, avoided: Option<SocketAddrV4>) -> Option<Arc<Task>> {
+        let tasks = self.tasks.load();
+        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(tasks.len())?;
+        let (earlier, later) = tasks.split_at_checked(first)?;
+        let mut healthy = later.iter().chain(earlier).filter(|task| !task.is_suspect());
+        let other = healthy.clone().find(|task| Some(task.address) != avoided);
+        other.or_else(|| healthy.next()).or(later.first()).cloned()
+    }
+
+    pub fn has_healthy_task(&self) -> bool {
+        self.tasks.load().iter().any(|task| !task.is_suspect())
+    }
+
+    pub fn count(&self, status: http::StatusCode) {
+        *self.responses.lock().entry(status.as_u16()).or_default() += 1;
+    }
+
+    fn counts(&self) -> Vec<ResponseCount> {
+        let count =
+            |(&status, &count): (&u16, &u64)| ResponseCount { route: self.name.clone(), status, count };
+        self.responses.lock().iter().map(count).collect()
+    }
+}
+
+pub struct Table {
+    pub router: Router,
+    /// In the order of `RouteTable::routes`.
+    routes: Vec<Arc<Route>>,
+    /// It counts the requests that match no route.
+    unrouted: Arc<Route>,
+}
+
+impl Table {
+    pub fn route(&self, position: Option<usize>) -> Arc<Route> {
+        position.and_then(|position| self.routes.get(position)).unwrap_or(&self.unrouted).clone()
+    }
+}
+
+pub struct Routes {
+    table: ArcSwap<Table>,
+    /// The targets, and the former targets that still have requests. The lock also orders replacements.
+    tasks: Mutex<Tasks>,
+    limits: Limits,
+}
+
+type Tasks = HashMap<SocketAddrV4, Weak<Task>>;
+
+impl Routes {
+    pub fn new(limits: Limits) -> Self {
+        let unrouted = Route::new(String::new(), &limits);
+        let table = Table { router: Router::default(), routes: Vec::new(), unrouted };
+        Self { table: ArcSwap::from_pointee(table), tasks: Mutex::default(), limits }
+    }
+
+    pub fn table(&self) -> Guard<Arc<Table>> {
+        self.table.load()
+    }
+
+    pub fn replace(&self, table: &RouteTable) {
+        let mut tasks = self.tasks.lock();
+        let old = self.table.load_full();
+        let mut previous: HashMap<&str, &Arc<Route>> =
+            old.routes.iter().map(|r| (r.name.as_str(), r)).collect();
+        let mut routes = Vec::new();
+        for entry in &table.routes {
+            let name = entry.route.name();
+            let route =
+                previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
+            let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
+            route.tasks.store(Arc::new(targets.collect()));
+            route.changed.notify_waiters();
+            routes.push(route);
+        }
+        self.table.store(Arc::new(Table {
+            router: Router::new(table),
+            routes,
+            unrouted: old.unrouted.clone(),
+        }));
+        for removed in previous.values() {
+            removed.tasks.store(Arc::default());
+        }
+        close_lost(table, &mut tasks);
+    }
+
+    fn task_at(&self, address: SocketAddrV4, tasks: &mut Tasks) -> Arc<Task> {
+        let known = tasks.entry(address).or_default();
+        let task = known.upgrade().unwrap_or_else(|| Arc::new(Task::new(address, self.limits)));
+        *known = Arc::downgrade(&task);
+        task
+    }
+
+    pub fn responses(&self) -> Vec<ResponseCount> {
+        let table = self.table.load();
+        table.routes.iter().chain([&table.unrouted]).flat_map(|route| route.counts()).collect()
+    }
+}
+
+/// Runs after the routes have their new targets, so that a retry cannot pick a lost task. A target is never lost.
+fn close_lost(table: &RouteTable, tasks: &mut Tasks) {
+    let targets: HashSet<&SocketAddrV4> = table.routes.iter().flat_map(|entry| &entry.targets).collect();
+    let is_lost = |address: &SocketAddrV4| table.lost.contains(address.ip()) && !targets.contains(address);
+    for task in tasks.values().filter_map(Weak::upgrade).filter(|task| is_lost(&task.address)) {
+        task.lost.cancel();
+    }
+    tasks.retain(|address, task| task.strong_count() > 0 && !is_lost(address));
+}

@@ -1,0 +1,9 @@
+//! Runs the proxy on loopback, between clients and tasks that the tests script byte by byte.
+#![cfg(test)]
+
+mod clients;
+mod fixture;
+mod http2;
+mod messages;
+mod tasks;
+mod tls;
