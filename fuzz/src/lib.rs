@@ -4,12 +4,14 @@
 #![allow(clippy::restriction, reason = "test code may panic")]
 
 mod admission;
+mod http_route;
 mod path_frame;
 mod replicated;
 mod schedule;
 mod stack_file;
 
 pub use admission::{csr, token};
+pub use http_route::{http_request, route_label};
 pub use path_frame::path_frame;
 pub use replicated::{entries, snapshot};
 pub use schedule::schedule;
@@ -42,7 +44,7 @@ pub fn volume_archive(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 16] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -57,4 +59,6 @@ pub const TARGETS: [Target; 14] = [
     ("schedule", schedule),
     ("stack_file", stack_file),
     ("volume_archive", volume_archive),
+    ("http_request", http_request),
+    ("route_label", route_label),
 ];

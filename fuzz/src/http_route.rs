@@ -1,0 +1,98 @@
+//! Reads bytes as the label of an HTTP route, and as a request to the proxy.
+
+use http::{HeaderName, HeaderValue, Request, Version, request};
+use swarm_http::{Action, BodyLength, Client, Reply, RouteEntry, RouteTable, Router};
+use swarm_model::{HttpRoute, Scheme};
+
+const ROUTES: [&str; 5] = [
+    "a.test:80/http",
+    "host=a.test,path=/api,target=80,protocol=http,strip_path=true",
+    "*.a.test:80/https",
+    "host=www.test,redirect_to=a.test",
+    "host=grpc.test,target=80,protocol=http,backend=h2c",
+];
+const CLIENT: &str = "192.0.2.1";
+
+pub fn route_label(bytes: &[u8]) {
+    if let Ok(route) = String::from_utf8_lossy(bytes).parse::<HttpRoute>() {
+        assert_eq!(route.to_string().parse(), Ok(route), "the label would change its meaning");
+    }
+}
+
+/// The first line has the method, the target and the version. Each further line is a field.
+pub fn http_request(bytes: &[u8]) {
+    let Some(head) = read_head(&String::from_utf8_lossy(bytes)) else { return };
+    let routes = ROUTES.map(|route| RouteEntry { route: route.parse().unwrap(), targets: Vec::new() });
+    let router = Router::new(&RouteTable { https_port: 8443, routes: routes.to_vec(), ..Default::default() });
+    for (scheme, body) in [
+        (Scheme::Http, BodyLength::Empty),
+        (Scheme::Http, BodyLength::Unknown),
+        (Scheme::Https, BodyLength::Known),
+    ] {
+        let mut sent = head.clone();
+        let decision =
+            router.decide(&mut sent, body, &Client::new(CLIENT.parse().unwrap(), scheme), |_| true);
+        match decision.action {
+            Action::Forward(how) => {
+                let route = &routes[decision.route.unwrap()].route;
+                assert_eq!(route.scheme, scheme);
+                assert!(body == BodyLength::Empty || !(how.is_repeatable || how.is_websocket));
+                assert_eq!(sent.headers.contains_key("upgrade"), how.is_websocket);
+                check_target(route, &head, &sent);
+                check_fields(&sent, scheme);
+            }
+            Action::Reply(Reply::Redirect(location)) => check_location(&location),
+            Action::Reply(_) => {}
+        }
+    }
+}
+
+fn read_head(text: &str) -> Option<request::Parts> {
+    let mut lines = text.lines();
+    let mut words = lines.next()?.split(' ');
+    let request = Request::builder().method(words.next()?).uri(words.next()?);
+    let version = match words.next() {
+        Some("HTTP/1.0") => Version::HTTP_10,
+        Some("HTTP/2") => Version::HTTP_2,
+        _ => Version::HTTP_11,
+    };
+    let mut head = request.version(version).body(()).ok()?.into_parts().0;
+    for (name, value) in lines.filter_map(|line| line.split_once(':')).take(100) {
+        head.headers.append(name.parse::<HeaderName>().ok()?, value.trim().parse().ok()?);
+    }
+    Some(head)
+}
+
+fn check_target(route: &HttpRoute, given: &request::Parts, sent: &request::Parts) {
+    let authority =
+        sent.uri.authority().map_or_else(|| sent.headers["host"].to_str().unwrap(), |a| a.as_str());
+    let host = authority.split(':').next().unwrap().trim_end_matches('.').to_ascii_lowercase();
+    assert!(route.host.matches(&host), "the task would see the host of another site");
+    let rest = given.uri.path().strip_prefix(route.path.trim_end_matches('/')).unwrap();
+    assert_eq!(sent.uri.path(), if rest.is_empty() { "/" } else { rest });
+    assert_eq!(sent.uri.query(), given.uri.query());
+    let decoded = rest.to_ascii_lowercase().replace("%2e", ".");
+    assert!(!decoded.split('/').any(|segment| segment == ".."), "the path would leave its route");
+}
+
+fn check_fields(sent: &request::Parts, scheme: Scheme) {
+    let values = |name: &str| sent.headers.get_all(name).iter().collect::<Vec<_>>();
+    assert_eq!(values("x-forwarded-for"), [CLIENT]);
+    assert_eq!(values("x-real-ip"), [CLIENT]);
+    assert_eq!(values("x-forwarded-proto"), [scheme.as_str()]);
+    assert!(values("forwarded").is_empty() && values("keep-alive").is_empty());
+    assert!(
+        values("content-length").len() + values("transfer-encoding").len() <= 1,
+        "the framing is ambiguous"
+    );
+    assert_eq!(values("host").len(), usize::from(sent.version == Version::HTTP_11));
+}
+
+fn check_location(location: &HeaderValue) {
+    let location = String::from_utf8_lossy(location.as_bytes());
+    let authority = location.split('/').nth(2).unwrap();
+    let host = authority.split(':').next().unwrap();
+    let is_ours =
+        (host == "a.test" || host.ends_with(".a.test")) && !authority.contains(['@', '\\', '?', '#']);
+    assert!(is_ours, "the redirect would leave the site: {location}");
+}
