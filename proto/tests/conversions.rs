@@ -197,7 +197,8 @@ prop_compose! {
             Readiness::Stopping])) -> Endpoint {
         let (id, network, node, sandbox) = ids;
         let virtuals = virtuals.into_iter().map(|(alias, ip)| VirtualAddress { alias, ip }).collect();
-        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None, is_ipv6_disabled: created_ms % 2 == 1 }
+        let route_target = (created_ms % 3 == 1).then(|| RouteTarget { service: sandbox.to_string().parse().unwrap(), ports: [80, 65_535].into() }.into());
+        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None, is_ipv6_disabled: created_ms % 2 == 1, route_target }
     }
 }
 prop_compose! {
@@ -211,6 +212,7 @@ prop_compose! {
             ipv6_pool: ipnet::Ipv6Net::new(v6.0, v6.1).unwrap(),
             subnet_prefix, data_path_port, cert_expiry_ms, heartbeat_ms, snapshot_interval, max_snapshots, autolock,
             cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
+            http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() },
         }
     }
 }
@@ -313,6 +315,7 @@ prop_compose! {
             tasks: tasks.into_iter().map(|t| (t.id, t)).collect(),
             retired: retired.into_iter().map(|r| (r.network, [(r.ip, r.service)].into())).collect(),
             stack_services: services.into_iter().map(|s| (s.network, [(s.id, s)].into())).collect(),
+            edge: None,
         }
     }
 }

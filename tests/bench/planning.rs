@@ -165,6 +165,7 @@ impl Cluster {
             document: "{}".into(),
             template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
             login: None,
+            routes: Vec::new(),
         };
         self.apply(Command::CreateService(Box::new(CreateService { id: id(number), spec }))).map(drop)
     }

@@ -161,5 +161,6 @@ fn endpoint(number: u32, at: u32) -> Result<NewEndpoint> {
         readiness: Default::default(),
         virtuals: Vec::new(),
         labels: None,
+        route_target: None,
     })
 }

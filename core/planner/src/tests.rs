@@ -401,6 +401,7 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         document: r#"{"UpdateConfig":{"Monitor":5000000000}}"#.into(),
         template: "1".into(),
         login: None,
+        routes: Vec::new(),
     }
 }
 

@@ -310,6 +310,7 @@ fn resolve(state: &State, requested: &v1::NewEndpoint) -> Result<NewEndpoint, No
             readiness: if level >= READINESS_LEVEL { requested.readiness().into() } else { Readiness::Ready },
             virtuals: Vec::new(),
             labels: network_labels(requested.labels.as_ref())?,
+            route_target: None,
         })
     };
     convert().map_err(NotResolved::Field)

@@ -54,6 +54,7 @@ impl HostNetwork {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         };
         let local = host.sandboxes.iter_mut().find(|local| local.id == sandbox).unwrap();
         local.interfaces.insert(endpoint.id, Arc::from("eth0"));

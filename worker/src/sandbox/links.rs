@@ -39,6 +39,7 @@ impl Link {
             configuration: wanted.configuration,
             is_of_task: false,
             exposed: wanted.exposed,
+            is_route_target: false,
         }
     }
 }

@@ -70,6 +70,7 @@ pub(super) fn container(owner: &str, network: &str) -> Sandbox {
         configuration: String::new(),
         is_of_task: false,
         exposed: false,
+        is_route_target: false,
     };
     Sandbox {
         id: swarm_identity::random::new_id(),

@@ -114,5 +114,6 @@ fn endpoint(sandbox: &Sandbox, link: &Link, node: NodeId) -> Option<Endpoint> {
         readiness: Default::default(),
         labels: None,
         is_ipv6_disabled: false,
+        route_target: None,
     })
 }

@@ -184,6 +184,7 @@ impl MockManager {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         };
         self.change(vec![Change::PutPeer(peer), Change::PutEndpoint(endpoint)]);
     }
@@ -280,6 +281,7 @@ impl MockManager {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         })
     }
 

@@ -13,7 +13,8 @@ use crate::{Refusal, State, endpoints_of_task, size};
 use alloc::sync::Arc;
 use ipnet::IpNet;
 use swarm_model::{
-    FailureAction, Network, PortRange, SecretOrConfigId, Service, ServiceMode, ServiceSpec, TENANT_LEVEL,
+    FailureAction, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode, ServiceSpec,
+    TENANT_LEVEL,
 };
 
 /// Admins have no such limit. It bounds the time that deployers can add to each search for conflicting names.
@@ -37,8 +38,9 @@ struct Scale {
     slots: usize,
 }
 
-const DEMANDS: [(&str, usize, Demand); 4] = [
+const DEMANDS: [(&str, usize, Demand); 5] = [
     ("services", MAX_SERVICES, |_, _| 1),
+    ("HTTP routes", MAX_ROUTES, |spec, _| spec.routes.len()),
     ("replicas", MAX_TASKS, |_, scale| scale.tasks),
     ("replicas and job completions", MAX_SLOTS, |_, scale| scale.slots),
     ("endpoints", MAX_ENDPOINTS, |spec, scale| scale.tasks.saturating_mul(endpoints_of_task(spec))),

@@ -206,3 +206,16 @@ fn outdated_write_or_removal_loses_no_certificate() {
     accept(&mut log, remove);
     assert_eq!(log.state.certificates().count(), 0);
 }
+
+#[test]
+fn deployer_cannot_use_up_the_routes_of_the_cluster() {
+    let mut log = Log::with_engines().with_deployers();
+    let with_hundred = |n: u64| {
+        let routes = (0..100).map(|i| alloc::format!("h{n}-{i}.test:80").parse().unwrap()).collect();
+        service(n, ServiceSpec { routes, ..in_stack(1, n, 1) })
+    };
+    log.ask_as_deployer(1, with_hundred(1)).unwrap();
+    log.ask_as_deployer(1, with_hundred(2)).unwrap();
+    let refusal = log.ask_as_deployer(1, with_hundred(3)).unwrap_err();
+    assert!(matches!(refusal, Refusal::StackQuota { wanted: 300, quota: 250, .. }), "{refusal}");
+}

@@ -36,7 +36,7 @@ fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
 fn count_ready_targets(state: &State) -> BTreeMap<(ServiceId, u16), u32> {
     let mut counts = BTreeMap::new();
     let Some(ingress) = state.ingress() else { return counts };
-    for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.is_ready()) {
+    for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.readiness.is_ready()) {
         let is_up = state.node(&endpoint.node).is_some_and(|node| node.status.state != NodeState::Down);
         let Some(target) = endpoint.route_target.as_ref().filter(|_| is_up) else { continue };
         for port in &target.ports {

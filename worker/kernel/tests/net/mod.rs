@@ -235,6 +235,7 @@ impl World {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);

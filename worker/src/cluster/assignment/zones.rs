@@ -77,7 +77,8 @@ impl Zones {
                 | Change::PutPair(_)
                 | Change::DropPair(_)
                 | Change::PutRetired(_)
-                | Change::DropRetired(..) => {}
+                | Change::DropRetired(..)
+                | Change::Edge(_) => {}
             }
         }
     }
@@ -234,6 +235,7 @@ mod tests {
             readiness,
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         }
     }
 

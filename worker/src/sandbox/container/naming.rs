@@ -192,6 +192,7 @@ mod tests {
             readiness: Default::default(),
             labels: None,
             is_ipv6_disabled: false,
+            route_target: None,
         }
     }
 
