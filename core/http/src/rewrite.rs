@@ -93,6 +93,8 @@ impl RequestRewrite<'_> {
             |given: &&PathAndQuery| self.stripped_prefix.is_empty() && given.as_str().starts_with('/');
         let mut parts = uri::Parts::default();
         parts.path_and_query = Some(match head.uri.path_and_query().filter(is_unchanged) {
+            // An empty path reads as `/`, but would be written as nothing.
+            Some(given) if given == "/" => PathAndQuery::from_static("/"),
             Some(given) => given.clone(),
             None => path_and_query(head, self.stripped_prefix).try_into().ok()?,
         });

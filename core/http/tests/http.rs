@@ -116,6 +116,13 @@ fn dot_segments_are_rejected_in_any_spelling() {
 }
 
 #[test]
+fn absolute_target_without_a_path_gets_a_slash() {
+    for (rest, sent) in [("", "/"), ("#a", "/"), ("?a", "/?a")] {
+        assert_eq!(forwarded(USER, &format!("GET http://a.test{rest}|host: a.test")).uri.to_string(), sent);
+    }
+}
+
+#[test]
 fn redirects_take_one_hop_and_spare_challenges() {
     let cases = [
         ("POST /a?b|host: TLS.test", "308 https://tls.test/a?b"),
