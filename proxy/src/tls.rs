@@ -54,6 +54,8 @@ impl Certificates {
             .with_no_client_auth()
             .with_cert_resolver(self);
         config.alpn_protocols = vec![ALPN_HTTP2.into(), b"http/1.1".into(), b"http/1.0".into()];
+        // All suites are strong, but scanners report a server that has no preference.
+        config.ignore_client_order = true;
         config.ticketer = Ticketer::new()?;
         Ok(Arc::new(config).into())
     }
