@@ -161,6 +161,7 @@ impl World {
             readiness: Default::default(),
             virtuals: Vec::new(),
             labels: None,
+            route_target: None,
         }
     }
 

@@ -141,6 +141,7 @@ impl World {
                 readiness: Default::default(),
                 virtuals: Vec::new(),
                 labels: None,
+                route_target: None,
             };
             let command = CreateEndpoints { node: worker.node, endpoints: vec![probe] };
             let entry = Entry { request: None, now_ms, command: Command::CreateEndpoints(command) };

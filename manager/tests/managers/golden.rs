@@ -147,6 +147,7 @@ fn creation() -> Command {
             log_entries_kept: Some(1_200),
             force_rotate: 1,
             is_scheduling_paused: false,
+            http: Default::default(),
         },
         join_secrets: JoinSecrets { worker: "w".repeat(25), manager: "m".repeat(25) },
         root_ca_cert: "certificate".to_owned(),
@@ -197,6 +198,7 @@ fn endpoint(n: u64, network: u64) -> NewEndpoint {
         readiness: Default::default(),
         virtuals: Vec::new(),
         labels: None,
+        route_target: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Cluster, Echo, SHOP, WEB};
 use crate::code;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, ensure};
 use serde_json::Value;
 use std::fs;
 use std::time::Duration;
