@@ -1,5 +1,6 @@
 //! Keeps one proxy with the current table while this is an edge node.
 
+use super::draining::DrainingProxies;
 use super::process::{RunningProxy, own_executable};
 use super::replacement::{Replacement, decide};
 use super::silent_targets::probe_doubted;
@@ -30,6 +31,7 @@ pub(crate) async fn keep_proxy(host: Arc<WorkerContext>) {
     let keeper = ProxyKeeper {
         host: host.clone(),
         proxy: None,
+        draining: DrainingProxies::default(),
         listeners: None,
         arrivals: CandidateArrivals::default(),
         doubted,
@@ -48,6 +50,7 @@ pub(crate) async fn keep_proxy(host: Arc<WorkerContext>) {
 struct ProxyKeeper {
     host: Arc<WorkerContext>,
     proxy: Option<RunningProxy>,
+    draining: DrainingProxies,
     /// These copies keep the ports open while a crashed proxy is replaced.
     listeners: Option<Listeners>,
     arrivals: CandidateArrivals,
@@ -66,7 +69,8 @@ struct FailedStart {
 impl ProxyKeeper {
     async fn run(mut self) {
         let host = self.host.clone();
-        (self.proxy, self.listeners) = RunningProxy::adopt(&host.config.run_dir).await.unzip();
+        (self.proxy, self.listeners) =
+            RunningProxy::adopt(&host.config.run_dir, &self.draining).await.unzip();
         let (mut revisions, mut in_kernel) =
             (host.cluster.assignments.watch(), host.edge.in_kernel.subscribe());
         let (mut doubts, mut silent) = (host.cluster.liveness.watch_doubts(), self.silent.clone());
@@ -118,6 +122,7 @@ impl ProxyKeeper {
             self.publish(revision, false, String::new());
             return true;
         };
+        self.draining.set_table(&wanted.table);
         let configured = self.configure(&wanted).await;
         let result = match self.replace_if_needed(&wanted).await {
             Ok(Replacement::Unneeded) => configured.map(|()| true),
@@ -223,7 +228,7 @@ impl ProxyKeeper {
         self.failed_start = None;
         self.backoff.reset();
         if let Some(old) = old {
-            old.drain().await;
+            old.drain(&self.draining).await;
         }
     }
 

@@ -4,6 +4,7 @@
 //! has opened in the host's network namespace, and connects to tasks from the router's namespace.
 
 mod check;
+mod draining;
 mod keeper;
 mod listeners;
 mod process;

@@ -1,5 +1,6 @@
 //! Starts, finds, configures and stops proxy processes.
 
+use super::draining::DrainingProxies;
 use super::table::WantedRoutes;
 use crate::config::proxy_dir;
 use nix::sys::signal::Signal;
@@ -72,14 +73,14 @@ impl RunningProxy {
     }
 
     /// Takes over from an earlier daemon. If that was killed during a replacement, two proxies serve, and one is drained.
-    pub(super) async fn adopt(run_dir: &Path) -> Option<(Self, Listeners)> {
+    pub(super) async fn adopt(run_dir: &Path, draining: &DrainingProxies) -> Option<(Self, Listeners)> {
         let mut serving = Vec::new();
         for mut client in ProxyClient::connect_all(&proxy_dir(run_dir)).await {
             let process = process_of(&client);
             match client.listeners().await {
                 Ok(Some((setup, listeners))) => serving.push((Self::new(client, setup, process), listeners)),
                 // The proxy exits by itself.
-                Ok(None) => {}
+                Ok(None) => draining.add(client),
                 Err(error) => {
                     tracing::warn!(%error, "killing an HTTP proxy that does not respond");
                     kill(process).await;
@@ -90,7 +91,7 @@ impl RunningProxy {
         serving.sort_by_key(|(proxy, _)| Some(proxy.setup.executable) == executable);
         let kept = serving.pop();
         for (proxy, _) in serving {
-            proxy.drain().await;
+            proxy.drain(draining).await;
         }
         kept
     }
@@ -114,11 +115,13 @@ impl RunningProxy {
         Ok(())
     }
 
-    pub(super) async fn drain(mut self) {
+    pub(super) async fn drain(mut self, draining: &DrainingProxies) {
         if let Err(error) = self.client.drain().await {
             // An idle proxy may exit before its response is sent.
             tracing::debug!(%error, "the HTTP proxy has not confirmed its drain");
             self.kill().await;
+        } else {
+            draining.add(self.client);
         }
     }
 
