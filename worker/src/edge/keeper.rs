@@ -122,6 +122,10 @@ impl ProxyKeeper {
             self.publish(revision, false, String::new());
             return true;
         };
+        // After a restart of the daemon, the table has no targets until then. An adopted proxy keeps its own.
+        if !self.arrivals.can_judge(in_kernel) {
+            return true;
+        }
         self.draining.set_table(&wanted.table);
         let configured = self.configure(&wanted).await;
         let result = match self.replace_if_needed(&wanted).await {

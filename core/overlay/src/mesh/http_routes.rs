@@ -66,18 +66,29 @@ impl RouteChoice {
 
 /// Remembers the revision at which each candidate appeared. The kernel cannot reach it before it matches that revision.
 #[derive(Debug, Default)]
-pub struct CandidateArrivals(BTreeMap<EndpointId, Revision>);
+pub struct CandidateArrivals {
+    by_endpoint: BTreeMap<EndpointId, Revision>,
+    /// The revision of the first update. Its candidates can be much older.
+    first: Option<Revision>,
+}
 
 impl CandidateArrivals {
     /// `present`: all candidates at `revision`.
     pub fn update(&mut self, present: &BTreeSet<EndpointId>, revision: Revision) {
         // Revisions start lower again after a restore from a backup.
-        let arrival = |id: &EndpointId| self.0.get(id).map_or(revision, |first| revision.min(*first));
-        self.0 = present.iter().map(|id| (*id, arrival(id))).collect();
+        let arrival =
+            |id: &EndpointId| self.by_endpoint.get(id).map_or(revision, |first| revision.min(*first));
+        self.by_endpoint = present.iter().map(|id| (*id, arrival(id))).collect();
+        self.first = Some(self.first.map_or(revision, |first| revision.min(first)));
+    }
+
+    /// False while even the candidates that are older than the first update count as unreachable.
+    pub fn can_judge(&self, in_kernel: Revision) -> bool {
+        self.first.is_some_and(|first| first <= in_kernel)
     }
 
     pub fn is_reachable(&self, endpoint: &EndpointId, in_kernel: Revision) -> bool {
-        self.0.get(endpoint).is_some_and(|arrival| *arrival <= in_kernel)
+        self.by_endpoint.get(endpoint).is_some_and(|arrival| *arrival <= in_kernel)
     }
 }
 
@@ -120,7 +131,9 @@ mod tests {
         arrivals.update(&[old].into(), 5);
         arrivals.update(&[old, new].into(), 6);
         assert!(arrivals.is_reachable(&old, 5) && !arrivals.is_reachable(&new, 5));
+        assert!(arrivals.can_judge(5) && !arrivals.can_judge(4));
         arrivals.update(&[old, new].into(), 2);
         assert!(arrivals.is_reachable(&new, 2), "a restored cluster has lower revisions");
+        assert!(arrivals.can_judge(2));
     }
 }
