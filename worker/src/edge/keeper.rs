@@ -128,7 +128,11 @@ impl ProxyKeeper {
         }
         self.draining.set_table(&wanted.table);
         let configured = self.configure(&wanted).await;
-        let result = match self.replace_if_needed(&wanted).await {
+        let replaced = self.replace_if_needed(&wanted).await;
+        let has_old_table =
+            configured.is_err() && self.proxy.is_some() && !matches!(replaced, Ok(Replacement::Start(_)));
+        let revision = if has_old_table { self.host.edge.proxy.borrow().revision } else { revision };
+        let result = match replaced {
             Ok(Replacement::Unneeded) => configured.map(|()| true),
             Ok(Replacement::Start(_)) => Ok(true),
             Ok(Replacement::AwaitRouter) => Ok(false),
