@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use swarm_http::Client;
 use swarm_model::Scheme;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -97,7 +97,7 @@ async fn handshake(socket: ClientSocket, tls: Option<TlsAcceptor>) -> io::Result
     Ok((Either::Right(Box::new(stream)), is_http2))
 }
 
-async fn serve_http2(session: &Arc<Session>, transport: impl AsyncRead + AsyncWrite + Unpin + 'static) {
+async fn serve_http2(session: &Arc<Session>, mut transport: Transport) {
     let mut connection = http2::Builder::new(TokioExecutor::new())
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(MAX_HEAD_BYTES)
@@ -105,9 +105,17 @@ async fn serve_http2(session: &Arc<Session>, transport: impl AsyncRead + AsyncWr
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buf_size(STREAM_BUFFER_BYTES)
         // hyper moves each future several times before it spawns it.
-        .serve_connection(TokioIo::new(transport), service_fn(|request| Box::pin(session.respond(request))));
+        .serve_connection(
+            TokioIo::new(&mut transport),
+            service_fn(|request| Box::pin(session.respond(request))),
+        );
     let watchdog = Watchdog::new(&session.shared, &session.activity, true);
-    watchdog.run(&mut connection, http2::Connection::graceful_shutdown).await;
+    let ended = watchdog.run(&mut connection, http2::Connection::graceful_shutdown).await;
+    drop(connection);
+    if matches!(ended, Some(Ok(()))) {
+        // The client sends window updates for as long as it reads the responses from the kernel's buffers.
+        let _ = timeout(session.shared.limits.stall, linger(transport)).await;
+    }
 }
 
 async fn serve_http1(session: &Arc<Session>, transport: Transport) {
@@ -116,27 +124,32 @@ async fn serve_http1(session: &Arc<Session>, transport: Transport) {
         .header_read_timeout(None)
         .max_buf_size(MAX_BUFFER_BYTES)
         .max_header_size(MAX_HEAD_BYTES as usize)
-        .serve_connection(TokioIo::new(transport), service_fn(|request| session.respond(request)))
-        .with_upgrades();
+        .serve_connection(TokioIo::new(transport), service_fn(|request| session.respond(request)));
     let watchdog = Watchdog::new(&session.shared, &session.activity, false);
-    let ended = watchdog.run(&mut connection, http1::UpgradeableConnection::graceful_shutdown).await;
-    let Some(transport) = connection.into_parts().map(|parts| parts.io.into_inner()) else {
-        let tunnel = session.tunnel.lock().take();
-        if let Some(tunnel) = tunnel {
-            tunnel.run().await;
-        }
-        return;
-    };
-    let mut stream = match transport {
+    let ended = watchdog.run(&mut connection, http1::Connection::graceful_shutdown).await;
+    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+    let (transport, tunnel) = (io.into_inner(), session.tunnel.lock().take());
+    // hyper has responded to a head that it could not parse.
+    let has_responded = ended.is_some_and(|result| result.err().is_none_or(|error| error.is_parse()));
+    match tunnel {
+        Some(tunnel) if has_responded => Box::pin(tunnel.run(transport, read_buf)).await,
+        None if has_responded => drop(timeout(session.shared.limits.linger, linger(transport)).await),
+        // An HTTP/1.0 client would take an orderly close for the end of the response.
+        _ if session.is_http10.load(Ordering::Relaxed) => drop(tcp::reset_on_close(&into_stream(transport))),
+        _ => {}
+    }
+}
+
+/// Discards input until the client closes. Input for a closed socket causes a reset, which destroys the rest of the output.
+async fn linger(mut transport: Transport) -> io::Result<u64> {
+    // hyper omits this after a request with an `Upgrade` field.
+    transport.shutdown().await?;
+    tokio::io::copy(&mut into_stream(transport), &mut tokio::io::sink()).await
+}
+
+fn into_stream(transport: Transport) -> TcpStream {
+    match transport {
         Either::Left(socket) => socket.stream,
         Either::Right(tls) => tls.into_inner().0.stream,
-    };
-    // hyper has responded to a head that it could not parse.
-    if ended.is_some_and(|result| result.err().is_none_or(|error| error.is_parse())) {
-        let _ =
-            timeout(session.shared.limits.linger, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
-    } else if session.is_http10.load(Ordering::Relaxed) {
-        // An HTTP/1.0 client would take an orderly close for the end of the response.
-        let _ = tcp::reset_on_close(&stream);
     }
 }

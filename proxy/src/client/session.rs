@@ -1,7 +1,7 @@
 //! Responds to the requests of one connection.
 
-use super::Shared;
 use super::download::{Download, Relay, Source};
+use super::{Shared, Transport};
 use crate::activity::{Activity, Busy};
 use crate::forward::forward;
 use crate::routes::Route;
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use swarm_http::{Action, BodyLength, Client, Forward, Rejection, Reply, rewrite_response};
 use swarm_model::BackendProtocol;
+use tokio::io::AsyncWriteExt;
 
 pub struct Session {
     pub shared: Arc<Shared>,
@@ -83,15 +84,13 @@ impl Session {
     }
 
     async fn complete(self: Arc<Self>, exchange: Exchange) -> Result<Response<Download>, Infallible> {
-        let Exchange { mut request, route, action, upload_end, is_http1, busy } = exchange;
+        let Exchange { request, route, action, upload_end, is_http1, busy } = exchange;
         let upload_result = || upload_end.as_ref().map_or(Some(Ok(())), |end| end.get().copied());
         let mut response = match action {
             Action::Reply(reply) => own_response(reply),
             Action::Forward(how) => {
-                let upgrade = request.extensions_mut().remove::<OnUpgrade>();
                 let forwarded = forward(&route, request, how, self.shared.limits.hold).await;
-                let relayed =
-                    forwarded.and_then(|(response, lease)| self.relay(response, lease, how, upgrade));
+                let relayed = forwarded.and_then(|(response, lease)| self.relay(response, lease, how));
                 let blame = |rejection| upload_result().and_then(Result::err).unwrap_or(rejection);
                 relayed.unwrap_or_else(|rejection| own_response(Reply::Rejected(blame(rejection))))
             }
@@ -110,15 +109,14 @@ impl Session {
         response: Response<Incoming>,
         lease: Lease,
         how: Forward,
-        upgrade: Option<OnUpgrade>,
     ) -> Result<Response<Source>, Rejection> {
         let (mut head, body) = response.into_parts();
         rewrite_response(&mut head, how)?;
         if head.status != StatusCode::SWITCHING_PROTOCOLS {
             return Ok(Response::from_parts(head, Source::Task(Relay::new(body, lease))));
         }
-        let (client, task) = upgrade.zip(head.extensions.remove()).ok_or(Rejection::InvalidResponse)?;
-        *self.tunnel.lock() = Some(Tunnel { client, task, lease, _busy: self.activity.begin() });
+        let task = head.extensions.remove().ok_or(Rejection::InvalidResponse)?;
+        *self.tunnel.lock() = Some(Tunnel { task, lease, _busy: self.activity.begin() });
         Ok(Response::from_parts(head, Source::Proxy(Default::default())))
     }
 }
@@ -137,17 +135,20 @@ fn own_response(reply: Reply) -> Response<Source> {
 
 /// A WebSocket between a client and a task.
 pub struct Tunnel {
-    client: OnUpgrade,
     task: OnUpgrade,
     lease: Lease,
     _busy: Busy,
 }
 
 impl Tunnel {
-    pub async fn run(self) {
-        let (Ok(client), Ok(task)) = (self.client.await, self.task.await) else { return };
-        let (mut client, mut task) = (TokioIo::new(client), TokioIo::new(task));
-        let copy = tokio::io::copy_bidirectional(&mut client, &mut task);
+    /// `early`: the bytes that hyper has read beyond the request.
+    pub async fn run(self, mut client: Transport, early: Bytes) {
+        let Ok(mut task) = self.task.await.map(TokioIo::new) else { return };
+        let copy = async {
+            task.write_all(&early).await?;
+            drop(early);
+            tokio::io::copy_bidirectional(&mut client, &mut task).await
+        };
         self.lease.task.lost.child_token().run_until_cancelled(copy).await;
     }
 }

@@ -107,3 +107,31 @@ async fn drain_closes_connections_that_stay_idle() {
     soon(edge.proxy.drain()).await;
     assert_eq!(client.rest().await, "");
 }
+
+#[tokio::test]
+async fn rejected_upload_with_an_upgrade_field_is_not_reset() {
+    let edge = Edge::with(Limits { linger: 600 * SHORT, ..limits() }, &[PLAIN]).await;
+    let head = "POST / HTTP/1.1\r\nhost: b.test\r\nupgrade: h2c\r\ncontent-length: 99999999\r\n\r\n";
+    let mut client = edge.send(head).await;
+    assert!(client.rest().await.starts_with("HTTP/1.1 404"));
+    soon(client.0.write_all(&vec![0; 16 << 20])).await.unwrap();
+}
+
+#[tokio::test]
+async fn finished_http2_connection_stays_open_until_the_client_closes() {
+    let edge = Edge::new().await;
+    let (settings, go_away) = ("\0\0\0\x04\0\0\0\0\0", "\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\0");
+    let mut client = edge.send(&format!("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n{settings}{go_away}")).await;
+    soon(tokio::io::copy(&mut client.0, &mut tokio::io::sink())).await.unwrap();
+    stays_pending(edge.proxy.drain()).await;
+    drop(client);
+    soon(edge.proxy.drain()).await;
+}
+
+#[tokio::test]
+async fn bytes_right_behind_a_websocket_request_reach_the_task() {
+    let (edge, upgrade) = (Edge::new().await, "connection: upgrade\r\nupgrade: websocket\r\n\r\n");
+    let _client = edge.send(&format!("GET / HTTP/1.1\r\nhost: a.test\r\n{upgrade}early")).await;
+    let mut task = edge.task.respond(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}")).await;
+    assert_eq!(task.until("early").await, "early");
+}
