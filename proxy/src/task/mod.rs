@@ -24,8 +24,9 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 const MAX_CONNECTIONS: usize = 10_000;
-/// A connection fails if the task's host acknowledges nothing for this long. Gossip usually notices much earlier.
-const MAX_SILENCE: Duration = Duration::from_secs(30);
+/// A connection fails if the task's host acknowledges nothing for this long. The kernel also applies the limit to a busy task that
+/// reads nothing, so it is generous. Gossip notices a dead host much earlier.
+const MAX_SILENCE: Duration = Duration::from_secs(300);
 /// After a failed connect, requests prefer other tasks for this long.
 const SUSPICION: Duration = Duration::from_secs(2);
 
