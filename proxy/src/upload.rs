@@ -21,6 +21,7 @@ pub struct Upload(Option<Box<Stream>>);
 
 struct Stream {
     body: Incoming,
+    is_http2: bool,
     end: UploadEnd,
     patience: Option<Duration>,
     /// It runs while the task waits for the client.
@@ -30,8 +31,14 @@ struct Stream {
 
 impl Upload {
     /// The body fails if the client pauses for longer than `patience`.
-    pub fn new(body: Incoming, end: UploadEnd, patience: Option<Duration>, busy: Busy) -> Self {
-        Self(Some(Box::new(Stream { body, end, patience, stall: None, _busy: busy })))
+    pub fn new(
+        body: Incoming,
+        is_http2: bool,
+        end: UploadEnd,
+        patience: Option<Duration>,
+        busy: Busy,
+    ) -> Self {
+        Self(Some(Box::new(Stream { body, is_http2, end, patience, stall: None, _busy: busy })))
     }
 }
 
@@ -39,6 +46,10 @@ impl Stream {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Rejection>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             self.stall = None;
+            // hyper reports a reset with NO_ERROR as the end of the body.
+            if frame.is_none() && self.is_http2 && !self.body.is_end_stream() {
+                return Poll::Ready(Some(Err(Rejection::InvalidBody)));
+            }
             return Poll::Ready(frame.map(|frame| frame.map_err(|_| Rejection::InvalidBody)));
         }
         let Some(patience) = self.patience else { return Poll::Pending };

@@ -6,10 +6,12 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use std::error::Error;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-type NextFrame = Poll<Option<hyper::Result<Frame<Bytes>>>>;
+type Failure = Box<dyn Error + Send + Sync>;
+type NextFrame = Poll<Option<Result<Frame<Bytes>, Failure>>>;
 
 pub enum Source {
     Proxy(Full<Bytes>),
@@ -19,20 +21,28 @@ pub enum Source {
 pub struct Relay {
     body: Incoming,
     lease: Option<Lease>,
+    is_http2: bool,
     has_ended: bool,
-    failure: Option<hyper::Error>,
+    failure: Option<Failure>,
 }
 
 impl Relay {
-    pub fn new(body: Incoming, lease: Lease) -> Self {
-        Self { body, lease: Some(lease), has_ended: false, failure: None }
+    pub fn new(body: Incoming, lease: Lease, is_http2: bool) -> Self {
+        Self { body, lease: Some(lease), is_http2, has_ended: false, failure: None }
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> NextFrame {
         if let Some(failure) = self.failure.take() {
             return Poll::Ready(Some(Err(failure)));
         }
-        match ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose() {
+        let next = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+            // hyper reports a reset with NO_ERROR as the end of the body.
+            None if self.is_http2 && !self.body.is_end_stream() => {
+                Err("the task has reset the stream".into())
+            }
+            next => next.transpose().map_err(Failure::from),
+        };
+        match next {
             Ok(frame) => {
                 self.has_ended = frame.as_ref().is_none_or(Frame::is_trailers);
                 Poll::Ready(frame.map(Ok))
@@ -69,7 +79,7 @@ impl Download {
 
 impl Body for Download {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Failure;
 
     /// hyper asks for a frame only when the client has room for it.
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {

@@ -66,7 +66,8 @@ impl Session {
         let may_idle =
             matches!(decision.action, Action::Forward(Forward { protocol: BackendProtocol::H2c, .. }));
         let patience = (!may_idle).then_some(self.shared.limits.stall);
-        let upload = upload_end.clone().map(|end| Upload::new(body, end, patience, self.activity.begin()));
+        let upload =
+            upload_end.clone().map(|end| Upload::new(body, !is_http1, end, patience, self.activity.begin()));
         Exchange {
             request: Request::from_parts(head, upload.unwrap_or_default()),
             route: table.route(decision.route),
@@ -113,7 +114,8 @@ impl Session {
         let (mut head, body) = response.into_parts();
         rewrite_response(&mut head, how)?;
         if head.status != StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(Response::from_parts(head, Source::Task(Relay::new(body, lease))));
+            let relay = Relay::new(body, lease, how.protocol == BackendProtocol::H2c);
+            return Ok(Response::from_parts(head, Source::Task(relay)));
         }
         let task = head.extensions.remove().ok_or(Rejection::InvalidResponse)?;
         *self.tunnel.lock() = Some(Tunnel { task, lease, _busy: self.activity.begin() });

@@ -102,3 +102,27 @@ async fn cleartext_client_that_grants_no_window_is_closed() {
     tokio::spawn(connection);
     assert_eq!(edge.task.respond(&format!("{CHUNKED}1\r\na\r\n")).await.rest().await, "");
 }
+
+#[tokio::test]
+async fn response_that_is_reset_without_an_error_is_not_complete() {
+    let edge = Edge::with(limits(), &[GRPC]).await;
+    let (response, _) = connect(&edge).await.send_request(request().body(()).unwrap(), true).unwrap();
+    let (_request, mut respond) = accept_stream(&edge.task).await;
+    let mut download = respond.send_response(Response::new(()), false).unwrap();
+    let mut body = soon(response).await.unwrap().into_body();
+    download.send_reset(Reason::NO_ERROR);
+    assert_eq!(soon(body.data()).await.unwrap().unwrap_err().reason(), Some(Reason::INTERNAL_ERROR));
+}
+
+#[tokio::test]
+async fn upload_that_is_reset_without_an_error_is_not_complete() {
+    let edge = Edge::with(limits(), &["a.test:80"]).await;
+    let mut client = connect(&edge).await;
+    let (response, mut upload) = client.send_request(request().body(()).unwrap(), false).unwrap();
+    upload.send_data("up".into(), false).unwrap();
+    let mut task = edge.task.respond(OK).await;
+    task.until("up\r\n").await;
+    let _response = soon(response).await.unwrap();
+    upload.send_reset(Reason::NO_ERROR);
+    assert_eq!(task.rest().await, "");
+}
