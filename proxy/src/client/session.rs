@@ -9,7 +9,7 @@ use crate::task::Lease;
 use crate::upload::{Upload, UploadEnd};
 use bytes::Bytes;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -87,6 +87,8 @@ impl Session {
     async fn complete(self: Arc<Self>, exchange: Exchange) -> Result<Response<Download>, Infallible> {
         let Exchange { request, route, action, upload_end, is_http1, busy } = exchange;
         let upload_result = || upload_end.as_ref().map_or(Some(Ok(())), |end| end.get().copied());
+        // hyper omits the body of a response to HEAD only in HTTP/1.
+        let omits_body = !is_http1 && request.method() == Method::HEAD;
         let mut response = match action {
             Action::Reply(reply) => own_response(reply),
             Action::Forward(how) => {
@@ -96,6 +98,9 @@ impl Session {
                 relayed.unwrap_or_else(|rejection| own_response(Reply::Rejected(blame(rejection))))
             }
         };
+        if omits_body && let Source::Proxy(text) = response.body_mut() {
+            *text = Default::default();
+        }
         let status = response.status();
         let is_upload_abandoned = !status.is_success() && upload_result() != Some(Ok(()));
         if is_http1 && !status.is_informational() && (is_upload_abandoned || self.shared.is_draining()) {

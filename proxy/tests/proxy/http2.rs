@@ -126,3 +126,11 @@ async fn upload_that_is_reset_without_an_error_is_not_complete() {
     upload.send_reset(Reason::NO_ERROR);
     assert_eq!(task.rest().await, "");
 }
+
+#[tokio::test]
+async fn own_reply_to_head_has_no_body() {
+    let (edge, head) = (Edge::new().await, request().method("HEAD").body(()).unwrap());
+    let (response, _) = connect(&edge).await.send_request(head, true).unwrap();
+    let response = soon(response).await.unwrap();
+    assert!(response.status() == 404 && response.body().is_end_stream());
+}
