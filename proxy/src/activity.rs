@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 
 #[derive(Debug, Default)]
 pub struct Activity {
-    /// The number of `Busy` guards, and of those that are blocked.
-    busy: AtomicU32,
+    /// The number of requests and tunnels, and of those that are blocked.
+    requests: AtomicU32,
     blocked: AtomicU32,
+    /// An upload can outlast its response.
+    uploads: AtomicU32,
     /// It grows with each request and each frame of a response, and wraps around.
     progress: AtomicU32,
     has_partial_head: AtomicBool,
@@ -23,16 +25,21 @@ pub enum Phase {
     /// Bytes have arrived, but no whole head.
     Head,
     Busy,
-    /// A response waits until the client reads.
+    /// Every request has a response that waits until the client reads.
     Blocked,
 }
 
 impl Activity {
     pub fn begin(self: &Arc<Self>) -> Busy {
-        self.busy.fetch_add(1, Relaxed);
+        self.requests.fetch_add(1, Relaxed);
         self.progress.fetch_add(1, Relaxed);
         self.expect_head();
-        Busy { activity: self.clone(), is_blocked: false }
+        Busy { activity: self.clone(), is_upload: false, is_blocked: false }
+    }
+
+    pub fn begin_upload(self: &Arc<Self>) -> Busy {
+        self.uploads.fetch_add(1, Relaxed);
+        Busy { activity: self.clone(), is_upload: true, is_blocked: false }
     }
 
     /// The bytes so far were not part of the next head.
@@ -47,14 +54,14 @@ impl Activity {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.busy.load(Relaxed) == 0
+        self.requests.load(Relaxed) == 0 && self.uploads.load(Relaxed) == 0
     }
 
     pub fn phase(&self) -> Phase {
         match self.is_idle() {
             true if self.has_partial_head.load(Relaxed) => Phase::Head,
             true => Phase::Idle,
-            false if self.blocked.load(Relaxed) > 0 => Phase::Blocked,
+            false if self.blocked.load(Relaxed) >= self.requests.load(Relaxed).max(1) => Phase::Blocked,
             false => Phase::Busy,
         }
     }
@@ -82,6 +89,7 @@ impl Activity {
 #[derive(Debug)]
 pub struct Busy {
     activity: Arc<Activity>,
+    is_upload: bool,
     is_blocked: bool,
 }
 
@@ -104,6 +112,27 @@ impl Busy {
 impl Drop for Busy {
     fn drop(&mut self) {
         self.stop_waiting();
-        self.activity.busy.fetch_sub(1, Relaxed);
+        if self.is_upload {
+            self.activity.uploads.fetch_sub(1, Relaxed);
+        } else {
+            self.activity.requests.fetch_sub(1, Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_is_blocked_only_if_all_its_requests_are() {
+        let activity = Arc::<Activity>::default();
+        let (mut paused, _its_upload, other) = (activity.begin(), activity.begin_upload(), activity.begin());
+        paused.wait_for_client();
+        assert_eq!(activity.phase(), Phase::Busy);
+        drop(other);
+        assert_eq!(activity.phase(), Phase::Blocked);
+        drop(paused);
+        assert_eq!(activity.phase(), Phase::Busy);
     }
 }

@@ -66,8 +66,9 @@ impl Session {
         let may_idle =
             matches!(decision.action, Action::Forward(Forward { protocol: BackendProtocol::H2c, .. }));
         let patience = (!may_idle).then_some(self.shared.limits.stall);
-        let upload =
-            upload_end.clone().map(|end| Upload::new(body, !is_http1, end, patience, self.activity.begin()));
+        let upload = upload_end
+            .clone()
+            .map(|end| Upload::new(body, !is_http1, end, patience, self.activity.begin_upload()));
         Exchange {
             request: Request::from_parts(head, upload.unwrap_or_default()),
             route: table.route(decision.route),
