@@ -17,6 +17,8 @@ pub struct Activity {
     /// There was no progress during the last tick.
     is_quiet: AtomicBool,
     is_probe_due: AtomicBool,
+    /// The sum of `requests` over all connections from the same address group.
+    group_requests: Arc<AtomicU32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,8 +32,17 @@ pub enum Phase {
 }
 
 impl Activity {
+    pub fn in_group(group_requests: Arc<AtomicU32>) -> Self {
+        Self { group_requests, ..Self::default() }
+    }
+
+    pub fn group_requests(&self) -> u32 {
+        self.group_requests.load(Relaxed)
+    }
+
     pub fn begin(self: &Arc<Self>) -> Busy {
         self.requests.fetch_add(1, Relaxed);
+        self.group_requests.fetch_add(1, Relaxed);
         self.progress.fetch_add(1, Relaxed);
         self.expect_head();
         Busy { activity: self.clone(), is_upload: false, is_blocked: false }
@@ -116,6 +127,7 @@ impl Drop for Busy {
             self.activity.uploads.fetch_sub(1, Relaxed);
         } else {
             self.activity.requests.fetch_sub(1, Relaxed);
+            self.activity.group_requests.fetch_sub(1, Relaxed);
         }
     }
 }

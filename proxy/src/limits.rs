@@ -18,6 +18,8 @@ pub const STREAM_BUFFER_BYTES: usize = 32 * 1024;
 pub struct Limits {
     /// Of clients, on all listeners.
     pub max_connections: usize,
+    /// In flight from one IPv4 address or IPv6 /64, unless that is a trusted proxy. One client must not take all connections to a task.
+    pub max_client_requests: u32,
     /// Of one route, while it has no task that accepts them.
     pub max_held_requests: usize,
     /// Each connection checks its deadlines at this interval, so that a request needs no timer.
@@ -46,6 +48,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_connections: 10_000,
+            max_client_requests: 5_000,
             max_held_requests: 4_096,
             tick: Duration::from_secs(1),
             handshake: Duration::from_secs(10),

@@ -44,19 +44,19 @@ impl Origin<'_> {
         self.trusted_proxies.iter().any(|network| network.contains(&address))
     }
 
+    pub fn is_trusted(&self) -> bool {
+        self.trusts(self.client.address)
+    }
+
     /// The scheme that the user's own request had.
     pub fn scheme(&self, headers: &HeaderMap) -> Scheme {
-        if self.trusts(self.client.address) && reports_https(headers) {
-            Scheme::Https
-        } else {
-            self.client.scheme
-        }
+        if self.is_trusted() && reports_https(headers) { Scheme::Https } else { self.client.scheme }
     }
 
     pub fn write_fields(&self, headers: &mut HeaderMap, authority: &HeaderValue) {
         let proto = HeaderValue::from_static(self.scheme(headers).as_str());
         let mut user = None;
-        if self.trusts(self.client.address) {
+        if self.is_trusted() {
             user = self.reported_user(headers).map(|address| to_value(address.to_string()));
             self.extend_forwarded(headers);
         } else {

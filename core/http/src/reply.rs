@@ -25,6 +25,7 @@ pub enum Rejection {
     Method,
     StalledBody,
     Misdirected,
+    TooManyRequests,
     TransferCoding,
     Unreachable,
     InvalidResponse,
@@ -43,6 +44,9 @@ impl Rejection {
             Self::Method => (StatusCode::METHOD_NOT_ALLOWED, "The proxy does not allow this method.\n"),
             Self::StalledBody => (StatusCode::REQUEST_TIMEOUT, "The request body stopped arriving.\n"),
             Self::Misdirected => (StatusCode::MISDIRECTED_REQUEST, "This connection is for another host.\n"),
+            Self::TooManyRequests => {
+                (StatusCode::TOO_MANY_REQUESTS, "This address has too many open requests.\n")
+            }
             Self::TransferCoding => (StatusCode::NOT_IMPLEMENTED, "The transfer coding must be chunked.\n"),
             Self::Unreachable => (StatusCode::BAD_GATEWAY, "The service does not accept connections.\n"),
             Self::InvalidResponse => (StatusCode::BAD_GATEWAY, "The service sent no valid response.\n"),

@@ -83,6 +83,10 @@ impl Router {
         }
     }
 
+    pub fn is_trusted_proxy(&self, client: &Client) -> bool {
+        Origin { client, trusted_proxies: &self.trusted_proxies }.is_trusted()
+    }
+
     /// If the action is `Forward`, `head` has been rewritten for the task. Over TLS, `is_certified` says whether the connection has the
     /// certificate of a host.
     pub fn decide(

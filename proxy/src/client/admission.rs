@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use tokio::task::AbortHandle;
 
 #[derive(Default)]
@@ -17,7 +18,13 @@ pub struct Admission(Mutex<Connections>);
 struct Connections {
     next_number: u64,
     by_number: BTreeMap<u64, Connection>,
-    counts: HashMap<IpAddr, usize>,
+    groups: HashMap<IpAddr, Group>,
+}
+
+#[derive(Default)]
+struct Group {
+    connections: usize,
+    requests: Arc<AtomicU32>,
 }
 
 struct Connection {
@@ -40,14 +47,14 @@ impl Admission {
         limit: usize,
         spawn: impl FnOnce(Slot, Arc<Activity>) -> AbortHandle,
     ) {
-        let (group, activity) = (group_of(address), Arc::<Activity>::default());
+        let group = group_of(address);
         let mut connections = self.0.lock();
         let mut evicted = None;
         if connections.by_number.len() >= limit {
             let Some(victim) = connections.victim_for(group) else { return };
             evicted = connections.remove(victim);
         }
-        let number = connections.insert(Connection { group, activity: activity.clone(), future: None });
+        let (number, activity) = connections.insert(group);
         // Aborting and spawning can drop a slot, which takes the lock.
         drop(connections);
         if let Some(future) = evicted.and_then(|connection| connection.future) {
@@ -68,23 +75,30 @@ impl Connections {
         if let Some((number, _)) = quiet.or_else(|| idle.next()) {
             return Some(*number);
         }
-        let own_count = self.counts.get(&newcomer).copied().unwrap_or(0);
-        let (largest, count) = self.counts.iter().max_by_key(|(_, count)| **count)?;
+        let own_count = self.groups.get(&newcomer).map_or(0, |group| group.connections);
+        let (largest, count) = self
+            .groups
+            .iter()
+            .map(|(address, group)| (address, group.connections))
+            .max_by_key(|(_, count)| *count)?;
         let (number, _) = evictable.rev().find(|(_, connection)| connection.group == *largest)?;
-        (*count > own_count + 1).then_some(*number)
+        (count > own_count + 1).then_some(*number)
     }
 
-    fn insert(&mut self, connection: Connection) -> u64 {
+    fn insert(&mut self, group: IpAddr) -> (u64, Arc<Activity>) {
         self.next_number += 1;
-        *self.counts.entry(connection.group).or_default() += 1;
-        self.by_number.insert(self.next_number, connection);
-        self.next_number
+        let counts = self.groups.entry(group).or_default();
+        counts.connections += 1;
+        let activity = Arc::new(Activity::in_group(counts.requests.clone()));
+        self.by_number
+            .insert(self.next_number, Connection { group, activity: activity.clone(), future: None });
+        (self.next_number, activity)
     }
 
     fn remove(&mut self, number: u64) -> Option<Connection> {
         let connection = self.by_number.remove(&number)?;
-        if let Some(count) = self.counts.remove(&connection.group).filter(|count| *count > 1) {
-            self.counts.insert(connection.group, count - 1);
+        if let Some(group) = self.groups.remove(&connection.group).filter(|group| group.connections > 1) {
+            self.groups.insert(connection.group, Group { connections: group.connections - 1, ..group });
         }
         Some(connection)
     }

@@ -59,8 +59,14 @@ impl Session {
             self.is_http10.store(true, Ordering::Relaxed);
         }
         let table = self.shared.routes.table();
-        let decision =
+        let mut decision =
             table.router.decide(&mut head, length_of(&body), &self.client, |host| self.is_certified(host));
+        if self.activity.group_requests() >= self.shared.limits.max_client_requests
+            && matches!(decision.action, Action::Forward(_))
+            && !table.router.is_trusted_proxy(&self.client)
+        {
+            decision.action = Action::Reply(Reply::Rejected(Rejection::TooManyRequests));
+        }
         let upload_end = (!body.is_end_stream()).then(UploadEnd::default);
         // A gRPC stream can be idle for any time.
         let may_idle =

@@ -135,3 +135,22 @@ async fn bytes_right_behind_a_websocket_request_reach_the_task() {
     let mut task = edge.task.respond(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}")).await;
     assert_eq!(task.until("early").await, "early");
 }
+
+#[tokio::test]
+async fn address_with_too_many_requests_gets_429_unless_it_is_trusted() {
+    let edge = Edge::with(Limits { max_client_requests: 1, ..limits() }, &[PLAIN]).await;
+    let _open = (edge.send(GET).await, edge.task.request().await);
+    assert_eq!(edge.send(GET).await.status().await, 429);
+
+    let mut neighbor = Wire::new(bound_socket("127.0.0.2").0.connect(edge.http).await.unwrap());
+    neighbor.send(GET).await;
+    let mut task = edge.task.respond(OK).await;
+    assert_eq!(neighbor.status().await, 200);
+    neighbor.send(GET).await;
+    task.head().await;
+
+    let trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
+    edge.proxy
+        .set_table(swarm_http::RouteTable { trusted_proxies, ..table(&[PLAIN], &[edge.task.address()]) });
+    let _trusted = (edge.send(GET).await, edge.task.request().await);
+}
