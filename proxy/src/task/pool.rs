@@ -37,6 +37,10 @@ impl Multiplexed {
         Arc::strong_count(&self.users) - 1
     }
 
+    fn is_usable(&self, since_use: Duration, max_idle: Duration) -> bool {
+        !self.sender.is_closed() && (self.streams() > 0 || since_use < max_idle)
+    }
+
     fn has_room(&self) -> bool {
         self.streams() < self.max_streams.load(Ordering::Relaxed).min(MAX_STREAMS as usize)
     }
@@ -60,7 +64,8 @@ impl Pool {
                 self.http1.iter().rposition(|(sender, used)| now - *used < max_idle && sender.is_ready())?;
             return Some(Sender::Http1(self.http1.remove(newest).0));
         }
-        let (shared, used) = self.http2.iter_mut().find(|(c, _)| !c.sender.is_closed() && c.has_room())?;
+        let (shared, used) =
+            self.http2.iter_mut().find(|(c, used)| c.is_usable(now - *used, max_idle) && c.has_room())?;
         *used = now;
         Some(Sender::Http2(shared.clone()))
     }
@@ -75,8 +80,7 @@ impl Pool {
     /// Closes the connections that have been idle too long. Returns whether any are left.
     pub fn sweep(&mut self, max_idle: Duration) -> bool {
         self.http1.retain(|(sender, used)| !sender.is_closed() && used.elapsed() < max_idle);
-        self.http2
-            .retain(|(c, used)| !c.sender.is_closed() && (c.streams() > 0 || used.elapsed() < max_idle));
+        self.http2.retain(|(c, used)| c.is_usable(used.elapsed(), max_idle));
         self.has_sweeper = !self.http1.is_empty() || !self.http2.is_empty();
         self.has_sweeper
     }
