@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use swarm_http::Rejection;
+use swarm_http::{Rejection, filter_request_trailers};
 use tokio::time::{Sleep, sleep};
 
 /// It is unset while the body is still arriving. An error is the client's fault.
@@ -64,7 +64,12 @@ impl Body for Upload {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let Some(stream) = &mut self.0 else { return Poll::Ready(None) };
-        let next = ready!(stream.poll_next(cx));
+        let mut next = ready!(stream.poll_next(cx));
+        if let Some(Ok(frame)) = &mut next
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            filter_request_trailers(trailers);
+        }
         let _ = match &next {
             Some(Ok(frame)) if frame.is_data() && !stream.body.is_end_stream() => Ok(()),
             Some(Err(rejection)) => stream.end.set(Err(*rejection)),

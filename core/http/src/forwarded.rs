@@ -92,6 +92,11 @@ pub fn add_prefix(headers: &mut HeaderMap, prefix: &str) {
     extend(headers, PREFIX, "", to_value(prefix.into()));
 }
 
+/// Some servers merge trailers into the head. Not even a trusted proxy names the client there.
+pub fn filter_request_trailers(trailers: &mut HeaderMap) {
+    remove_where(trailers, is_forwarding_field);
+}
+
 fn reports_https(headers: &HeaderMap) -> bool {
     if let Some(proto) = members(headers, &PROTO).next() {
         return proto.eq_ignore_ascii_case(b"https");

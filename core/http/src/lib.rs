@@ -8,7 +8,7 @@ mod router;
 mod table;
 mod target;
 
-pub use forwarded::Client;
+pub use forwarded::{Client, filter_request_trailers};
 pub use reply::{Rejection, Reply};
 pub use rewrite::{BodyLength, Forward, rewrite_response};
 pub use router::{Action, Decision, Router};

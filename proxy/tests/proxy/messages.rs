@@ -140,3 +140,13 @@ async fn responses_are_counted_until_their_route_is_removed() {
     edge.proxy.set_table(table(&[], &[]));
     assert_eq!(counts(), [(String::new(), 404, 1)]);
 }
+
+#[tokio::test]
+async fn forwarding_field_in_a_trailer_does_not_reach_the_task() {
+    let edge = Edge::new().await;
+    let head =
+        "POST / HTTP/1.1\r\nhost: a.test\r\ntrailer: x-forwarded-for, sum\r\ntransfer-encoding: chunked";
+    let _client =
+        edge.send(&format!("{head}\r\n\r\n0\r\nx-forwarded-for: 192.0.2.1\r\nsum: 1\r\n\r\n")).await;
+    assert_eq!(edge.task.request().await.0.head().await, "0\r\nsum: 1\r\n\r\n");
+}
