@@ -158,10 +158,11 @@ impl SiteFacts {
         record.issued.as_ref().filter(|issued| self.now_ms < issued.not_after_ms)
     }
 
-    /// `None` if another attempt is under way, or the failure was at another CA.
+    /// `None` if a later order is under way, or the failure was at another CA. An order stays open while the CA does not respond.
     fn last_failure<'r>(&self, record: &'r SiteCertificate) -> Option<&'r OrderFailure> {
-        let is_ordering = record.order.is_some() || record.is_renewal_requested;
-        record.failure.as_ref().filter(|failure| !is_ordering && failure.directory == self.directory)
+        let failure = record.failure.as_ref().filter(|failure| failure.directory == self.directory)?;
+        let has_new_order = record.order.as_ref().is_some_and(|order| order.started_ms > failure.at_ms);
+        (!has_new_order && !record.is_renewal_requested).then_some(failure)
     }
 
     /// `expires in 3 days`, or `expired 5 hours ago`.

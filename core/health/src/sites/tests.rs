@@ -4,8 +4,8 @@ use crate::{ClusterFinding, Finding, NodeRef, Severity};
 use alloc::boxed::Box;
 use alloc::{format, vec};
 use swarm_model::{
-    BackendProtocol, EndpointId, IssuedCertificate, KeyText, NodeId, OrderFailure, OrderStage, RouteAction,
-    Scheme, SiteCertificate,
+    BackendProtocol, CertificateOrder, EndpointId, IssuedCertificate, KeyText, NodeId, OrderFailure,
+    OrderStage, RouteAction, Scheme, SiteCertificate,
 };
 
 const DAY_MS: u64 = 86_400_000;
@@ -183,6 +183,16 @@ fn failed_order_is_pending_if_the_leader_is_about_to_order_again() {
     for facts in [other_ca, requested, with_name_faults(failed, &[])] {
         assert_eq!(first(&facts).state, Pending);
     }
+}
+
+#[test]
+fn open_order_hides_only_an_earlier_failure() {
+    let state = |started_ms| {
+        let (directory, url, key) = (CA.into(), String::new(), KeyText(String::new()));
+        let order = Some(CertificateOrder { directory, url, key, challenge: None, started_ms });
+        first(&ordered(SiteCertificate { order, ..failed_validation() })).state
+    };
+    assert_eq!([0, 1].map(state), [Failed, Pending]);
 }
 
 #[test]
