@@ -6,8 +6,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, POLICY_LEVEL,
-    READ_SOCKET_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId, has_read_socket, is_one_off,
-    needs_policy_level,
+    READ_SOCKET_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId, has_read_socket,
+    is_one_off, needs_policy_level,
 };
 
 /// How many nodes a sentence names for each reason.
@@ -33,6 +33,7 @@ pub enum Obstacle {
     NoReadSocket,
     NoOneOffs,
     NoNetworkLabels,
+    NoRoutes,
     /// The engine lacks this config-only network.
     NoConfigNetwork(String),
     /// The node already has the maximum number of the service's tasks.
@@ -86,6 +87,7 @@ impl UnsuitableNodes {
                 | Obstacle::NoReadSocket
                 | Obstacle::NoOneOffs
                 | Obstacle::NoNetworkLabels
+                | Obstacle::NoRoutes
                 | Obstacle::NoConfigNetwork(_)
                 | Obstacle::OutdatedCopy(_) => &mut nodes.constraints,
                 Obstacle::Platform => &mut nodes.platform,
@@ -174,7 +176,10 @@ impl Blocked {
             Prospect::NoMatch
                 if matches!(
                     obstacle,
-                    Obstacle::NoReadSocket | Obstacle::NoOneOffs | Obstacle::NoNetworkLabels
+                    Obstacle::NoReadSocket
+                        | Obstacle::NoOneOffs
+                        | Obstacle::NoNetworkLabels
+                        | Obstacle::NoRoutes
                 ) =>
             {
                 "; upgrade swarmd there"
@@ -221,6 +226,7 @@ impl Obstacle {
             | Self::NoReadSocket
             | Self::NoNetworkLabels
             | Self::NoOneOffs
+            | Self::NoRoutes
             | Self::NoConfigNetwork(_)
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
@@ -255,6 +261,7 @@ impl Obstacle {
             Self::NoConfigNetwork(name) => has(&format!("no config-only network {name}")),
             Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
             Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
+            Self::NoRoutes => has("a swarmd that is too old for HTTP routes"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -307,6 +314,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     if node.features < STREAMS_LEVEL && is_one_off(&spec.labels) {
         return Some(Obstacle::NoOneOffs);
+    }
+    if node.features < ROUTES_LEVEL && !spec.route_ports().is_empty() {
+        return Some(Obstacle::NoRoutes);
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {

@@ -483,6 +483,14 @@ fn bound_port_needs_a_new_node_on_which_its_address_is_free() {
 }
 
 #[test]
+fn target_of_a_route_needs_a_new_node() {
+    let cluster = Cluster::new();
+    let old = Node { features: ROUTES_LEVEL - 1, ..cluster.state.nodes().next().unwrap().clone() };
+    let routed = ServiceSpec { routes: vec!["a.test:80".parse().unwrap()], ..replicated(1) };
+    assert_eq!(crate::obstacle::mismatch(&routed, &old), Some(crate::obstacle::Obstacle::NoRoutes));
+}
+
+#[test]
 fn reservations_and_ports_of_a_host_are_not_given_twice() {
     let mut cluster = Cluster::new();
     let reserved = Resources { nano_cpus: 0, memory_bytes: 3 << 30 };
