@@ -1,12 +1,13 @@
 //! Reads the HTTP routes under `x-ports`, and stores them in the service's labels `swarm.route.N`.
 
 use crate::fields::{self, Fields, Findings};
-use crate::route_labels::{add_to, of_labels};
+use crate::route_labels::{add_to, of_label, of_labels};
 use crate::scope::Scope;
+use crate::stack::StackService;
 use crate::yaml::{Node, Value};
 use crate::{file_uses, keys};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{HttpRoute, MAX_ROUTES_PER_SERVICE, ROUTE_KEYS, SecretOrConfigKind};
+use swarm_model::{HttpRoute, MAX_ROUTES_PER_SERVICE, ROUTE_KEYS, Scheme, SecretOrConfigKind, SiteName};
 
 /// `labels` has the service's `deploy.labels`, which may declare routes too.
 pub fn read(service: &Fields<'_>, scope: &Scope<'_>, labels: &mut BTreeMap<String, String>) {
@@ -24,6 +25,37 @@ pub fn read(service: &Fields<'_>, scope: &Scope<'_>, labels: &mut BTreeMap<Strin
             findings.error(item.at, format!("route \"{}\" is defined twice", route.name()));
         }
     }
+}
+
+/// Copies the certificate of each host to all its routes, so that the order in which services are deployed or removed does not matter.
+pub fn share_certificates(services: &mut [StackService], findings: &Findings) {
+    let secrets = secrets_by_host(services, findings);
+    for (label, value) in services.iter_mut().flat_map(|service| &mut service.spec.labels) {
+        if let Some(route) = of_label(label, value)
+            && route.scheme == Scheme::Https
+            && route.certificate.is_none()
+            && let Some(secret) = secrets.get(&route.host)
+        {
+            *value = HttpRoute { certificate: Some(secret.clone()), ..route }.to_string();
+        }
+    }
+}
+
+fn secrets_by_host(services: &[StackService], findings: &Findings) -> BTreeMap<SiteName, String> {
+    let mut secrets: BTreeMap<SiteName, String> = BTreeMap::new();
+    for service in services {
+        for HttpRoute { host, certificate, .. } in of_labels(&service.spec.labels) {
+            let Some(secret) = certificate else { continue };
+            let first = secrets.entry(host.clone()).or_insert_with(|| secret.clone());
+            if *first != secret {
+                let text = format!(
+                    "the routes of {host} name two certificates, \"{first}\" and \"{secret}\"; choose one"
+                );
+                findings.error(service.at, text);
+            }
+        }
+    }
+    secrets
 }
 
 fn read_route(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<HttpRoute> {
@@ -94,6 +126,19 @@ mod tests {
         assert_eq!(labels(&stack), ["0 host.test:8000/https", "1 old.test:1", api]);
         assert_eq!(stack.files[0].name, "shop_tls");
         assert!(stack.services[0].spec.task.container.secrets.is_empty());
+    }
+
+    #[test]
+    fn routes_of_a_host_share_one_certificate() {
+        let file = |more: &str| {
+            format!(
+                "services: {{a: {{image: a, x-ports: [{{host: a.test, target: 1, {more}}}]}}, \
+                 b: {{image: b, x-ports: [{{host: a.test, path: /b, target: 1, certificate: tls}}]}}}}\n\
+                 secrets: {{tls: {{file: ./s1}}, other: {{file: ./s1}}}}"
+            )
+        };
+        assert_eq!(labels(&one(&file("path: /"))), ["0 host=a.test,target=1,certificate=shop_tls"]);
+        assert!(errors(&file("certificate: other")).contains("name two certificates"));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::relations::resolve;
+use crate::routes::share_certificates;
 use crate::scope::Scope;
 use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
@@ -47,7 +48,8 @@ pub fn read_sections(
         .iter()
         .map(|entry| findings.in_service(&entry.key, || read_service(entry, &scope, findings)))
         .collect();
-    let services = resolve(drafts, &services.awaited, &scope.budget, findings);
+    let mut services = resolve(drafts, &services.awaited, &scope.budget, findings);
+    share_certificates(&mut services, findings);
     check_unique_names(&services, findings);
     let networks = used_networks(scope.networks, &services);
     let files = load_used(scope.files, inputs, &scope.budget, findings);
