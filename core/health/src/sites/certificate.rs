@@ -17,6 +17,7 @@ const EXPIRY_WARNING_MS: u64 = 14 * DAY_MS;
 const RENEWAL_MS: u64 = HOUR_MS;
 
 const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
+const NAME_SECRET: &str = "Name a secret with `certificate` in a route of the host.";
 const CHECK_LEADER: &str = "Check that the managers have a leader, and that the leader can reach the CA.";
 const FIX_NAME: &str = "Point every A and AAAA record of the name at an edge node, and open the HTTP port. If the site works \
     from outside, the cluster only cannot reach its own public address.";
@@ -38,6 +39,8 @@ pub struct HostFacts {
 pub enum CertificateFacts {
     /// The host has no TLS.
     None,
+    /// The host is a wildcard, which the cluster cannot order, and no route names a secret.
+    Missing,
     /// The user's own. The error says why the secret is unusable.
     Own {
         secret: String,
@@ -55,7 +58,7 @@ pub struct Validity {
 impl CertificateFacts {
     pub fn validity(&self) -> Option<Validity> {
         match self {
-            Self::None => None,
+            Self::None | Self::Missing => None,
             Self::Own { validity, .. } => validity.as_ref().ok().copied(),
             Self::Acme(record) => {
                 let issued = record.issued.as_ref()?;
@@ -70,6 +73,7 @@ impl SiteFacts {
         let Some(host) = self.hosts.get(name) else { return Vec::new() };
         let of_certificate = match &host.certificate {
             CertificateFacts::None => None,
+            CertificateFacts::Missing => Some(missing_secret(name)),
             CertificateFacts::Own { secret, validity } => self.own_problem(secret, validity),
             CertificateFacts::Acme(record) => self.acme_problem(record, host),
         };
@@ -170,6 +174,12 @@ impl SiteFacts {
         let span = span(not_after_ms.abs_diff(self.now_ms));
         if self.now_ms < not_after_ms { format!("expires in {span}") } else { format!("expired {span} ago") }
     }
+}
+
+fn missing_secret(name: &SiteName) -> Problem {
+    let reason =
+        format!("No route of {name} names a certificate, and the cluster cannot order one for a wildcard.");
+    Problem::new(Cause::Unusable, RouteState::Failed, reason, NAME_SECRET)
 }
 
 fn is_about_name(failure: &OrderFailure) -> bool {

@@ -214,6 +214,13 @@ fn own_certificate_warns_late_if_its_lifetime_is_short() {
 }
 
 #[test]
+fn wildcard_without_a_secret_has_failed() {
+    let facts = site(CertificateFacts::Missing);
+    assert_eq!(first(&facts).state, Failed);
+    assert_eq!(codes(&facts), ["site-certificate-unusable"]);
+}
+
+#[test]
 fn name_is_checked_last_and_only_warns() {
     let mut facts = own(1, 2 * TODAY);
     assert_eq!(facts.names_to_check(), [host()]);

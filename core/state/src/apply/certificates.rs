@@ -30,6 +30,9 @@ pub fn remove(step: &mut Step<'_>, host: &SiteName) -> Reply {
 
 pub fn request_renewal(step: &mut Step<'_>, host: &SiteName) -> Result<Reply, Refusal> {
     match step.state.sites().get(host).map(|site| site.certificate) {
+        Some(CertificateSource::Acme) if host.is_wildcard() => {
+            return Err(Refusal::WildcardWithoutCertificate(host.clone()));
+        }
         Some(CertificateSource::Acme) => {}
         Some(CertificateSource::Secret(secret)) => {
             let name = &secret.name;

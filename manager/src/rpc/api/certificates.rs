@@ -28,6 +28,7 @@ pub(crate) fn listed_certificates(state: &State, now_ms: u64) -> Vec<v1::ListedC
     for (host, site) in state.sites() {
         let certificate = match site.certificate {
             CertificateSource::None => continue,
+            CertificateSource::Acme if host.is_wildcard() => without_secret(host),
             CertificateSource::Acme => match state.certificate(host) {
                 Some(record) => ordered(record, now_ms),
                 None => ordered(&SiteCertificate::new(host.clone()), now_ms),
@@ -51,6 +52,17 @@ fn unused(record: &SiteCertificate) -> v1::ListedCertificate {
         issuer: issued.map(|issued| issued.issuer.clone()).unwrap_or_default(),
         not_before_ms: issued.map_or(0, |issued| issued.not_before_ms),
         not_after_ms: issued.map_or(0, |issued| issued.not_after_ms),
+        ..Default::default()
+    }
+}
+
+fn without_secret(wildcard: &SiteName) -> v1::ListedCertificate {
+    v1::ListedCertificate {
+        host: wildcard.to_string(),
+        state: CertificateState::Failed.into(),
+        errors: vec![
+            "no route names a certificate, and the cluster cannot order one for a wildcard".to_owned(),
+        ],
         ..Default::default()
     }
 }

@@ -64,6 +64,9 @@ fn stored_certificates(
             CertificateSource::None => {
                 certificates.insert(host, CertificateFacts::None);
             }
+            CertificateSource::Acme if host.is_wildcard() => {
+                certificates.insert(host, CertificateFacts::Missing);
+            }
             CertificateSource::Acme => {
                 let record = state.certificate(&host).cloned();
                 let record = record.unwrap_or_else(|| SiteCertificate::new(host.clone()));
