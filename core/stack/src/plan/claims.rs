@@ -32,7 +32,7 @@ pub fn ports_and_routes(spec: &ServiceSpec) -> BTreeSet<Claim> {
 }
 
 /// The claims that others must give up before a manager accepts the service's routes, although the service does not take them: the
-/// proxy's ports, and the routes of its hosts that have another protocol or certificate.
+/// proxy's ports, and the routes of its hosts that have another protocol.
 pub fn blocking_routes_of(spec: &ServiceSpec, deployed: &Deployed) -> Vec<Claim> {
     if route_labels::of_labels(&spec.labels).next().is_none() {
         return Vec::new();
@@ -43,7 +43,7 @@ pub fn blocking_routes_of(spec: &ServiceSpec, deployed: &Deployed) -> Vec<Claim>
     ports.chain(incompatible(existing, spec)).collect()
 }
 
-/// The claims that an update gives up. A route whose host gets another protocol or certificate counts too.
+/// The claims that an update gives up. A route whose host gets another protocol counts too.
 pub fn given_up(before: &ServiceSpec, now: &ServiceSpec) -> BTreeSet<Claim> {
     let mut claims = &ports_and_routes(before) - &ports_and_routes(now);
     claims.extend(incompatible(route_labels::of_labels(&before.labels), now));
@@ -57,7 +57,5 @@ fn incompatible(routes: impl Iterator<Item = HttpRoute>, spec: &ServiceSpec) -> 
 }
 
 fn disagree(one: &HttpRoute, other: &HttpRoute) -> bool {
-    let secrets = one.certificate.as_ref().zip(other.certificate.as_ref());
-    one.host == other.host
-        && (one.scheme != other.scheme || secrets.is_some_and(|(first, second)| first != second))
+    one.host == other.host && one.scheme != other.scheme
 }

@@ -74,6 +74,18 @@ fn shared_host_changes_its_protocol_after_one_service_releases_it() {
 }
 
 #[test]
+fn shared_host_changes_its_secret_without_a_release() {
+    let file = |secret: &str| {
+        format!(
+            "services: {{a: {{image: a, x-ports: [{{host: x.test, target: 80, certificate: {secret}}}]}}, \
+             b: {{image: b, x-ports: [{{host: x.test, path: /b, target: 80}}]}}}}\n\
+             secrets: {{{secret}: {{file: ./s1}}}}"
+        )
+    };
+    assert!(!plan_for(&file("v2"), &cluster_with(&file("v1"))).steps.iter().any(Step::is_release));
+}
+
+#[test]
 fn pruned_service_goes_first_only_if_it_blocks_a_route() {
     for (keys, goes_first) in
         [("x-ports: ['a.test:80']", true), ("ports: ['443:443']", true), ("x-ports: ['b.test:80']", false)]

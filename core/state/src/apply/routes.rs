@@ -27,7 +27,7 @@ pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
     }
     check_ports_are_free(state, &settings, Some(service.id))?;
     for (position, route) in routes.iter().enumerate() {
-        routes.iter().take(position).try_for_each(|own| check_pair(route, own, service))?;
+        routes.iter().take(position).try_for_each(|own| check_own_pair(route, own, service))?;
         others().try_for_each(|other| check_against(route, service, other))?;
         check_certificate(state, route, others().chain([service]))?;
     }
@@ -91,26 +91,29 @@ fn check_against(route: &HttpRoute, service: &Service, other: &Service) -> Resul
     Ok(())
 }
 
+/// Only the routes of one service must agree on the secret, because a deploy changes it in one service after the other.
+fn check_own_pair(route: &HttpRoute, other: &HttpRoute, service: &Service) -> Result<(), Refusal> {
+    check_pair(route, other, service)?;
+    let secrets = route.certificate.as_ref().zip(other.certificate.as_ref());
+    if route.host == other.host && secrets.is_some_and(|(first, second)| first != second) {
+        return Err(conflict(route, "the routes of a host must name the same certificate", service));
+    }
+    Ok(())
+}
+
 /// `other` is a route of `holder`.
 fn check_pair(route: &HttpRoute, other: &HttpRoute, holder: &Service) -> Result<(), Refusal> {
-    let names_two_secrets =
-        route.certificate.is_some() && other.certificate.is_some() && route.certificate != other.certificate;
-    let reason = if route.host != other.host {
-        return Ok(());
-    } else if route.path == other.path {
-        "both have the same host and path"
-    } else if route.scheme != other.scheme {
-        "the routes of a host must all be https, or all http"
-    } else if names_two_secrets {
-        "the routes of a host must name the same certificate"
+    if route.has_same_match(other) {
+        Err(conflict(route, "both have the same host and path", holder))
+    } else if route.host == other.host && route.scheme != other.scheme {
+        Err(conflict(route, "the routes of a host must all be https, or all http", holder))
     } else {
-        return Ok(());
-    };
-    Err(Refusal::RouteConflict {
-        route: route.name(),
-        reason: reason.into(),
-        service: holder.spec.name.clone(),
-    })
+        Ok(())
+    }
+}
+
+fn conflict(route: &HttpRoute, reason: &str, holder: &Service) -> Refusal {
+    Refusal::RouteConflict { route: route.name(), reason: reason.into(), service: holder.spec.name.clone() }
 }
 
 fn check_certificate<'s>(

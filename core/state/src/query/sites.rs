@@ -43,9 +43,13 @@ impl State {
         routes
     }
 
+    /// If services name different secrets for a host, the one that was updated last decides.
     pub fn sites(&self) -> BTreeMap<&SiteName, Site<'_>> {
+        let mut routes = self.routes();
+        // A service's revision would not do, because the progress of a rollout changes it too.
+        routes.sort_by_key(|(_, service)| service.updated_ms);
         let mut sites = BTreeMap::new();
-        for (route, service) in self.routes() {
+        for (route, service) in routes {
             let certificate = match route.scheme {
                 Scheme::Http => CertificateSource::None,
                 Scheme::Https => CertificateSource::Acme,

@@ -75,7 +75,6 @@ fn host_belongs_to_one_stack_whose_routes_must_agree() {
         (2, "host=a.test,path=/api,target=80", "not in this stack"),
         (1, "a.test:81", "same host and path"),
         (1, "host=a.test,path=/api,target=80,protocol=http", "all be https"),
-        (1, "host=a.test,path=/api,target=80,certificate=two", "same certificate"),
         (1, "host=b.test,target=80,certificate=three", "three"),
         (1, "*.a.test:80", "wildcard"),
     ] {
@@ -85,6 +84,13 @@ fn host_belongs_to_one_stack_whose_routes_must_agree() {
     let twice = routed(1, 2, &["b.test:80", "b.test:81"]);
     assert!(matches!(log.refused(service(2, twice)), Refusal::RouteConflict { .. }));
     accept(&mut log, service(2, routed(1, 2, &["host=a.test,path=/api,target=80"])));
+
+    let with_two = "host=a.test,path=/api,target=80,certificate=two";
+    let both = routed(1, 2, &[with_two, "host=a.test,path=/b,target=80,certificate=one"]);
+    assert!(log.refused(change(2, both)).to_string().contains("same certificate"));
+    accept(&mut log, change(2, routed(1, 2, &[with_two])));
+    let source = log.state.sites().into_values().next().unwrap().certificate;
+    assert!(matches!(source, CertificateSource::Secret(secret) if secret.name == "two"));
 }
 
 #[test]
