@@ -108,14 +108,19 @@ pub fn plan_certificates(
     plans
 }
 
+/// The backoff and the failed validations stay while they limit orders, because the host may get a route again.
 fn next_for_unused(record: &SiteCertificate) -> (CertificateStep, u64) {
-    let Some(issued) = &record.issued else { return (CertificateStep::Remove, 0) };
-    if record.order.is_some() || record.failure.is_some() || record.is_renewal_requested {
-        let kept =
-            SiteCertificate { order: None, failure: None, is_renewal_requested: false, ..record.clone() };
+    if record.order.is_some() || record.is_renewal_requested {
+        let kept = SiteCertificate { order: None, is_renewal_requested: false, ..record.clone() };
         return (CertificateStep::Put(Box::new(kept)), 0);
     }
-    (CertificateStep::Remove, issued.not_after_ms)
+    if let Some(failure) = &record.failure {
+        let kept = SiteCertificate { failure: None, ..record.clone() };
+        return (CertificateStep::Put(Box::new(kept)), failure.retry_at_ms);
+    }
+    let expiry_ms = record.issued.as_ref().map_or(0, |issued| issued.not_after_ms);
+    let last_failed_ms = record.attempts.failed_validations_ms.last();
+    (CertificateStep::Remove, last_failed_ms.map_or(0, |at_ms| at_ms.saturating_add(HOUR_MS)).max(expiry_ms))
 }
 
 fn next_for_used(

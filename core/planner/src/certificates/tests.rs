@@ -93,6 +93,15 @@ fn unused_certificate_loses_its_order_and_stays_until_it_expires() {
 }
 
 #[test]
+fn unused_record_stays_while_its_failures_limit_orders() {
+    let mut record = new_record();
+    fail(&mut record, error(OrderStage::Validation), NOW);
+    let kept = SiteCertificate { failure: None, ..record.clone() };
+    assert_eq!(next_for_unused(&kept), (Remove, NOW + HOUR_MS));
+    assert_eq!(next_for_unused(&record), (Put(Box::new(kept)), NOW + 20 * MINUTE_MS));
+}
+
+#[test]
 fn order_is_continued_unless_it_is_old_or_of_another_directory() {
     let ordering = |directory| SiteCertificate { order: order(directory), ..with_certificate() };
     let dropped = (Put(Box::new(with_certificate())), 0);

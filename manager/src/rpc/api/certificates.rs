@@ -21,8 +21,9 @@ pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListCertificatesRes
 
 /// The certificates of all stacks, sorted by host.
 pub(crate) fn listed_certificates(state: &State, now_ms: u64) -> Vec<v1::ListedCertificate> {
+    let issued = state.certificates().filter(|record| record.issued.is_some());
     let mut listed: BTreeMap<&SiteName, v1::ListedCertificate> =
-        state.certificates().map(|record| (&record.host, unused(record))).collect();
+        issued.map(|record| (&record.host, unused(record))).collect();
     // Many hosts can share a secret, which is parsed only once.
     let mut secrets = BTreeMap::new();
     for (host, site) in state.sites() {
