@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{IssuedCertificate, OrderFailure, OrderStage, SiteCertificate, SiteName};
+use swarm_model::{IssuedCertificate, OrderFailure, OrderStage, SiteCertificate, SiteName, rfc3339};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -22,11 +22,12 @@ const CHECK_LEADER: &str = "Check that the managers have a leader, and that the 
 const FIX_NAME: &str = "Point every A and AAAA record of the name at an edge node, and open the HTTP port. If the site works \
     from outside, the cluster only cannot reach its own public address.";
 const FIX_VALIDATION: &str = "Point every A and AAAA record of the name at an edge node, and open port 80 to the internet. The \
-    cluster keeps trying, and the certificate arrives by itself once DNS is right.";
+    cluster keeps trying, and the certificate arrives by itself once DNS is right. `swarmctl certificate renew HOST` \
+    asks the CA at once.";
 const FIX_CONNECTION: &str = "Check that the managers can reach the CA, and the cluster's --acme-directory and --acme-root. \
-    The cluster keeps trying.";
-const FIX_REQUEST: &str =
-    "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying.";
+    The cluster keeps trying, and `swarmctl certificate renew HOST` asks the CA at once.";
+const FIX_REQUEST: &str = "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying, and \
+    `swarmctl certificate renew HOST` asks the CA at once.";
 
 #[derive(Debug, Clone)]
 pub struct HostFacts {
@@ -192,7 +193,12 @@ fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState) -> Pro
         OrderStage::Request => ("The CA rejected the order", FIX_REQUEST),
         OrderStage::Validation => ("The CA could not validate the name", FIX_VALIDATION),
     };
-    let reason = format!("{summary}{} {step}: {}", sentences(&failure.own_check), sentence(&failure.reason));
+    // Relative times would change the text at every poll, and a deploy prints each new text.
+    let (asked, next) = (rfc3339(failure.at_ms), rfc3339(failure.retry_at_ms));
+    let (own_check, response) = (sentences(&failure.own_check), sentence(&failure.reason));
+    let reason = format!(
+        "{summary}{own_check} {step}: {response} The CA was asked at {asked}, and is asked again by {next}."
+    );
     Problem::new(Cause::OrderFailed, state, reason, help)
 }
 

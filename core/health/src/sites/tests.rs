@@ -79,7 +79,7 @@ fn failed_validation() -> SiteCertificate {
         reason: "timeout".into(),
         own_check: vec!["[2001:db8::1]:80 does not respond".into()],
         count: 1,
-        retry_at_ms: 0,
+        retry_at_ms: 1,
     };
     SiteCertificate { failure: Some(failure), ..SiteCertificate::new(host()) }
 }
@@ -169,8 +169,9 @@ fn failed_order_gives_the_address_and_the_response_of_the_ca() {
     let facts = with_name_faults(ordered(failed_validation()), &["still wrong"]);
     let RouteStatus { state, reasons, help, .. } = first(&facts);
     assert_eq!(state, Failed);
-    assert!(reasons[0].contains("[2001:db8::1]:80") && reasons[0].ends_with("timeout."), "{reasons:?}");
-    assert!(help.contains("keeps trying"));
+    assert!(reasons[0].contains("[2001:db8::1]:80") && reasons[0].contains("timeout."), "{reasons:?}");
+    assert!(reasons[0].contains("asked again by 1970-"), "{reasons:?}");
+    assert!(help.contains("keeps trying") && help.contains("certificate renew"));
     assert_eq!(codes(&facts), ["site-certificate-order-failed"]);
 }
 
