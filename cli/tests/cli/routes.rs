@@ -67,6 +67,7 @@ async fn deployed(routes: &str) -> Daemon {
     let config: Value = serde_json::from_str(&daemon.run("stack config -c shop.yml shop").await.out).unwrap();
     daemon.change(add_services, None);
     daemon.change(|cluster| cluster.services[1].document = config["Services"][0].to_string(), None);
+    daemon.change(|cluster| cluster.services[1].urls = vec![URL.into()], None);
     daemon
 }
 
@@ -102,6 +103,13 @@ async fn failed_route_fails_the_deploy_after_the_others_are_printed() {
     let error =
         "error: service \"shop_web\": https://a.test does not work: no address\nhelp: fix the DNS record\n";
     assert!(outcome.err.ends_with(error), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn deploy_fails_if_the_cluster_lacks_the_routes_of_a_service() {
+    let daemon = deployed("'shop.example.com:8000'").await;
+    let outcome = daemon.run(DEPLOY).await;
+    assert!(outcome.code == 1 && outcome.err.contains("have no effect"), "{outcome:?}");
 }
 
 #[tokio::test]

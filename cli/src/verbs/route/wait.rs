@@ -12,8 +12,18 @@ use swarm_proto::v1;
 /// Each check makes all edge nodes connect to the tasks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `services` are the names or IDs of services that have routes.
+/// `services` are the names or IDs of services that may have routes.
 pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result<(), CliError> {
+    wait(client, services, &[]).await
+}
+
+/// Also fails if the cluster has no routes for one of these services.
+pub async fn until_declared_routes_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
+    wait(client, names.clone(), &names).await
+}
+
+/// `required` has the names of the services that must have routes.
+async fn wait(client: &Client, services: Vec<String>, required: &[String]) -> Result<(), CliError> {
     // An empty list would select all services of the cluster.
     if services.is_empty() {
         return Ok(());
@@ -27,6 +37,7 @@ pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result
     let (poller, mut progress) = (Poller::every(CHECK_INTERVAL), Progress::default());
     loop {
         let response = through_outage(|| client.read(request.clone(), send)).await?;
+        required.iter().try_for_each(|name| check_has_routes(name, &response.routes))?;
         for line in progress.new_lines(&response) {
             match line {
                 Line::Result(text) => print(&format!("{text}\n"))?,
@@ -42,6 +53,14 @@ pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result
             }
         }
     }
+}
+
+fn check_has_routes(name: &str, routes: &[v1::RouteCheck]) -> Result<(), CliError> {
+    if routes.iter().any(|route| route.service_name.eq_ignore_ascii_case(name)) {
+        return Ok(());
+    }
+    let error = CliError::Failed(format!("the routes of service \"{name}\" have no effect"));
+    Err(error.with_help("upgrade swarmd on all nodes, and deploy again"))
 }
 
 async fn is_scheduling_paused(client: &Client) -> Result<bool, CliError> {

@@ -41,6 +41,8 @@ pub struct DeployedService {
     pub has_irreplaceable_login: bool,
     /// The IDs of its secrets and configs that have newer data than it uses.
     pub outdated_files: BTreeSet<String>,
+    /// The cluster has no routes for it. It may still have route labels, if an older release has stored them.
+    pub is_unrouted: bool,
     pub is_rollout_paused: bool,
     /// A task has failed, and the restart policy allows no further attempt.
     pub has_given_up: bool,

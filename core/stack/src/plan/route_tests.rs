@@ -23,6 +23,15 @@ fn plan_says_whether_a_route_change_replaces_tasks() {
 }
 
 #[test]
+fn route_labels_without_effect_are_deployed_again() {
+    let file = web("'a.test:80'");
+    let mut deployed = cluster_with(&file);
+    deployed.services.values_mut().for_each(|service| service.is_unrouted = true);
+    let expected = "~ service shop_web: add route a.test, target ports none → 80 (replaces the tasks)";
+    assert_eq!(plan_for(&file, &deployed).lines(), [expected]);
+}
+
+#[test]
 fn new_certificate_data_updates_only_the_secret() {
     let file = web("{host: a.test, target: 80, certificate: tls}");
     let mut deployed = cluster_with(&file);

@@ -84,7 +84,11 @@ fn update(
     before: &ServiceSpec,
     deployed: &Deployed,
 ) -> Action {
-    let mut changes = spec_changes(before, &service.spec);
+    let mut in_effect = before.clone();
+    if known.is_unrouted && service.has_routes() {
+        route_labels::take_from(&mut in_effect.labels);
+    }
+    let mut changes = spec_changes(&in_effect, &service.spec);
     if deployed.can_redeploy() {
         for (kind, name) in files(&service.spec) {
             let Some(file) = deployed.files.get(&(kind, name.clone())) else { continue };

@@ -131,6 +131,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
+            is_unrouted: service.urls.is_empty(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             is_backing_off: false,
             // A deployment does not retry the failed run of a scheduled job.

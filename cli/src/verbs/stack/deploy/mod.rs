@@ -14,7 +14,7 @@ use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
-use crate::verbs::route::wait::until_routes_work;
+use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
@@ -83,7 +83,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     }
     deployed::check_unchanged(&client, &stack).await?;
     let routed = stack.services.iter().filter(|service| service.has_routes());
-    until_routes_work(&client, routed.map(|service| service.name.clone()).collect()).await
+    until_declared_routes_work(&client, routed.map(|service| service.name.clone()).collect()).await
 }
 
 /// The images whose stored login the deploy replaces without having resolved their tag. A wrong login would otherwise fail only when a task
