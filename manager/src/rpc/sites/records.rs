@@ -3,6 +3,7 @@
 use crate::rpc::ManagerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use swarm_acme::CertificateInfo;
 use swarm_health::NodeRef;
 use swarm_health::sites::{
     CertificateFacts, EdgeFacts, EdgeReport, HostFacts, ReadyTask, RoutedService, SiteFacts, Validity,
@@ -44,13 +45,18 @@ pub fn read_certificates(
 ) -> BTreeMap<SiteName, CertificateFacts> {
     let (mut certificates, own) = ctx.replica.read(|state| stored_certificates(state, &is_wanted));
     for (secret, (pem, hosts)) in own {
-        let validity = swarm_acme::read_certificate(&pem.0)
-            .map(|info| Validity { not_before_ms: info.not_before_ms, not_after_ms: info.not_after_ms })
-            .map_err(|e| e.to_string());
-        let facts = CertificateFacts::Own { secret, validity };
-        certificates.extend(hosts.into_iter().map(|host| (host, facts.clone())));
+        let info = swarm_acme::read_certificate(&pem.0).map_err(|e| e.to_string());
+        for host in hosts {
+            let validity = info.as_ref().map_err(String::clone).and_then(|info| validity_for(info, &host));
+            certificates.insert(host, CertificateFacts::Own { secret: secret.clone(), validity });
+        }
     }
     certificates
+}
+
+fn validity_for(info: &CertificateInfo, host: &SiteName) -> Result<Validity, String> {
+    let validity = Validity { not_before_ms: info.not_before_ms, not_after_ms: info.not_after_ms };
+    if info.covers(host) { Ok(validity) } else { Err(format!("it does not cover {host}")) }
 }
 
 fn stored_certificates(
@@ -113,4 +119,13 @@ fn ready_task(state: &State, task: &Task) -> Option<ReadyTask> {
         node: NodeRef { id: node.id, hostname: node.hostname.clone() },
         failures: BTreeMap::new(),
     })
+}
+
+#[cfg(test)]
+#[test]
+fn certificate_is_unusable_for_a_host_that_it_does_not_cover() {
+    let hosts: [SiteName; 2] = ["a.test", "b.test"].map(|host| host.parse().unwrap());
+    let names = vec![hosts[0].clone()];
+    let info = CertificateInfo { names, issuer: String::new(), not_before_ms: 0, not_after_ms: 1 };
+    assert_eq!(hosts.map(|host| validity_for(&info, &host).is_ok()), [true, false]);
 }
