@@ -15,6 +15,8 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 const EXPIRY_WARNING_MS: u64 = 14 * DAY_MS;
 /// A renewal is overdue after this time, or after a quarter of the time that was left for it.
 const RENEWAL_MS: u64 = HOUR_MS;
+/// A route fails once the CA was unavailable this many times. The first retries follow within seconds.
+const MAX_CONNECTION_FAILURES: u32 = 3;
 
 const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
 const NAME_SECRET: &str = "Name a secret with `certificate` in a route of the host.";
@@ -120,11 +122,13 @@ impl SiteFacts {
         let name = &record.host;
         let is_name_right = host.name_faults.as_ref().is_some_and(Vec::is_empty);
         let failure = self.last_failure(record).filter(|failure| !(is_about_name(failure) && is_name_right));
+        let state =
+            if failure.is_some_and(is_brief_outage) { RouteState::Pending } else { RouteState::Failed };
         Some(match (failure, &record.issued) {
             (Some(failure), None) => {
-                failed_order(&format!("Cannot get a certificate for {name}."), failure, RouteState::Failed)
+                failed_order(&format!("Cannot get a certificate for {name}."), failure, state)
             }
-            (Some(failure), Some(expired)) => self.failed_renewal(name, expired, failure, RouteState::Failed),
+            (Some(failure), Some(expired)) => self.failed_renewal(name, expired, failure, state),
             (None, None) => Problem::pending(format!("The certificate for {name} is being ordered.")),
             (None, Some(expired)) => {
                 let expiry = self.expiry(expired.not_after_ms);
@@ -181,6 +185,10 @@ fn missing_secret(name: &SiteName) -> Problem {
     let reason =
         format!("No route of {name} names a certificate, and the cluster cannot order one for a wildcard.");
     Problem::new(Cause::Unusable, RouteState::Failed, reason, NAME_SECRET)
+}
+
+fn is_brief_outage(failure: &OrderFailure) -> bool {
+    failure.stage == OrderStage::Connection && failure.count < MAX_CONNECTION_FAILURES
 }
 
 fn is_about_name(failure: &OrderFailure) -> bool {

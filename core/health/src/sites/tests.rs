@@ -187,6 +187,17 @@ fn failed_order_is_pending_if_the_leader_is_about_to_order_again() {
 }
 
 #[test]
+fn unavailable_ca_fails_the_route_only_at_the_third_time() {
+    for (count, state) in [(2, Pending), (3, Failed)] {
+        let mut record = failed_validation();
+        record.failure =
+            record.failure.map(|failure| OrderFailure { stage: OrderStage::Connection, count, ..failure });
+        let status = first(&ordered(record));
+        assert!(status.state == state && status.reasons[0].contains("timeout"), "{status:?}");
+    }
+}
+
+#[test]
 fn open_order_hides_only_an_earlier_failure() {
     let state = |started_ms| {
         let (directory, url, key) = (CA.into(), String::new(), KeyText(String::new()));
