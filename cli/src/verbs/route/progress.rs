@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RouteState};
 
-/// A task without a health check counts as ready before it listens.
+/// A task without a health check counts as ready before it listens, and an edge node takes up to 10 seconds to retry a held port.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// This limits the whole wait, also for a route that alternates between states.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(180);

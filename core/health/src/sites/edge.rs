@@ -72,7 +72,7 @@ fn problem_of(report: &EdgeReport, hosts: Vec<&str>) -> Option<Problem> {
         EdgeReport::Down => Problem::warning(format!("{nodes} {are} down.")),
         EdgeReport::CannotServe(why) => {
             let reason = format!("{nodes} cannot serve routes: {}", sentence(why));
-            Problem::new(Cause::CannotServe, RouteState::Failed, reason, FREE_PORT)
+            Problem::new(Cause::CannotServe, RouteState::Unreachable, reason, FREE_PORT)
         }
     })
 }

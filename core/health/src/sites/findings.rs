@@ -30,7 +30,7 @@ impl SiteFacts {
         let closed: Vec<Finding> = self.edges.iter().filter_map(closed_ports).collect();
         let of_edges = self.edge_problems();
         let is_edge_broken =
-            !closed.is_empty() || of_edges.iter().any(|problem| problem.state == RouteState::Failed);
+            !closed.is_empty() || of_edges.iter().any(|problem| problem.state >= RouteState::Unreachable);
         let with_finding: BTreeSet<&str> = others.iter().filter_map(unhealthy_service).collect();
         let is_explained = |problem: &Problem, service: &str| match problem.cause {
             Some(Cause::Name) => is_edge_broken,

@@ -90,7 +90,8 @@ fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteS
     for problem in problems {
         if problem.state == RouteState::Works {
             warnings.push(problem.reason.clone());
-        } else if problem.state == state {
+        } else if problem.state >= state.min(RouteState::Unreachable) {
+            // An edge node that cannot serve may be the cause of a failed order, so a failure does not hide it.
             reasons.push(problem.reason.clone());
             steps.insert(problem.help);
         }

@@ -9,7 +9,7 @@ pub enum RouteState {
     Works,
     /// The cluster is still working on it.
     Pending,
-    /// A task accepts no connection. It may still begin to listen.
+    /// A task accepts no connection, or an edge node cannot serve. Either may still begin to listen.
     Unreachable,
     /// An operator must act.
     Failed,

@@ -118,6 +118,10 @@ fn held_port_on_all_nodes_is_one_finding_that_explains_the_name() {
     facts.edges.iter_mut().for_each(|edge| edge.report = EdgeReport::CannotServe("port 80 is in use".into()));
     assert_eq!(first(&facts).reasons, ["Edge nodes h1 and h2 cannot serve routes: port 80 is in use."]);
     assert_eq!(codes(&facts), ["route-not-served"]);
+    assert_eq!(first(&facts).state, Unreachable);
+    assert_eq!(facts.clone().findings(&[])[0].finding.severity, Severity::Broken);
+    facts.hosts = ordered(failed_validation()).hosts;
+    assert_eq!((first(&facts).state, first(&facts).reasons.len()), (Failed, 2));
 }
 
 #[test]
