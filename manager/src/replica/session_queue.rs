@@ -34,6 +34,11 @@ impl Queue {
         if self.has_overflowed || changes.is_empty() || index <= self.sent {
             return;
         }
+        // Each of these has all routes and keys, and replaces the one before.
+        let is_edge = |change: &Change| matches!(change, Change::Edge(_));
+        if changes.iter().any(is_edge) {
+            self.changes.retain(|change| !is_edge(change));
+        }
         if self.changes.len() + changes.len() > MAX_CHANGES {
             self.overflow();
             return;
@@ -121,6 +126,14 @@ mod tests {
         }
         assert_eq!(queue.take(0, Vec::new(), false), Next::StartOver);
         assert!(queue.changes.capacity() == 0);
+    }
+
+    #[test]
+    fn only_the_last_edge_assignment_is_kept() {
+        let mut queue = Queue::starting_at(1);
+        queue.push(2, vec![Change::Edge(None), drop_peer(1)]);
+        queue.push(3, vec![Change::Edge(None)]);
+        assert_eq!(queue.changes, [drop_peer(1), Change::Edge(None)]);
     }
 
     #[test]
