@@ -7,8 +7,13 @@ use tonic::Status;
 
 /// A certificate for the host, and its key.
 fn pem(host: &str, last_year: i32) -> (String, String) {
+    pem_between(host, 2000, last_year)
+}
+
+fn pem_between(host: &str, first_year: i32, last_year: i32) -> (String, String) {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
+    params.not_before = rcgen::date_time_ymd(first_year, 1, 1);
     params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
     (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
 }
@@ -39,7 +44,9 @@ async fn create_service(host: &Host, site: &str, secret: &str) -> Result<String,
 async fn unusable_certificate_is_rejected_before_anything_changes() {
     let host = Host::first().await;
     let mismatched = pem("a.test", 2100).0 + &pem("a.test", 2100).1;
+    let (early, key) = pem_between("a.test", 2099, 2100);
     for (name, data, reason) in [
+        ("early", early + &key, "not valid before"),
         ("mismatched", mismatched, "cannot be the certificate"),
         ("other", bundle("b.test", 2100), "does not cover"),
         ("old", bundle("a.test", 2001), "has expired"),

@@ -7,10 +7,13 @@ use super::records::Records;
 use std::collections::BTreeSet;
 use swarm_acme::{CertificateInfo, read_certificate};
 use swarm_deployer::StackScope;
-use swarm_model::{HttpRoute, MAX_CERTIFICATE_BYTES, SecretOrConfig, ServiceSpec, SiteName};
+use swarm_model::{HttpRoute, MAX_CERTIFICATE_BYTES, SecretOrConfig, ServiceSpec, SiteName, rfc3339};
 use swarm_os::now_ms;
 use swarm_state::{State, UpdateFile};
 use tonic::Status;
+
+/// The clock of a certificate's issuer may be this far ahead.
+const MAX_CLOCK_SKEW_MS: u64 = 5 * 60_000;
 
 /// `previous` is the spec that an update replaces. A secret that is missing, or hidden from the caller, is rejected with the command.
 pub fn check_service(
@@ -60,7 +63,7 @@ fn hosts_with(routes: &[HttpRoute], secret: &SecretOrConfig) -> BTreeSet<SiteNam
     routes.map(|route| route.host.clone()).collect()
 }
 
-/// Without `valid_at_ms`, an expired certificate passes.
+/// Without `valid_at_ms`, a certificate passes that has expired or is not valid yet.
 fn check(
     secret: &SecretOrConfig,
     pem: &[u8],
@@ -70,6 +73,10 @@ fn check(
     let info = read_secret(secret, pem)?;
     if valid_at_ms.is_some_and(|at_ms| info.not_after_ms <= at_ms) {
         return Err(format!("the certificate in secret {:?} has expired", secret.name));
+    }
+    if valid_at_ms.is_some_and(|at_ms| info.not_before_ms > at_ms.saturating_add(MAX_CLOCK_SKEW_MS)) {
+        let start = rfc3339(info.not_before_ms);
+        return Err(format!("the certificate in secret {:?} is not valid before {start}", secret.name));
     }
     hosts.iter().try_for_each(|host| check_host(secret, &info, host))
 }
