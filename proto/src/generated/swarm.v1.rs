@@ -230,7 +230,7 @@ pub enum RouteState {
     Works = 1,
     /// the cluster is still working on it
     Pending = 2,
-    /// a task accepts no connection; one that has just started may still begin to listen
+    /// a task accepts no connection, or an edge node cannot serve; either may still begin to listen
     Unreachable = 3,
     /// an operator must act
     Failed = 4,
