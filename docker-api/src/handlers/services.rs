@@ -13,6 +13,7 @@ use crate::service_networks::resolve_networks;
 use crate::services::{FILTERS, is_listed, is_rollback, service, spec_of, status, with_inserted_defaults};
 use hyper::StatusCode;
 use serde_json::{Value, json};
+use swarm_model::ROUTE_LABEL_PREFIX;
 use swarm_proto::v1 as pb;
 use swarm_spec::ServiceSpec;
 
@@ -84,12 +85,12 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         let description = format!("service {} does not have a previous spec", current.id);
         return Err(ApiError::rpc(tonic::Code::FailedPrecondition, description));
     }
-    let (document, kept_fields_warning) = if rollback {
-        (String::new(), None)
+    let (document, own_warnings) = if rollback {
+        (String::new(), [None, None])
     } else {
         let mut spec = read_spec(api, api_request).await?;
-        let warning = restore_unknown_fields(&mut spec, &current, api_request);
-        (spec.to_json().to_string(), warning)
+        let kept_fields = restore_unknown_fields(&mut spec, &current, api_request);
+        (spec.to_json().to_string(), [kept_fields, removed_routes_warning(&spec, &current)])
     };
     let request = pb::UpdateServiceRequest {
         reference: current.id,
@@ -102,7 +103,8 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
     };
     let response =
         api.calls.control().update_service(request).await.map_err(ApiError::of_change)?.into_inner();
-    let warnings: Vec<String> = response.warnings.into_iter().chain(kept_fields_warning).collect();
+    let warnings: Vec<String> =
+        response.warnings.into_iter().chain(own_warnings.into_iter().flatten()).collect();
     let warnings = if warnings.is_empty() { Value::Null } else { warnings.into() };
     Ok(response::ok(&json!({ "Warnings": warnings })))
 }
@@ -129,6 +131,15 @@ fn restore_unknown_fields(
     let names = Vec::from_iter(restored).join(", ");
     (!names.is_empty()).then(|| {
         format!("kept {names}, which this client does not know; use `swarmctl stack deploy` to change those settings")
+    })
+}
+
+/// `docker stack deploy` drops `x-ports` without a word, which takes a site offline.
+fn removed_routes_warning(spec: &ServiceSpec, current: &pb::Service) -> Option<String> {
+    let has_routes = spec.labels.keys().any(|label| label.starts_with(ROUTE_LABEL_PREFIX));
+    (!has_routes && !current.urls.is_empty()).then(|| {
+        let urls = current.urls.join(", ");
+        format!("removed the routes of {urls}; if the stack file has `x-ports`, deploy it with `swarmctl stack deploy`")
     })
 }
 

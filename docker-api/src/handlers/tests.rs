@@ -98,6 +98,20 @@ async fn update_keeps_fields_that_the_client_does_not_know() {
 }
 
 #[tokio::test]
+async fn update_that_removes_all_routes_gets_a_warning() {
+    let routed = pb::Service { id: WEB.into(), urls: vec!["https://a.test".into()], ..Default::default() };
+    let cluster = MockCluster::manager()
+        .with("ListServices", pb::ListServicesResponse { services: vec![routed], ..Default::default() })
+        .with("UpdateService", pb::UpdateServiceResponse::default());
+    let served = Served::without_engine(&cluster);
+    let update = "POST /v1.41/services/web/update?version=1";
+    let (_, body) = served.call(update, "{}").await;
+    assert!(body.contains("removed the routes of https://a.test"), "{body}");
+    let kept = json!({ "Labels": { "swarm.route.0": "a.test:80" } }).to_string();
+    assert_eq!(served.call(update, &kept).await, (200, r#"{"Warnings":null}"#.to_owned()));
+}
+
+#[tokio::test]
 async fn update_names_the_version_that_the_client_has_read() {
     let outdated = ErrorReason::OutOfSequence.attach(Status::failed_precondition("service web has changed"));
     let updated =
