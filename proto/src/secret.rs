@@ -101,6 +101,7 @@ mod tests {
                 format!("{:?}", v1::IssueRequest { token: text(), csr_der: text().into(), ..Default::default() }),
                 format!("{:?}", v1::JoinTokenResponse { token: text() }),
                 format!("{:?}", v1::CreateJoinTokenResponse { token: text(), record: None }),
+                format!("{:?}", v1::SiteKey { pem: text(), ..Default::default() }),
                 format!("{:?}", v1::BackupRequest { passphrase: text() }),
                 format!("{:?}", v1::UnlockKeyResponse { key: text() }),
                 format!("{:?}", v1::UnlockRequest { key: text() }),

@@ -80,7 +80,7 @@ pub enum Command {
     /// List HTTP routes
     #[command(subcommand)]
     Route(route::RouteCommand),
-    /// List and renew the TLS certificates of HTTP routes; for the cluster's own CA, see `ca`
+    /// List and renew the TLS certificates of HTTP routes
     #[command(subcommand)]
     Certificate(route::CertificateCommand),
     /// Manage secrets

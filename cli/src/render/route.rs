@@ -90,7 +90,7 @@ impl CertificateRow {
             host: listed.host,
             stack: listed.stack,
             state,
-            secret: listed.secret,
+            secret: listed.source,
             issuer: listed.issuer,
             not_before: rfc3339(listed.not_before_ms),
             not_after: rfc3339(listed.not_after_ms),

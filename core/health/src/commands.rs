@@ -233,6 +233,10 @@ pub fn examine() -> String {
     "swarmctl doctor".into()
 }
 
+pub fn renew_site_certificate() -> String {
+    "swarmctl certificate renew HOST".into()
+}
+
 /// Shows what a node knows about itself.
 pub fn show_node() -> String {
     "swarmctl info".into()

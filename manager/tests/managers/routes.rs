@@ -84,7 +84,7 @@ async fn certificate_drops_a_host_only_together_with_its_route() {
     assert_eq!((routes.len(), routes[0].url.as_str()), (1, "https://b.test"));
     let listed = control.list_certificates(v1::ListCertificatesRequest {}).await.unwrap().into_inner();
     let listed = &listed.certificates[0];
-    assert_eq!((listed.secret.as_str(), listed.state()), ("tls", v1::CertificateState::Valid));
+    assert_eq!((listed.source.as_str(), listed.state()), ("tls", v1::CertificateState::Valid));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

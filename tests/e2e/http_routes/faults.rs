@@ -30,11 +30,16 @@ fn wrong_dns_is_named_and_orders_succeed_after_the_fix_and_behind_nat() {
         cluster.wait_until_served(h1)?;
         eventually("everything is healthy", || ensure_healthy(h1))?;
 
-        let rule = format!("type nat hook output priority -100; ip daddr {PUBLIC_ADDRESS} dnat to {}", h1.ip);
-        w.wire.sh(&format!("nft 'table ip public {{ chain output {{ {rule}; }}; }}'"))?.ok()?;
         cluster.ca.set_addresses("blog.example.test", &[PUBLIC_ADDRESS])?;
         let routes = "shop.example.test:8000/https, blog.example.test:8000/https";
-        cluster.deploy(&Echo { routes, ..WEB }.yaml())?.ok()?;
+        let both = Echo { routes, ..WEB }.yaml();
+        cluster.deploy(&both)?.refused_naming(&[code::FAILED], &["certificate renew"])?;
+        let rule = format!("type nat hook output priority -100; ip daddr {PUBLIC_ADDRESS} dnat to {}", h1.ip);
+        w.wire.sh(&format!("nft 'table ip public {{ chain output {{ {rule}; }}; }}'"))?.ok()?;
+        // The leader cannot see this fix, so only a request ends its wait.
+        let renew = Fix::new("site-certificate-order-failed", commands::renew_site_certificate());
+        Fix { words: &[("HOST", "blog.example.test")], ..renew }.run(h1, h1)?;
+        cluster.deploy(&both)?.ok()?;
         ensure!(cluster.ca.issued() == 2, "{}", cluster.ca.log());
         Ok(())
     });

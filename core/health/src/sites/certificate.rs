@@ -2,6 +2,7 @@
 
 use super::SiteFacts;
 use super::problem::{Cause, Problem, RouteState, sentence};
+use crate::commands;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -19,17 +20,16 @@ const RENEWAL_MS: u64 = HOUR_MS;
 const MAX_CONNECTION_FAILURES: u32 = 3;
 
 const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
-const NAME_SECRET: &str = "Name a secret with `certificate` in a route of the host.";
+const NAME_SECRET: &str = "Name a secret as the certificate of a route of the host.";
 const CHECK_LEADER: &str = "Check that the managers have a leader, and that the leader can reach the CA.";
 const FIX_NAME: &str = "Point every A and AAAA record of the name at an edge node, and open the HTTP port. If the site works \
     from outside, the cluster only cannot reach its own public address.";
 const FIX_VALIDATION: &str = "Point every A and AAAA record of the name at an edge node, and open port 80 to the internet. The \
-    cluster keeps trying, and the certificate arrives by itself once DNS is right. `swarmctl certificate renew HOST` \
-    asks the CA at once.";
+    cluster keeps trying, and the certificate arrives by itself once DNS is right.";
 const FIX_CONNECTION: &str = "Check that the managers can reach the CA, and the cluster's --acme-directory and --acme-root. \
-    The cluster keeps trying, and `swarmctl certificate renew HOST` asks the CA at once.";
-const FIX_REQUEST: &str = "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying, and \
-    `swarmctl certificate renew HOST` asks the CA at once.";
+    The cluster keeps trying.";
+const FIX_REQUEST: &str =
+    "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying.";
 
 #[derive(Debug, Clone)]
 pub struct HostFacts {
@@ -207,7 +207,8 @@ fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState) -> Pro
     let reason = format!(
         "{summary}{own_check} {step}: {response} The CA was asked at {asked}, and is asked again by {next}."
     );
-    Problem::new(Cause::OrderFailed, state, reason, help)
+    let help = format!("{help} `{}` asks the CA at once.", commands::renew_site_certificate());
+    Problem::new(Cause::OrderFailed, state, reason, &help)
 }
 
 /// Only a warning, because a cluster behind NAT may not reach its own public address.

@@ -21,7 +21,7 @@ struct Group {
 
 /// The key has the cause, the severity, the object and the fix.
 #[derive(Default)]
-struct Groups(BTreeMap<(Cause, Severity, String, &'static str), Group>);
+struct Groups(BTreeMap<(Cause, Severity, String, String), Group>);
 
 impl SiteFacts {
     /// `others`: the findings about the rest of the cluster. Problems that they explain are left out.
@@ -85,7 +85,7 @@ impl Groups {
             object: if object.is_empty() { sites.first().cloned().unwrap_or_default() } else { object },
             what: abridge(reasons.into_iter().collect()).join(" "),
             breaks: impact(cause, severity, &name_some(sites.iter().map(String::as_str), MAX_NAMED)),
-            fix: fix.into(),
+            fix,
             ..Finding::new(cause.code(), severity)
         })
     }

@@ -93,7 +93,7 @@ fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteS
         } else if problem.state >= state.min(RouteState::Unreachable) {
             // An edge node that cannot serve may be the cause of a failed order, so a failure does not hide it.
             reasons.push(problem.reason.clone());
-            steps.insert(problem.help);
+            steps.insert(problem.help.as_str());
         }
     }
     let help = steps.into_iter().filter(|step| !step.is_empty()).collect::<Vec<_>>().join(" ");

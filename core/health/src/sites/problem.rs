@@ -55,20 +55,20 @@ pub(super) struct Problem {
     pub(super) state: RouteState,
     pub(super) reason: String,
     /// May be empty.
-    pub(super) help: &'static str,
+    pub(super) help: String,
 }
 
 impl Problem {
-    pub(super) fn new(cause: Cause, state: RouteState, reason: String, help: &'static str) -> Self {
-        Self { cause: Some(cause), state, reason, help }
+    pub(super) fn new(cause: Cause, state: RouteState, reason: String, help: &str) -> Self {
+        Self { cause: Some(cause), state, reason, help: help.into() }
     }
 
     pub(super) fn pending(reason: String) -> Self {
-        Self { cause: None, state: RouteState::Pending, reason, help: "" }
+        Self { cause: None, state: RouteState::Pending, reason, help: String::new() }
     }
 
     pub(super) fn warning(reason: String) -> Self {
-        Self { cause: None, state: RouteState::Works, reason, help: "" }
+        Self { cause: None, state: RouteState::Works, reason, help: String::new() }
     }
 }
 

@@ -109,7 +109,7 @@ fn of_secret(
     };
     v1::ListedCertificate {
         host: host.to_string(),
-        secret: secret.name.clone(),
+        source: secret.name.clone(),
         state: state.into(),
         issuer: info.map(|info| info.issuer.clone()).unwrap_or_default(),
         not_before_ms: info.map_or(0, |info| info.not_before_ms),
