@@ -11,6 +11,7 @@ use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use swarm_http::HostMap;
+use swarm_model::pem::{ChainError, chain_and_key};
 use swarm_model::{KeyText, SiteName};
 use tokio_rustls::TlsAcceptor;
 
@@ -70,12 +71,11 @@ impl ResolvesServerCert for Certificates {
 
 /// The reasons leave out the PEM parser's messages, which can quote a line of the key.
 fn parse(pem: &str) -> Result<Arc<CertifiedKey>, String> {
-    // Files that were concatenated can each begin with a byte order mark.
-    let pem = zeroize::Zeroizing::new(pem.replace('\u{feff}', ""));
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    let chain = chain.ok().filter(|chain| !chain.is_empty()).ok_or("it has no certificate in valid PEM")?;
+    let parts = chain_and_key(pem).map_err(|error| error.to_string())?;
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(parts.chain.as_bytes()).collect();
+    let chain = chain.map_err(|_| ChainError::DamagedBlock.to_string())?;
     let key =
-        PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "it has no unencrypted private key")?;
+        PrivateKeyDer::from_pem_slice(parts.key.0.as_bytes()).map_err(|_| "its private key is unreadable")?;
     match CertifiedKey::from_der(chain, key, &default_provider()) {
         Ok(key) => Ok(Arc::new(key)),
         Err(rustls::Error::InconsistentKeys(_)) => Err("its key does not match its first certificate".into()),

@@ -3,7 +3,10 @@
 //! Some operators keep a certificate and its private key in one file. So before a certificate is sent to others, take it out of
 //! the text with [`certificates`]; never send the text as it was given.
 
+use crate::KeyText;
 use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
 
 pub const CERTIFICATE: &str = "CERTIFICATE";
 
@@ -21,10 +24,43 @@ pub struct UnterminatedBlock<'a> {
     pub label: &'a str,
 }
 
+/// The two parts of a site's certificate, each as PEM that a strict parser accepts.
+pub struct ChainAndKey {
+    pub chain: String,
+    pub key: KeyText,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChainError {
+    DamagedBlock,
+    NoCertificate,
+    NoKey,
+    SeveralKeys,
+    EncryptedKey,
+}
+
+impl fmt::Display for ChainError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::DamagedBlock => "a PEM block is incomplete or is not base64",
+            Self::NoCertificate => "it contains no PEM certificate",
+            Self::NoKey => "it contains no private key",
+            Self::SeveralKeys => "it contains more than one private key",
+            Self::EncryptedKey => "the private key is encrypted",
+        })
+    }
+}
+
 impl<'a> Block<'a> {
     /// The words of the body. Accepts line ends written as `\n`, as environment variables and JSON have them.
     pub fn words(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.body.split("\\n").flat_map(str::split_whitespace)
+    }
+
+    fn write_to(&self, text: &mut String) {
+        text.extend(["-----BEGIN ", self.label, "-----\n"]);
+        text.extend(self.words().flat_map(|line| [line, "\n"]));
+        text.extend(["-----END ", self.label, "-----\n"]);
     }
 }
 
@@ -61,14 +97,31 @@ fn split_body<'a>(text: &'a str, label: &str) -> Option<(&'a str, &'a str)> {
 pub fn certificates(pem: &str) -> String {
     let mut all = String::new();
     for block in blocks(pem).flatten().filter(|block| block.label == CERTIFICATE) {
-        all.push_str("-----BEGIN CERTIFICATE-----\n");
-        for line in block.words() {
-            all.push_str(line);
-            all.push('\n');
-        }
-        all.push_str("-----END CERTIFICATE-----\n");
+        block.write_to(&mut all);
     }
     all
+}
+
+/// Managers and proxies both read a site's certificate with this, so that they agree. The key may come before or after the chain.
+pub fn chain_and_key(pem: &str) -> Result<ChainAndKey, ChainError> {
+    let mut keys: Vec<Block<'_>> =
+        blocks(pem).collect::<Result<_, _>>().map_err(|_| ChainError::DamagedBlock)?;
+    keys.retain(|block| block.label.ends_with("PRIVATE KEY"));
+    let chain = certificates(pem);
+    match keys.as_slice() {
+        _ if chain.is_empty() => Err(ChainError::NoCertificate),
+        [] => Err(ChainError::NoKey),
+        [only] if only.label.starts_with("ENCRYPTED") || only.body.contains("Proc-Type:") => {
+            Err(ChainError::EncryptedKey)
+        }
+        [only] => {
+            // The text never grows, so no copy of the key is left behind.
+            let mut key = KeyText(String::with_capacity(2 * pem.len()));
+            only.write_to(&mut key.0);
+            Ok(ChainAndKey { chain, key })
+        }
+        _ => Err(ChainError::SeveralKeys),
+    }
 }
 
 /// True if a PEM text contains a private key, or the beginning of one.
@@ -84,7 +137,6 @@ pub fn has_private_key(pem: &str) -> bool {
 mod tests {
     use super::*;
     use alloc::format;
-    use alloc::vec::Vec;
 
     const CERT: &str = "-----BEGIN CERTIFICATE-----\nMIIB\nAAE=\n-----END CERTIFICATE-----\n";
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nMIG2\n-----END PRIVATE KEY-----\n";

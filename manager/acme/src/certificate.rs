@@ -2,9 +2,10 @@
 
 use crate::error::one_line;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use rustls::pki_types::pem::{Error as DecodeError, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use swarm_model::pem::{self, Block};
+use swarm_model::pem::{self, ChainError};
 use swarm_model::{MAX_CERTIFICATE_BYTES, SiteName};
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
@@ -27,22 +28,16 @@ impl CertificateInfo {
 pub enum PemError {
     #[error("it is larger than {} KiB", MAX_CERTIFICATE_BYTES / 1024)]
     TooLarge,
-    #[error("a PEM block is incomplete or is not base64")]
-    DamagedBlock,
-    #[error("it contains no PEM certificate")]
-    NoCertificate,
+    #[error("{0}")]
+    Blocks(ChainError),
     #[error("a certificate is not valid X.509 version 3")]
     InvalidCertificate,
-    #[error("it contains no private key")]
-    NoKey,
-    #[error("it contains more than one private key")]
-    SeveralKeys,
-    #[error("the private key is encrypted")]
-    EncryptedKey,
     #[error("the private key is not RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")]
     UnusableKey,
     #[error("the private key does not match the first certificate")]
     KeyMismatch,
+    #[error("the private key belongs to a later certificate of the chain; put the leaf first")]
+    LeafNotFirst,
 }
 
 /// Describes the first certificate. The key may come before or after the chain.
@@ -50,26 +45,27 @@ pub fn read_certificate(pem: &[u8]) -> Result<CertificateInfo, PemError> {
     if pem.len() > MAX_CERTIFICATE_BYTES {
         return Err(PemError::TooLarge);
     }
-    let text = String::from_utf8_lossy(pem);
-    let blocks: Vec<Block> =
-        pem::blocks(&text).collect::<Result<_, _>>().map_err(|_| PemError::DamagedBlock)?;
-    let chain = blocks.iter().filter(|block| block.label == pem::CERTIFICATE);
-    let chain: Vec<CertificateDer> =
-        chain.map(|block| decode(block).map(Into::into)).collect::<Result<_, _>>()?;
+    let parts = pem::chain_and_key(&String::from_utf8_lossy(pem)).map_err(PemError::Blocks)?;
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(parts.chain.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(undecodable)?;
     let parsed: Vec<X509Certificate> = chain.iter().map(|der| parse(der)).collect::<Result<_, _>>()?;
-    let info = describe(parsed.first().ok_or(PemError::NoCertificate)?);
-    let key = rustls::crypto::ring::sign::any_supported_type(&private_key(&blocks)?);
-    match CertifiedKey::new(chain, key.map_err(|_| PemError::UnusableKey)?).keys_match() {
-        Ok(()) => Ok(info),
-        Err(rustls::Error::InconsistentKeys(_)) => Err(PemError::KeyMismatch),
-        Err(_) => Err(PemError::InvalidCertificate),
+    let info = describe(parsed.first().ok_or(PemError::InvalidCertificate)?);
+    let key = PrivateKeyDer::from_pem_slice(parts.key.0.as_bytes()).map_err(undecodable)?;
+    let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| PemError::UnusableKey)?;
+    let mut pairings = chain.iter().map(|der| CertifiedKey::new(vec![der.clone()], key.clone()).keys_match());
+    match pairings.next() {
+        Some(Ok(())) => Ok(info),
+        _ if pairings.any(|later| later.is_ok()) => Err(PemError::LeafNotFirst),
+        Some(Err(rustls::Error::InconsistentKeys(_))) => Err(PemError::KeyMismatch),
+        _ => Err(PemError::InvalidCertificate),
     }
 }
 
 /// The first certificate.
 pub fn leaf(text: &str) -> Option<CertificateDer<'static>> {
     let block = pem::blocks(text).flatten().find(|block| block.label == pem::CERTIFICATE)?;
-    decode(&block).ok().map(Into::into)
+    BASE64_STANDARD.decode(block.words().collect::<String>()).ok().map(Into::into)
 }
 
 /// A time before 1970 becomes 0.
@@ -77,31 +73,18 @@ pub fn to_ms(unix_seconds: i64) -> u64 {
     u64::try_from(unix_seconds).unwrap_or(0).saturating_mul(1_000)
 }
 
-fn decode(block: &Block) -> Result<Vec<u8>, PemError> {
-    BASE64_STANDARD.decode(block.words().collect::<String>()).map_err(|_| PemError::DamagedBlock)
+fn undecodable(error: DecodeError) -> PemError {
+    match error {
+        // The parser skips a key with a label that it does not know.
+        DecodeError::NoItemsFound => PemError::UnusableKey,
+        _ => PemError::Blocks(ChainError::DamagedBlock),
+    }
 }
 
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, PemError> {
     x509_parser::parse_x509_certificate(der)
         .map(|(_, parsed)| parsed)
         .map_err(|_| PemError::InvalidCertificate)
-}
-
-fn private_key(blocks: &[Block]) -> Result<PrivateKeyDer<'static>, PemError> {
-    let mut keys = blocks.iter().filter(|block| block.label.ends_with("PRIVATE KEY"));
-    let key = keys.next().ok_or(PemError::NoKey)?;
-    if keys.next().is_some() {
-        return Err(PemError::SeveralKeys);
-    }
-    if key.label.starts_with("ENCRYPTED") || key.body.contains("Proc-Type:") {
-        return Err(PemError::EncryptedKey);
-    }
-    match key.label {
-        "PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs8(decode(key)?.into())),
-        "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(decode(key)?.into())),
-        "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(decode(key)?.into())),
-        _ => Err(PemError::UnusableKey),
-    }
 }
 
 fn describe(certificate: &X509Certificate) -> CertificateInfo {
@@ -150,13 +133,20 @@ mod tests {
     fn unusable_pem_is_rejected_with_its_cause() {
         let ((certificate, key), (other, other_key)) = (certificate_and_key(), certificate_and_key());
         for (text, error) in [
-            (key.clone(), PemError::NoCertificate),
-            (certificate.clone(), PemError::NoKey),
-            (format!("{other}{certificate}{key}"), PemError::KeyMismatch),
-            (format!("{certificate}{key}{other_key}"), PemError::SeveralKeys),
-            (certificate.clone() + &key.replace("PRIVATE", "ENCRYPTED PRIVATE"), PemError::EncryptedKey),
+            (key.clone(), PemError::Blocks(ChainError::NoCertificate)),
+            (certificate.clone(), PemError::Blocks(ChainError::NoKey)),
+            (format!("{other}{key}"), PemError::KeyMismatch),
+            (format!("{other}{certificate}{key}"), PemError::LeafNotFirst),
+            (format!("{certificate}{key}{other_key}"), PemError::Blocks(ChainError::SeveralKeys)),
+            (
+                certificate.clone() + &key.replace("PRIVATE", "ENCRYPTED PRIVATE"),
+                PemError::Blocks(ChainError::EncryptedKey),
+            ),
             (certificate.clone() + &other.replace("CERTIFICATE", "PRIVATE KEY"), PemError::UnusableKey),
-            (format!("{certificate}{key}-----BEGIN CERTIFICATE-----\n"), PemError::DamagedBlock),
+            (
+                format!("{certificate}{key}-----BEGIN CERTIFICATE-----\n"),
+                PemError::Blocks(ChainError::DamagedBlock),
+            ),
             (certificate.repeat(100) + &key, PemError::TooLarge),
         ] {
             assert_eq!(read_certificate(text.as_bytes()), Err(error));

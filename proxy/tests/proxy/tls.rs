@@ -57,13 +57,24 @@ async fn new_certificate_is_served_and_old_connections_stay() {
 }
 
 #[test]
+fn certificate_with_unusual_line_ends_is_usable() {
+    let identity = Identity::new("a.test");
+    let joined = format!("{}{}", identity.0.cert.pem().trim_end(), identity.0.signing_key.serialize_pem());
+    for line_end in ["\n", "\r\n", "\\n", " ", "\n  "] {
+        let pem = KeyText(format!("\u{feff}{joined}").replace('\n', line_end));
+        let unusable = swarm_proxy::Proxy::new().set_certificates(&[("a.test".parse().unwrap(), pem)].into());
+        assert!(unusable.is_empty(), "{line_end:?}: {unusable:?}");
+    }
+}
+
+#[test]
 fn unusable_certificate_is_returned_with_its_reason() {
     let (certificate, key) =
         (Identity::new("a.test").0.cert.pem(), Identity::new("a.test").0.signing_key.serialize_pem());
     for (pem, reason) in [
         (format!("{certificate}{key}"), "does not match"),
         (certificate, "private key"),
-        (key, "no certificate"),
+        (key, "no PEM certificate"),
     ] {
         let unusable =
             swarm_proxy::Proxy::new().set_certificates(&[("a.test".parse().unwrap(), KeyText(pem))].into());

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use swarm_model::Revision;
+use swarm_model::{Revision, SiteName};
 use tokio::sync::watch;
 
 #[derive(Default)]
@@ -20,6 +20,8 @@ pub(crate) struct ProxyStatus {
     pub(crate) is_current: bool,
     /// Why that is not so; empty if it is, or is about to be.
     pub(crate) error: String,
+    /// The hosts whose certificate the proxy has rejected, with the reason.
+    pub(crate) unusable_certificates: Vec<(SiteName, String)>,
     /// The control socket of the proxy that accepts connections.
     pub(crate) socket: Option<PathBuf>,
 }

@@ -36,7 +36,10 @@ pub(crate) async fn check_edge(
     // Until then, the kernel may lack the path to a task.
     let unreachable =
         if is_current { unreachable_targets(host, &request.services, to_connect).await } else { Vec::new() };
-    v1::EdgeStatus { is_current, error: status.error, unreachable }
+    let unusable = status.unusable_certificates.into_iter();
+    let unusable_certificates =
+        unusable.map(|(site, reason)| v1::UnusableCertificate { host: site.to_string(), reason }).collect();
+    v1::EdgeStatus { is_current, error: status.error, unreachable, unusable_certificates }
 }
 
 async fn unreachable_targets(

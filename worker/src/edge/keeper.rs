@@ -246,7 +246,9 @@ impl ProxyKeeper {
             tracing::warn!("HTTP routes are not up to date on this node: {error}");
         }
         let socket = self.proxy.as_ref().map(|proxy| proxy.client.path().to_owned());
-        status.send_replace(ProxyStatus { revision, is_current, error, socket });
+        let unusable_certificates =
+            self.proxy.as_ref().map(|proxy| proxy.unusable_certificates.clone()).unwrap_or_default();
+        status.send_replace(ProxyStatus { revision, is_current, error, unusable_certificates, socket });
     }
 }
 

@@ -15,7 +15,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_http::RouteTable;
-use swarm_model::EdgeAssignment;
+use swarm_model::{EdgeAssignment, SiteName};
 use swarm_netns::{NetNs, Process};
 use swarm_proxy::control::{ControlError, FileId, Listeners, ProxyClient, ProxySetup};
 use tokio::process::{Child, Command};
@@ -32,6 +32,7 @@ const EXIT_DEADLINE: Duration = Duration::from_secs(2);
 pub(super) struct RunningProxy {
     pub(super) client: ProxyClient,
     pub(super) setup: ProxySetup,
+    pub(super) unusable_certificates: Vec<(SiteName, String)>,
     process: Option<Process>,
     sent_table: Option<RouteTable>,
     /// The assignment whose certificates the proxy has.
@@ -40,7 +41,7 @@ pub(super) struct RunningProxy {
 
 impl RunningProxy {
     fn new(client: ProxyClient, setup: ProxySetup, process: Option<Process>) -> Self {
-        Self { client, setup, process, sent_table: None, sent_keys: None }
+        Self { client, setup, unusable_certificates: Vec::new(), process, sent_table: None, sent_keys: None }
     }
 
     /// Returns when the new proxy has its table and certificates, and accepts connections.
@@ -106,10 +107,13 @@ impl RunningProxy {
         };
         let has_keys = self.sent_keys.as_ref().is_some_and(has_same_keys);
         let certificates = if has_keys { None } else { wanted.edge.certificates.clone() };
-        if certificates.is_some() || self.sent_table.as_ref() != Some(&table) {
-            for (site, reason) in self.client.configure(table.clone(), certificates).await? {
+        if certificates.is_some() {
+            self.unusable_certificates = self.client.configure(table.clone(), certificates).await?;
+            for (site, reason) in &self.unusable_certificates {
                 tracing::warn!("the HTTP proxy cannot use the certificate of {site}: {reason}");
             }
+        } else if self.sent_table.as_ref() != Some(&table) {
+            self.client.configure(table.clone(), None).await?;
         }
         (self.sent_table, self.sent_keys) = (Some(table), Some(wanted.edge.clone()));
         Ok(())

@@ -21,6 +21,7 @@ const MAX_CONNECTION_FAILURES: u32 = 3;
 
 const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
 const NAME_SECRET: &str = "Name a secret as the certificate of a route of the host.";
+const REPLACE_CERTIFICATE: &str = "Replace the certificate, or upgrade swarmd on that node.";
 const CHECK_LEADER: &str = "Check that the managers have a leader, and that the leader can reach the CA.";
 const FIX_NAME: &str = "Point every A and AAAA record of the name at an edge node, and open the HTTP port. If the site works \
     from outside, the cluster only cannot reach its own public address.";
@@ -84,7 +85,17 @@ impl SiteFacts {
         let has_failed =
             of_certificate.as_ref().is_some_and(|problem| problem.cause == Some(Cause::OrderFailed));
         let of_name = name_problem(name, host).filter(|_| !has_failed);
-        of_certificate.into_iter().chain(of_name).collect()
+        // A certificate that the manager cannot read, or does not have yet, already has a problem.
+        let of_proxy = host.certificate.validity().and_then(|_| self.rejection_by_proxy(name));
+        of_certificate.into_iter().chain(of_proxy).chain(of_name).collect()
+    }
+
+    fn rejection_by_proxy(&self, name: &SiteName) -> Option<Problem> {
+        let mut edges = self.edges.iter();
+        let (node, why) =
+            edges.find_map(|edge| Some((&edge.node.hostname, edge.unusable_certificates.get(name)?)))?;
+        let reason = format!("Edge node {node} cannot use the certificate for {name}: {}", sentence(why));
+        Some(Problem::new(Cause::Unusable, RouteState::Failed, reason, REPLACE_CERTIFICATE))
     }
 
     /// True if the host has no valid certificate, and the leader orders one as soon as the name resolves to this cluster.

@@ -8,6 +8,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use swarm_model::SiteName;
 
 const SELECT_NODES: &str = "Label a node so that it matches, or change the cluster's --edge-constraint.";
 const START_NODES: &str = "Start an edge node, or change the cluster's --edge-constraint.";
@@ -21,6 +22,8 @@ pub struct EdgeFacts {
     pub report: EdgeReport,
     /// The ports to which the manager could not connect, although the node serves. Only `doctor` tries.
     pub closed_ports: Vec<u16>,
+    /// The hosts whose certificate its proxy has rejected, with the reason.
+    pub unusable_certificates: BTreeMap<SiteName, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -32,6 +32,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         addr: [10, 0, 0, number].into(),
         report: EdgeReport::Serves,
         closed_ports: vec![],
+        unusable_certificates: BTreeMap::new(),
     };
     let endpoint = EndpointId::from_random([1; 16]);
     let service = RoutedService {
@@ -227,6 +228,16 @@ fn own_certificate_warns_late_if_its_lifetime_is_short() {
     let warns = |age, left| !first(&own(TODAY - age, TODAY + left)).warnings.is_empty();
     assert_eq!([warns(300, 14), warns(300, 13), warns(4, 2), warns(6, 1)], [false, true, false, true]);
     assert_eq!([own(1, TODAY), own(TODAY + 1, TODAY + 9)].map(|facts| first(&facts).state), [Failed; 2]);
+}
+
+#[test]
+fn certificate_that_a_proxy_rejects_fails_only_its_host() {
+    let mut facts = own(1, 2 * TODAY);
+    facts.edges[1].unusable_certificates.insert("other.test".parse().unwrap(), "damaged".into());
+    assert_eq!(first(&facts).state, Works);
+    facts.edges[1].unusable_certificates.insert(host(), "damaged".into());
+    assert_eq!(first(&facts).state, Failed);
+    assert_eq!(codes(&facts), ["site-certificate-unusable"]);
 }
 
 #[test]

@@ -93,6 +93,11 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
     for edge in &mut facts.edges {
         let Some(status) = statuses.get(&edge.node.id) else { continue };
         edge.report = report_of(status);
+        // A node that is behind may report on a certificate that has been replaced.
+        for unusable in status.unusable_certificates.iter().filter(|_| edge.report == EdgeReport::Serves) {
+            let Ok(host) = unusable.host.parse::<SiteName>() else { continue };
+            edge.unusable_certificates.insert(host, printable(&unusable.reason));
+        }
         for target in status.unreachable.iter().filter(|_| edge.report == EdgeReport::Serves) {
             let (Some(task), Ok(port)) = (tasks.get_mut(&target.endpoint), u16::try_from(target.port)) else {
                 continue;
@@ -108,13 +113,16 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
 
 fn report_of(status: &v1::EdgeStatus) -> EdgeReport {
     if !status.error.is_empty() {
-        let printable = status.error.chars().filter(|c| !is_control_character(*c));
-        EdgeReport::CannotServe(printable.take(MAX_ERROR_CHARS).collect())
+        EdgeReport::CannotServe(printable(&status.error))
     } else if status.is_current {
         EdgeReport::Serves
     } else {
         EdgeReport::Behind
     }
+}
+
+fn printable(error: &str) -> String {
+    error.chars().filter(|c| !is_control_character(*c)).take(MAX_ERROR_CHARS).collect()
 }
 
 /// Connects to both ports of each node that serves. Such a node listens, so only a firewall can be in the way.

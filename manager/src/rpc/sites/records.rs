@@ -93,7 +93,13 @@ fn edge_facts(node: &Node) -> EdgeFacts {
         NodeState::Pending | NodeState::Down | NodeState::Disconnected => EdgeReport::Down,
     };
     let reference = NodeRef { id: node.id, hostname: node.hostname.clone() };
-    EdgeFacts { node: reference, addr: node.addr, report, closed_ports: Vec::new() }
+    EdgeFacts {
+        node: reference,
+        addr: node.addr,
+        report,
+        closed_ports: Vec::new(),
+        unusable_certificates: BTreeMap::new(),
+    }
 }
 
 fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedService {
