@@ -27,6 +27,19 @@ pub fn read(service: &Fields<'_>, scope: &Scope<'_>, labels: &mut BTreeMap<Strin
     }
 }
 
+/// Managers accept both protocols for a host, but only so that a deploy can change one service after the other.
+pub fn check_protocols(services: &[StackService], findings: &Findings) {
+    let mut schemes: BTreeMap<SiteName, Scheme> = BTreeMap::new();
+    for service in services {
+        for HttpRoute { host, scheme, .. } in of_labels(&service.spec.labels) {
+            if *schemes.entry(host.clone()).or_insert(scheme) != scheme {
+                findings
+                    .error(service.at, format!("the routes of {host} use both http and https; choose one"));
+            }
+        }
+    }
+}
+
 /// Copies the certificate of each host to all its routes, so that the order in which services are deployed or removed does not matter.
 pub fn share_certificates(services: &mut [StackService], findings: &Findings) {
     let secrets = secrets_by_host(services, findings);
@@ -139,6 +152,13 @@ mod tests {
         };
         assert_eq!(labels(&one(&file("path: /"))), ["0 host=a.test,target=1,certificate=shop_tls"]);
         assert!(errors(&file("certificate: other")).contains("name two certificates"));
+    }
+
+    #[test]
+    fn host_with_both_protocols_is_rejected() {
+        let file = "services: {a: {image: a, x-ports: ['a.test:1/http']}, \
+                    b: {image: b, x-ports: [{host: a.test, path: /b, target: 1}]}}";
+        assert!(errors(file).contains("both http and https"));
     }
 
     #[test]

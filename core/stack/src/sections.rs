@@ -7,7 +7,7 @@ use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::relations::resolve;
-use crate::routes::share_certificates;
+use crate::routes::{check_protocols, share_certificates};
 use crate::scope::Scope;
 use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
@@ -49,6 +49,7 @@ pub fn read_sections(
         .map(|entry| findings.in_service(&entry.key, || read_service(entry, &scope, findings)))
         .collect();
     let mut services = resolve(drafts, &services.awaited, &scope.budget, findings);
+    check_protocols(&services, findings);
     share_certificates(&mut services, findings);
     check_unique_names(&services, findings);
     let networks = used_networks(scope.networks, &services);

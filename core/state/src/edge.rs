@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AssignedRoute, EdgeAssignment, HttpChallenge, HttpRoute, KeyText, NodeId, Service, SiteName,
+    AssignedRoute, EdgeAssignment, HttpChallenge, HttpRoute, KeyText, NodeId, Scheme, Service, SiteName,
 };
 
 impl State {
@@ -37,13 +37,16 @@ impl State {
         let cluster = self.cluster().filter(|_| !self.indices.routed_services.is_empty())?;
         let orders = self.certificates().filter_map(|record| record.order.as_ref());
         let challenges = orders.filter_map(|order| order.challenge.clone());
+        let sites = self.sites();
+        let routes = self.routes().into_iter();
+        let routes = routes.map(|(route, service)| assign(route, service, sites.get(&route.host)));
         Some(Arc::new(EdgeAssignment {
             http_port: cluster.settings.http.http_port,
             https_port: cluster.settings.http.https_port,
             trusted_proxies: cluster.settings.http.trusted_proxies.clone(),
-            routes: self.routes().into_iter().map(|(route, service)| assign(route, service)).collect(),
+            routes: routes.collect(),
             challenges: challenges.chain([HttpChallenge::of_cluster(cluster.id)]).collect(),
-            certificates: Some(self.sites().values().filter_map(|site| self.key_of(site)).collect()),
+            certificates: Some(sites.values().filter_map(|site| self.key_of(site)).collect()),
         }))
     }
 
@@ -64,7 +67,7 @@ impl State {
     }
 }
 
-fn assign(route: &HttpRoute, service: &Service) -> AssignedRoute {
+fn assign(route: &HttpRoute, service: &Service, site: Option<&Site<'_>>) -> AssignedRoute {
     // `Service::earlier` would be exact, but it changes without an event when tasks end.
     let earlier = [&service.previous, &service.last_changed].into_iter().flatten();
     let same_routes =
@@ -72,5 +75,6 @@ fn assign(route: &HttpRoute, service: &Service) -> AssignedRoute {
     let mut earlier_targets: Vec<u16> = same_routes.filter_map(HttpRoute::target).collect();
     earlier_targets.retain(|target| Some(*target) != route.target());
     earlier_targets.dedup();
-    AssignedRoute { route: route.clone(), service: service.id, earlier_targets }
+    let scheme = if site.is_some_and(Site::has_tls) { Scheme::Https } else { route.scheme };
+    AssignedRoute { route: HttpRoute { scheme, ..route.clone() }, service: service.id, earlier_targets }
 }

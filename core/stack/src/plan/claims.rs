@@ -3,7 +3,6 @@
 use super::Deployed;
 use crate::route_labels;
 use std::collections::BTreeSet;
-use swarm_model::HttpRoute;
 use swarm_spec::{Port, PortProtocol, ServiceSpec};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,31 +30,10 @@ pub fn ports_and_routes(spec: &ServiceSpec) -> BTreeSet<Claim> {
     spec.endpoint.ports.iter().filter_map(Claim::of_port).chain(names).collect()
 }
 
-/// The claims that others must give up before a manager accepts the service's routes, although the service does not take them: the
-/// proxy's ports, and the routes of its hosts that have another protocol.
+/// The proxy's ports, if the service has routes. Others must give them up first, although the service does not take them.
 pub fn blocking_routes_of(spec: &ServiceSpec, deployed: &Deployed) -> Vec<Claim> {
     if route_labels::of_labels(&spec.labels).next().is_none() {
         return Vec::new();
     }
-    let ports = deployed.proxy_ports.iter().map(|&published| Claim::Port { published, is_udp: false });
-    let existing =
-        deployed.services.values().flat_map(|service| route_labels::of_labels(&service.spec.labels));
-    ports.chain(incompatible(existing, spec)).collect()
-}
-
-/// The claims that an update gives up. A route whose host gets another protocol counts too.
-pub fn given_up(before: &ServiceSpec, now: &ServiceSpec) -> BTreeSet<Claim> {
-    let mut claims = &ports_and_routes(before) - &ports_and_routes(now);
-    claims.extend(incompatible(route_labels::of_labels(&before.labels), now));
-    claims
-}
-
-fn incompatible(routes: impl Iterator<Item = HttpRoute>, spec: &ServiceSpec) -> Vec<Claim> {
-    let wanted: Vec<HttpRoute> = route_labels::of_labels(&spec.labels).collect();
-    let found = routes.filter(|route| wanted.iter().any(|other| disagree(route, other)));
-    found.map(|route| Claim::Route(route.name())).collect()
-}
-
-fn disagree(one: &HttpRoute, other: &HttpRoute) -> bool {
-    one.host == other.host && one.scheme != other.scheme
+    deployed.proxy_ports.iter().map(|&published| Claim::Port { published, is_udp: false }).collect()
 }

@@ -3,7 +3,7 @@
 //!
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
-use super::claims::{Claim, blocking_routes_of, given_up, ports_and_routes};
+use super::claims::{Claim, blocking_routes_of, ports_and_routes};
 use super::{Deployed, DeployedService, Until, Wait};
 use crate::{Condition, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,7 +118,7 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
         let known = deployed.services.get(&service.name);
         let had = known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
         let wanted = ports_and_routes(&service.spec);
-        for claim in known.map(|known| given_up(&known.spec, &service.spec)).unwrap_or_default() {
+        for claim in had.difference(&wanted).cloned() {
             dropped_by.entry(claim).or_default().push(index);
         }
         let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));

@@ -70,7 +70,7 @@ fn moved_route_is_given_up_before_it_is_taken() {
 }
 
 #[test]
-fn shared_host_changes_its_protocol_after_one_service_releases_it() {
+fn shared_host_changes_its_protocol_without_a_release() {
     let file = |protocol: &str| {
         format!(
             "services: {{a: {{image: a, x-ports: ['x.test:80/{protocol}']}}, \
@@ -79,7 +79,7 @@ fn shared_host_changes_its_protocol_after_one_service_releases_it() {
     };
     let steps = plan_for(&file("https"), &cluster_with(&file("http"))).steps;
     let order: Vec<_> = steps.iter().map(|step| (step.name.as_str(), step.is_release())).collect();
-    assert_eq!(order, [("shop_b", true), ("shop_a", false), ("shop_b", false)]);
+    assert_eq!(order, [("shop_a", false), ("shop_b", false)]);
 }
 
 #[test]

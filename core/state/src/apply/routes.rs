@@ -91,9 +91,12 @@ fn check_against(route: &HttpRoute, service: &Service, other: &Service) -> Resul
     Ok(())
 }
 
-/// Only the routes of one service must agree on the secret, because a deploy changes it in one service after the other.
+/// Only the routes of one service must agree on the protocol and the secret, because a deploy changes them in one service after the other.
 fn check_own_pair(route: &HttpRoute, other: &HttpRoute, service: &Service) -> Result<(), Refusal> {
     check_pair(route, other, service)?;
+    if route.host == other.host && route.scheme != other.scheme {
+        return Err(conflict(route, "the routes of a host must all be https, or all http", service));
+    }
     let secrets = route.certificate.as_ref().zip(other.certificate.as_ref());
     if route.host == other.host && secrets.is_some_and(|(first, second)| first != second) {
         return Err(conflict(route, "the routes of a host must name the same certificate", service));
@@ -105,8 +108,6 @@ fn check_own_pair(route: &HttpRoute, other: &HttpRoute, service: &Service) -> Re
 fn check_pair(route: &HttpRoute, other: &HttpRoute, holder: &Service) -> Result<(), Refusal> {
     if route.has_same_match(other) {
         Err(conflict(route, "both have the same host and path", holder))
-    } else if route.host == other.host && route.scheme != other.scheme {
-        Err(conflict(route, "the routes of a host must all be https, or all http", holder))
     } else {
         Ok(())
     }

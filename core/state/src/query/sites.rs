@@ -27,6 +27,12 @@ pub enum CertificateSource<'s> {
     Secret(&'s SecretOrConfig),
 }
 
+impl Site<'_> {
+    pub(crate) fn has_tls(&self) -> bool {
+        !matches!(self.certificate, CertificateSource::None)
+    }
+}
+
 impl State {
     /// The services that have HTTP routes, sorted by id.
     pub fn routed_services(&self) -> impl Iterator<Item = &Service> {
@@ -43,21 +49,28 @@ impl State {
         routes
     }
 
-    /// If services name different secrets for a host, the one that was updated last decides.
+    /// A service's route as edge nodes serve it: with `https` if any route of its host has that.
+    pub fn as_served<'s>(&'s self, route: &'s HttpRoute) -> &'s HttpRoute {
+        let served = self.edge.as_ref().map(|edge| edge.routes.as_slice()).unwrap_or_default();
+        let found = served
+            .binary_search_by_key(&(&route.host, &route.path), |one| (&one.route.host, &one.route.path));
+        found.ok().and_then(|position| served.get(position)).map_or(route, |one| &one.route)
+    }
+
+    /// A host has TLS if any of its routes is `https`. If services name different secrets for a host, the one that was updated last decides.
     pub fn sites(&self) -> BTreeMap<&SiteName, Site<'_>> {
         let mut routes = self.routes();
         // A service's revision would not do, because the progress of a rollout changes it too.
         routes.sort_by_key(|(_, service)| service.updated_ms);
         let mut sites = BTreeMap::new();
         for (route, service) in routes {
-            let certificate = match route.scheme {
-                Scheme::Http => CertificateSource::None,
-                Scheme::Https => CertificateSource::Acme,
-            };
-            let site = Site { host: &route.host, stack: &service.stack, certificate };
+            let site =
+                Site { host: &route.host, stack: &service.stack, certificate: CertificateSource::None };
             let site = sites.entry(&route.host).or_insert(site);
             if let Some(secret) = self.certificate_secret(route) {
                 site.certificate = CertificateSource::Secret(secret);
+            } else if route.scheme == Scheme::Https && !site.has_tls() {
+                site.certificate = CertificateSource::Acme;
             }
         }
         sites

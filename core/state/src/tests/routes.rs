@@ -74,7 +74,6 @@ fn host_belongs_to_one_stack_whose_routes_must_agree() {
     for (stack, route, reason) in [
         (2, "host=a.test,path=/api,target=80", "not in this stack"),
         (1, "a.test:81", "same host and path"),
-        (1, "host=a.test,path=/api,target=80,protocol=http", "all be https"),
         (1, "host=b.test,target=80,certificate=three", "three"),
         (1, "*.a.test:80", "wildcard"),
     ] {
@@ -91,6 +90,19 @@ fn host_belongs_to_one_stack_whose_routes_must_agree() {
     accept(&mut log, change(2, routed(1, 2, &[with_two])));
     let source = log.state.sites().into_values().next().unwrap().certificate;
     assert!(matches!(source, CertificateSource::Secret(secret) if secret.name == "two"));
+}
+
+#[test]
+fn host_is_https_while_any_of_its_services_says_so() {
+    let mut log = Log::with_engines();
+    let (plain, api) = ("a.test:80/http", "host=a.test,path=/api,target=80");
+    assert!(log.refused(service(1, routed(1, 1, &[plain, api]))).to_string().contains("all be https"));
+    accept(&mut log, service(1, routed(1, 1, &[plain])));
+    accept(&mut log, service(2, routed(1, 2, &[api])));
+    let route: HttpRoute = plain.parse().unwrap();
+    assert_eq!(log.state.as_served(&route).scheme, Scheme::Https);
+    accept(&mut log, change(2, routed(1, 2, &["host=a.test,path=/api,target=80,protocol=http"])));
+    assert_eq!(log.state.as_served(&route).scheme, Scheme::Http);
 }
 
 #[test]

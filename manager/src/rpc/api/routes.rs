@@ -22,7 +22,7 @@ fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
     for (route, service) in state.routes().into_iter().filter(|(_, service)| scope.includes(&service.stack)) {
         listed.push(v1::ListedRoute {
             route: route.to_string(),
-            url: settings.url_of(route),
+            url: settings.url_of(state.as_served(route)),
             service: service.id.to_string(),
             service_name: service.spec.name.to_string(),
             stack: service.stack.as_deref().unwrap_or_default().to_owned(),
@@ -51,7 +51,7 @@ pub fn urls(state: &State, service: &Service) -> Vec<String> {
         return Vec::new();
     }
     let settings = state.http_settings();
-    service.spec.routes.iter().map(|route| settings.url_of(route)).collect()
+    service.spec.routes.iter().map(|route| settings.url_of(state.as_served(route))).collect()
 }
 
 /// Rejects new routes while a node is too old for them. Labels that an older release has stored only stay without effect, because

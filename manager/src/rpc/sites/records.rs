@@ -108,7 +108,7 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
     let is_encrypted = state.networks_of_task(spec).any(|network| network.spec.encrypted);
     RoutedService {
         name: spec.name.to_string(),
-        routes: spec.routes.clone(),
+        routes: spec.routes.iter().map(|route| state.as_served(route).clone()).collect(),
         wanted: count_wanted(state, service, now_ms),
         ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task)).collect(),
         has_clear_text_hop: is_encrypted && is_ingress_clear && !spec.route_ports().is_empty(),
