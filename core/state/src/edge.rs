@@ -1,12 +1,16 @@
 //! Derives the assignment of the edge nodes. The state keeps a copy, which all their sessions share.
 
 use crate::{CertificateSource, Event, Site, State};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AssignedRoute, EdgeAssignment, HttpChallenge, HttpRoute, KeyText, NodeId, Scheme, Service, SiteName,
+    AssignedRoute, EdgeAssignment, HttpChallenge, HttpRoute, KeyText, MAX_CERTIFICATE_BYTES, NodeId, Scheme,
+    SecretOrConfig, Service, SiteName,
 };
+
+type SecretsByHost<'s> = BTreeMap<&'s SiteName, &'s SecretOrConfig>;
 
 impl State {
     /// Updates the copy after an entry that has caused these events.
@@ -37,7 +41,7 @@ impl State {
         let cluster = self.cluster().filter(|_| !self.indices.routed_services.is_empty())?;
         let orders = self.certificates().filter_map(|record| record.order.as_ref());
         let challenges = orders.filter_map(|order| order.challenge.clone());
-        let sites = self.sites();
+        let (sites, former) = (self.sites(), self.former_secrets());
         let routes = self.routes().into_iter();
         let routes = routes.map(|(route, service)| assign(route, service, sites.get(&route.host)));
         Some(Arc::new(EdgeAssignment {
@@ -46,19 +50,38 @@ impl State {
             trusted_proxies: cluster.settings.http.trusted_proxies.clone(),
             routes: routes.collect(),
             challenges: challenges.chain([HttpChallenge::of_cluster(cluster.id)]).collect(),
-            certificates: Some(sites.values().filter_map(|site| self.key_of(site)).collect()),
+            certificates: Some(sites.values().filter_map(|site| self.key_of(site, &former)).collect()),
         }))
     }
 
-    fn key_of(&self, site: &Site<'_>) -> Option<(SiteName, KeyText)> {
-        let pem = match site.certificate {
-            CertificateSource::None => return None,
-            CertificateSource::Acme => self.certificate(site.host)?.issued.as_ref()?.pem.clone(),
-            CertificateSource::Secret(secret) => {
-                KeyText(String::from_utf8_lossy(&secret.data.0).into_owned())
-            }
+    /// A host keeps its former secret until it has an ordered certificate.
+    fn key_of(&self, site: &Site<'_>, former: &SecretsByHost<'_>) -> Option<(SiteName, KeyText)> {
+        let issued = self.certificate(site.host).and_then(|record| record.issued.as_ref());
+        let pem = match (site.certificate, issued) {
+            (CertificateSource::None, _) => return None,
+            (CertificateSource::Acme, Some(issued)) => issued.pem.clone(),
+            (CertificateSource::Acme, None) => text_of(former.get(site.host)?),
+            (CertificateSource::Secret(secret), _) => text_of(secret),
         };
         Some((site.host.clone(), pem))
+    }
+
+    /// The secrets that earlier versions of services named for hosts that they still have.
+    fn former_secrets(&self) -> SecretsByHost<'_> {
+        let mut secrets = BTreeMap::new();
+        for service in self.routed_services() {
+            for old in earlier_routes(service) {
+                // Managers no longer check the data of such a secret, so it can have any size.
+                if let Some(secret) = self.certificate_secret(old)
+                    && secret.stack == service.stack
+                    && secret.data.0.len() <= MAX_CERTIFICATE_BYTES
+                    && service.spec.routes.iter().any(|route| route.host == old.host)
+                {
+                    secrets.insert(&old.host, secret);
+                }
+            }
+        }
+        secrets
     }
 
     /// `None` unless the node is an edge node, so that no other node gets the keys.
@@ -67,11 +90,18 @@ impl State {
     }
 }
 
-fn assign(route: &HttpRoute, service: &Service, site: Option<&Site<'_>>) -> AssignedRoute {
+fn text_of(secret: &SecretOrConfig) -> KeyText {
+    KeyText(String::from_utf8_lossy(&secret.data.0).into_owned())
+}
+
+fn earlier_routes(service: &Service) -> impl Iterator<Item = &HttpRoute> {
     // `Service::earlier` would be exact, but it changes without an event when tasks end.
     let earlier = [&service.previous, &service.last_changed].into_iter().flatten();
-    let same_routes =
-        earlier.flat_map(|version| &version.spec.routes).filter(|old| old.has_same_match(route));
+    earlier.flat_map(|version| &version.spec.routes)
+}
+
+fn assign(route: &HttpRoute, service: &Service, site: Option<&Site<'_>>) -> AssignedRoute {
+    let same_routes = earlier_routes(service).filter(|old| old.has_same_match(route));
     let mut earlier_targets: Vec<u16> = same_routes.filter_map(HttpRoute::target).collect();
     earlier_targets.retain(|target| Some(*target) != route.target());
     earlier_targets.dedup();

@@ -205,6 +205,21 @@ fn changed_secret_is_served_without_a_new_version() {
 }
 
 #[test]
+fn former_secret_of_the_stack_is_served_until_the_order_succeeds() {
+    let mut log = Log::with_engines();
+    let Command::CreateFile(own) = file(5, SecretOrConfigKind::Secret, "own", 1) else { panic!() };
+    let document = alloc::format!(r#"{{"Labels":{{"{STACK_LABEL}":"stack1"}}}}"#).into();
+    accept(&mut log, Command::CreateFile(CreateFile { document, ..own }));
+    log.ask(file(6, SecretOrConfigKind::Secret, "foreign", 2));
+    let routes = ["host=a.test,target=80,certificate=own", "host=b.test,target=80,certificate=foreign"];
+    accept(&mut log, service(1, routed(1, 1, &routes)));
+    accept(&mut log, change(1, routed(1, 1, &["a.test:80", "b.test:80"])));
+    assert_eq!(served_keys(&log, 1), Some(vec!["x".into()]));
+    accept(&mut log, issued("a.test", 0));
+    assert_eq!(served_keys(&log, 1), Some(vec!["ordered".into()]));
+}
+
+#[test]
 fn outdated_write_or_removal_loses_no_certificate() {
     let mut log = Log::with_engines();
     let (renew, remove) = (
