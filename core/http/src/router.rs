@@ -149,16 +149,27 @@ impl Router {
         RequestRewrite { origin, authority, protocol, stripped_prefix, body }.apply(head).map(Action::Forward)
     }
 
-    /// A client that named no port may have come through a port forwarding, so it gets none.
+    /// The configured port of the scheme, and its default port.
+    fn ports(&self, scheme: Scheme) -> (u16, u16) {
+        match scheme {
+            Scheme::Http => (self.http_port, 80),
+            Scheme::Https => (self.https_port, 443),
+        }
+    }
+
+    /// True if something in front of the proxy translates ports, so that the client cannot use the configured ones.
+    fn is_translated(&self, inquiry: &Inquiry<'_>) -> bool {
+        let (listener, usual) = self.ports(inquiry.origin.client.scheme);
+        inquiry.origin.is_trusted() || inquiry.host.port.unwrap_or(usual) != listener
+    }
+
     fn redirect(&self, inquiry: &Inquiry<'_>, scheme: Scheme, host: &str) -> Result<Action, Rejection> {
         if inquiry.head.uri.path().starts_with(CHALLENGE_PREFIX) {
             return Err(Rejection::NoRoute);
         }
-        let (port, usual) = match scheme {
-            Scheme::Http => (self.http_port, 80),
-            Scheme::Https => (self.https_port, 443),
-        };
-        let port = if inquiry.host.has_port && port != usual { format!(":{port}") } else { String::new() };
+        let (port, usual) = self.ports(scheme);
+        let port =
+            if port == usual || self.is_translated(inquiry) { String::new() } else { format!(":{port}") };
         let location = format!("{scheme}://{host}{port}{}", path_and_query(inquiry.head, ""));
         let location = location.try_into().map_err(|_| Rejection::InvalidTarget)?;
         Ok(Action::Reply(Reply::Redirect(location)))

@@ -42,7 +42,7 @@ impl<T> HostMap<T> {
 pub struct Host<'a> {
     /// Lowercase, without a port or a trailing dot.
     pub name: Cow<'a, str>,
-    pub has_port: bool,
+    pub port: Option<u16>,
 }
 
 impl<'a> Host<'a> {
@@ -56,7 +56,7 @@ impl<'a> Host<'a> {
         let name = name.strip_suffix('.').unwrap_or(name);
         let has_capitals = name.bytes().any(|byte| byte.is_ascii_uppercase());
         let name = if has_capitals { name.to_ascii_lowercase().into() } else { name.into() };
-        Some(Self { name, has_port: !port.is_empty() })
+        Some(Self { name, port: port.parse().ok() })
     }
 }
 

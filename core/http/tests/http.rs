@@ -138,6 +138,18 @@ fn redirects_take_one_hop_and_spare_challenges() {
 }
 
 #[test]
+fn redirect_has_the_configured_port_unless_ports_are_translated() {
+    let routes = vec![RouteEntry { route: "tls.test:80".parse().unwrap(), targets: vec![] }];
+    let router = Router::new(&RouteTable { http_port: 80, https_port: 8443, routes, ..Default::default() });
+    let client = Client::new(USER.parse().unwrap(), Scheme::Http);
+    let decision = router.decide(&mut head("GET /|host: tls.test"), BodyLength::Empty, &client, |_| true);
+    let Action::Reply(reply) = decision.action else { panic!("the request was forwarded") };
+    assert_eq!(reply.into_response().headers()["location"], "https://tls.test:8443/");
+    check(USER, Scheme::Http, &[("GET /|host: tls.test:9080", "308 https://tls.test/")]);
+    check(TRUSTED, Scheme::Http, &[("GET /|host: tls.test:8080", "308 https://tls.test/")]);
+}
+
+#[test]
 fn https_reported_by_a_trusted_proxy_is_not_redirected() {
     let cases = [
         ("GET /|host: tls.test|x-forwarded-proto: https", "route 5"),
