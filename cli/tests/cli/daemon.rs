@@ -482,7 +482,7 @@ answers! {
     rotate_join_token(RotateJoinTokenRequest) -> JoinTokenResponse =
         |daemon, _| control_answer(daemon, v1::JoinTokenResponse { token: "SWMTKN-1-digest-rotated".into() });
     update_cluster(UpdateClusterRequest) -> UpdateClusterResponse =
-        |daemon, _| control_answer(daemon, v1::UpdateClusterResponse { cluster: data::cluster().cluster });
+        |daemon, _| control_answer(daemon, v1::UpdateClusterResponse { cluster: data::cluster().cluster, warnings: Vec::new() });
     rotate_root(RotateRootRequest) -> RotateRootResponse = |daemon, _| control_answer(daemon, v1::RotateRootResponse {});
     list_nodes(ListNodesRequest) -> ListNodesResponse =
         |daemon, _| control_answer(daemon, v1::ListNodesResponse { nodes: daemon.cluster().nodes, warnings: vec![data::WARNING.into()] });
@@ -501,7 +501,7 @@ answers! {
         };
         let mut endpoints = data::endpoints();
         endpoints.retain(|endpoint| endpoint.node == node.id);
-        control_answer(daemon, v1::UpdateNodeResponse { node: Some(node), endpoints, tasks: 0 })
+        control_answer(daemon, v1::UpdateNodeResponse { node: Some(node), endpoints, tasks: 0, warnings: Vec::new() })
     };
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = |daemon, request| match request.reference.as_str() {
         "nope" => not_found("node", "nope"),

@@ -103,3 +103,24 @@ async fn acme_root_with_a_key_or_without_a_certificate_is_rejected() {
         assert_eq!(result.is_ok(), is_accepted, "{result:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn update_warns_if_routes_have_no_edge_node() {
+    let host = Host::first().await;
+    let mut control = host.control().await;
+    let edge_constraints = Some(v1::TextList { items: vec!["node.labels.edge==true".into()] });
+    let http = Some(v1::HttpSettingsChange { edge_constraints, ..Default::default() });
+    let constrain = v1::UpdateClusterRequest { http, ..Default::default() };
+    assert!(control.update_cluster(constrain.clone()).await.unwrap().into_inner().warnings.is_empty());
+    create_secret(&host, "tls", bundle("a.test", 2100)).await;
+    create_service(&host, "a.test", "tls").await.unwrap();
+    assert_eq!(control.update_cluster(constrain).await.unwrap().into_inner().warnings.len(), 1);
+
+    let reference = host.manager.read(|state| state.nodes().next().unwrap().id.to_string());
+    let unlabel = v1::UpdateNodeRequest {
+        reference,
+        labels_add: [("edge".into(), "false".into())].into(),
+        ..Default::default()
+    };
+    assert_eq!(control.update_node(unlabel).await.unwrap().into_inner().warnings.len(), 1);
+}

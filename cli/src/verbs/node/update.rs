@@ -7,7 +7,7 @@ use crate::args::swarm::AvailabilityArg;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit, list_help};
 use crate::render::words::changed;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use std::time::Duration;
 use swarm_proto::v1;
 
@@ -64,6 +64,7 @@ async fn update(client: &Client, reference: String, args: NodeUpdateArgs) -> Res
         .map_err(|error| error.with_help_if_not_found(list_help::NODES))?;
     let node = response.node.unwrap_or_default();
     print(&format!("{}\n", changed(&node.hostname, &node.id, &args.node)))?;
+    print_warnings(&response.warnings);
     if args.availability.is_some_and(|availability| availability != AvailabilityArg::Active) {
         warn_about_remaining_endpoints(&response.endpoints);
     }

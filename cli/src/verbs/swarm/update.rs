@@ -4,7 +4,7 @@ use super::{http_settings, unlock_key};
 use crate::args::swarm::{SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use crate::verbs::level;
 use swarm_model::{HttpSettingsChange, ROUTES_LEVEL, SettingsChange};
 use swarm_proto::v1;
@@ -87,7 +87,9 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         request_id: request_id()?,
         ..Default::default()
     };
-    let cluster = call(client.control().update_cluster(request)).await?.cluster;
+    let v1::UpdateClusterResponse { cluster, warnings } =
+        call(client.control().update_cluster(request)).await?;
+    print_warnings(&warnings);
     let settings = cluster.and_then(|cluster| cluster.settings).unwrap_or_default();
     // An older manager ignores these fields.
     let ignored = if wanted.is_scheduling_paused == Some(true) && !settings.is_scheduling_paused {

@@ -9,6 +9,7 @@ use crate::rpc::api::health;
 use crate::rpc::api::liveness::LivenessView;
 use crate::rpc::api::root::tls_status;
 use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::sites::no_edge_node_warning;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::StackScope;
 use swarm_model::{Endpoint, Node, NodeId, NodeUpdate, Purpose, Role};
@@ -108,6 +109,7 @@ pub async fn update(
                     .map(Into::into)
                     .collect(),
                 tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
+                warnings: Vec::from_iter(no_edge_node_warning(state, Some(&node))),
             }))
         }
         other => Err(unexpected(&other)),

@@ -3,6 +3,7 @@
 use crate::access::Authorized;
 use crate::rpc::api::cluster::no_cluster;
 use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::sites::no_edge_node_warning;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_identity::{RootCa, certificate_alone};
 use swarm_model::pem::{certificates, has_private_key};
@@ -32,7 +33,8 @@ pub async fn update(
     let Reply::Done = done.reply else { return Err(unexpected(&done.reply)) };
     ctx.linearizer.applied_here(done.index).await?;
     let cluster = ctx.replica.read(|state| state.cluster().map(Into::into));
-    Ok(v1::UpdateClusterResponse { cluster: Some(cluster.ok_or_else(no_cluster)?) })
+    let warnings = Vec::from_iter(ctx.replica.read(|state| no_edge_node_warning(state, None)));
+    Ok(v1::UpdateClusterResponse { cluster: Some(cluster.ok_or_else(no_cluster)?), warnings })
 }
 
 fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, Status> {

@@ -9,7 +9,8 @@ pub use records::read_certificates;
 use records::read_facts;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_health::sites::SiteFacts;
-use swarm_model::{ServiceId, SiteName};
+use swarm_model::{Node, ServiceId, SiteName};
+use swarm_state::State;
 
 /// Gathers only the facts that decide the status of these services' routes, because a deploy polls.
 pub async fn facts_for_deploy(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -> SiteFacts {
@@ -43,6 +44,15 @@ pub fn unchecked_names_note(facts: &SiteFacts) -> Option<String> {
     let unchecked = facts.resolvable_hosts().filter(|(_, host)| host.name_faults.is_none()).count();
     (unchecked > 0)
         .then(|| format!("The time ran out before {unchecked} of the routes' host names were checked."))
+}
+
+/// Warns if there are routes and no edge node. `updated` replaces that node's record, which this manager may not have applied yet.
+pub fn no_edge_node_warning(state: &State, updated: Option<&Node>) -> Option<String> {
+    const WARNING: &str = "no edge node is left, so no route is served; label a node so that it matches, or change the \
+        cluster's --edge-constraint";
+    let has_edge_node = updated.is_some_and(|node| state.is_edge_node(node))
+        || state.edge_nodes().any(|other| updated.is_none_or(|node| node.id != other.id));
+    (state.edge().is_some() && !has_edge_node).then(|| WARNING.to_owned())
 }
 
 async fn examine_edge_nodes(ctx: &ManagerContext, services: &BTreeSet<ServiceId>, facts: &mut SiteFacts) {
