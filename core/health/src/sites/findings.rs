@@ -94,7 +94,11 @@ impl Groups {
 fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
     match cause {
         Cause::NoEdgeNode => "No route is served.".into(),
-        Cause::CannotServe => "Clients that connect there reach no route.".into(),
+        Cause::CannotServe => {
+            "Clients may reach no route there on the configured ports. After a change of ports, the old ones \
+            may still be served."
+                .into()
+        }
         Cause::Name => format!("Clients and the CA may not reach {sites}."),
         Cause::OrderFailed | Cause::Expired | Cause::Expiring | Cause::Unusable => match severity {
             Severity::Broken => format!("HTTPS does not work for {sites}."),
