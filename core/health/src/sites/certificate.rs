@@ -136,9 +136,12 @@ impl SiteFacts {
         let state =
             if failure.is_some_and(is_brief_outage) { RouteState::Pending } else { RouteState::Failed };
         Some(match (failure, &record.issued) {
-            (Some(failure), None) => {
-                failed_order(&format!("Cannot get a certificate for {name}."), failure, state)
-            }
+            (Some(failure), None) => failed_order(
+                &format!("Cannot get a certificate for {name}."),
+                failure,
+                state,
+                self.settings.http_port,
+            ),
             (Some(failure), Some(expired)) => self.failed_renewal(name, expired, failure, state),
             (None, None) => Problem::pending(format!("The certificate for {name} is being ordered.")),
             (None, Some(expired)) => {
@@ -171,7 +174,8 @@ impl SiteFacts {
         state: RouteState,
     ) -> Problem {
         let expiry = self.expiry(issued.not_after_ms);
-        failed_order(&format!("Cannot renew the certificate for {name}, which {expiry}."), failure, state)
+        let summary = format!("Cannot renew the certificate for {name}, which {expiry}.");
+        failed_order(&summary, failure, state, self.settings.http_port)
     }
 
     fn valid<'r>(&self, record: &'r SiteCertificate) -> Option<&'r IssuedCertificate> {
@@ -206,7 +210,7 @@ fn is_about_name(failure: &OrderFailure) -> bool {
     failure.stage == OrderStage::Validation && !failure.own_check.is_empty()
 }
 
-fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState) -> Problem {
+fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState, http_port: u16) -> Problem {
     let (step, help) = match failure.stage {
         OrderStage::Connection => ("The request to the CA failed", FIX_CONNECTION),
         OrderStage::Request => ("The CA rejected the order", FIX_REQUEST),
@@ -218,7 +222,12 @@ fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState) -> Pro
     let reason = format!(
         "{summary}{own_check} {step}: {response} The CA was asked at {asked}, and is asked again by {next}."
     );
-    let help = format!("{help} `{}` asks the CA at once.", commands::renew_site_certificate());
+    let forwarding = if failure.stage == OrderStage::Validation && http_port != 80 {
+        format!(" The cluster listens on port {http_port}, so port 80 must be forwarded to it.")
+    } else {
+        String::new()
+    };
+    let help = format!("{help}{forwarding} `{}` asks the CA at once.", commands::renew_site_certificate());
     Problem::new(Cause::OrderFailed, state, reason, &help)
 }
 

@@ -181,6 +181,14 @@ fn failed_order_gives_the_address_and_the_response_of_the_ca() {
 }
 
 #[test]
+fn failed_validation_names_the_http_port_unless_it_is_80() {
+    let mut facts = ordered(failed_validation());
+    assert!(!first(&facts).help.contains("forwarded"));
+    facts.settings.http_port = 8080;
+    assert!(first(&facts).help.contains("port 8080, so port 80 must be forwarded"));
+}
+
+#[test]
 fn failed_order_is_pending_if_the_leader_is_about_to_order_again() {
     let failed = ordered(failed_validation());
     assert_eq!(failed.names_to_check(), [host()]);
