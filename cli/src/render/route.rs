@@ -113,9 +113,11 @@ impl Row for CertificateRow {
     fn cells(&self, _: bool) -> Vec<String> {
         let source =
             if self.secret.is_empty() { "ACME".to_owned() } else { format!("secret {}", self.secret) };
+        // A manager reports an ordered certificate as expired even if its renewal has failed too.
+        let is_still_valid = self.state == "failed" && self.secret.is_empty() && !self.not_after.is_empty();
         vec![
             self.host.clone(),
-            capital(self.state),
+            capital(if is_still_valid { "valid (renewal failed)" } else { self.state }),
             source,
             self.issuer.clone(),
             self.not_after.clone(),
@@ -171,5 +173,24 @@ impl HttpSettingsView {
         let root = if self.acme_root.is_empty() { "" } else { " (with a custom root)" };
         lines.indented(1, "ACME directory", format!("{directory}{root}"));
         lines.indented(1, "ACME email", &self.acme_email);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_renewal_is_shown_as_valid_only_in_the_table() {
+        for (source, not_after_ms, shown) in
+            [("", 1, "Valid (renewal failed)"), ("", 0, "Failed"), ("tls", 1, "Failed")]
+        {
+            let state = CertificateState::Failed.into();
+            let listed =
+                v1::ListedCertificate { state, source: source.into(), not_after_ms, ..Default::default() };
+            let row = CertificateRow::new(listed);
+            assert_eq!(row.state, "failed");
+            assert_eq!(row.cells(false)[1], shown);
+        }
     }
 }
