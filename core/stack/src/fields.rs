@@ -1,6 +1,6 @@
 //! Reads the fields of a mapping. Every problem is recorded with its position, so that users see all of them at once.
 
-use crate::keys::{Row, Section, Support};
+use crate::keys::{ROUTE, Row, Section, Support};
 use crate::problem::{At, Problem};
 use crate::yaml::{Entry, Node, Value};
 use std::cell::RefCell;
@@ -196,6 +196,10 @@ impl<'n> Fields<'n> {
         let sections_with_key = MISPLACED.iter().filter(|section| section.row(unknown).is_some());
         match sections_with_key.flat_map(|section| section.paths).find(|path| is_below(path)) {
             Some(path) => format!("; it belongs under {}", path.trim_start_matches("services.*.")),
+            // The most similar key would be `host`.
+            None if unknown == "port" && self.section.paths == ROUTE.paths => {
+                "; did you mean target?".to_owned()
+            }
             None => did_you_mean(unknown, self.section.keys()),
         }
     }

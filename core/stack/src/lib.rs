@@ -24,6 +24,7 @@ mod objects;
 pub mod plan;
 mod ports;
 mod problem;
+mod redirects;
 mod relations;
 mod resources;
 mod route_labels;

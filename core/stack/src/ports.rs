@@ -95,10 +95,12 @@ fn read_entry(item: &Node, findings: &Findings) -> Option<Entry> {
         Value::Map(_) => Fields::read_all(item, &keys::PORT, findings, long)?,
         Value::Text(text) => {
             let Some(entry) = short(text) else {
-                findings.error(
-                    item.at,
-                    format!("invalid port {text:?}: expected [IP:]HOST:CONTAINER, such as 8080:80"),
-                );
+                let reason = if text.ends_with("/https") || text.ends_with("/http") {
+                    "an HTTP route belongs under `x-ports`"
+                } else {
+                    "expected [IP:]HOST:CONTAINER, such as 8080:80"
+                };
+                findings.error(item.at, format!("invalid port {text:?}: {reason}"));
                 return None;
             };
             entry

@@ -177,6 +177,7 @@ mod tests {
             ("'${EMPTY}:8000/https'", "it has no host name"),
             ("{host: a.test}", "a route needs a target"),
             ("{host: a.test, targt: 1}", "did you mean target?"),
+            ("{host: a.test, port: 1}", "did you mean target?"),
             ("{host: a.test, target: 1, certificate: tls}", "secret \"tls\" is not defined"),
             ("'a.test:1', 'A.test:2'", "route \"a.test\" is defined twice"),
         ] {

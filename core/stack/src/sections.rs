@@ -6,6 +6,7 @@ use crate::inputs::Inputs;
 use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
+use crate::redirects::check_loops;
 use crate::relations::resolve;
 use crate::routes::{check_protocols, share_certificates};
 use crate::scope::Scope;
@@ -52,6 +53,7 @@ pub fn read_sections(
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);
     check_unique_names(&services, findings);
+    check_loops(&services, findings);
     let networks = used_networks(scope.networks, &services);
     let files = load_used(scope.files, inputs, &scope.budget, findings);
     Stack { networks, files, services, inactive_services: Vec::new(), notes: Vec::new(), sources: Vec::new() }

@@ -266,6 +266,7 @@ fn errors_have_file_line_and_column() {
         ("services: {web: {image: a, volumes: ['data:/d']}}", "volume \"data\" is not defined"),
         ("services: {web: {image: a, secrets: [s]}}", "secret \"s\" is not defined"),
         ("services: {web: {image: a, ports: ['x:1']}}", "invalid port \"x:1\""),
+        ("services: {web: {image: a, ports: ['a.test:1/https']}}", "belongs under `x-ports`"),
         ("services: {web: {image: a, stop_grace_period: 10}}", "expected a duration, such as 10s or 1m30s"),
         ("services: {web: {image: 'a:${NO:?give a tag}'}}", "variable \"NO\" is not set: give a tag"),
         (

@@ -35,6 +35,8 @@ pub struct Plan {
     pub cleanup: Vec<Step>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
+    /// For each service that needs a port or route of an orphan, the name of that orphan.
+    pub blocking_orphans: BTreeMap<String, String>,
     /// Deployed services whose profiles are not active. They are neither updated nor pruned, as in Compose.
     pub inactive: Vec<String>,
     /// The networks, secrets and configs that pruning leaves behind. Empty if the deploy does not prune.
@@ -144,6 +146,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         stack: name.into(),
         steps,
         cleanup,
+        blocking_orphans: orphans::blocking(&orphans, stack, deployed),
         orphans,
         inactive,
         unused,

@@ -25,6 +25,22 @@ pub fn find<'d>(
     own.filter(|(name, _)| !in_files.contains(name)).collect()
 }
 
+/// Maps each service that needs a port or route of an orphan to one such orphan.
+pub fn blocking(orphans: &[String], stack: &Stack, deployed: &Deployed) -> BTreeMap<String, String> {
+    let mut holders = BTreeMap::new();
+    for (name, orphan) in orphans.iter().filter_map(|name| deployed.services.get_key_value(name)) {
+        holders.extend(ports_and_routes(&orphan.spec).into_iter().map(|claim| (claim, name)));
+    }
+    let mut blocked = BTreeMap::new();
+    for StackService { name, spec, .. } in &stack.services {
+        let mut needed = ports_and_routes(spec).into_iter().chain(blocking_routes_of(spec, deployed));
+        if let Some(holder) = needed.find_map(|claim| holders.get(&claim).copied()) {
+            blocked.insert(name.clone(), String::clone(holder));
+        }
+    }
+    blocked
+}
+
 fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
     let mounts =
         spec.task.container.mounts.iter().filter(|mount| !mount.read_only && !mount.source.is_empty());

@@ -57,6 +57,11 @@ pub async fn validate(
     if !rejected.is_empty() {
         for (step, result) in &rejected {
             print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
+            if let Some(orphan) = plan.blocking_orphans.get(&step.name) {
+                say(&format!(
+                    "help: service \"{orphan}\" is no longer in the file; `--prune` removes it first"
+                ));
+            }
         }
         say("note: nothing was changed");
         let is_denied = rejected.iter().any(|(_, result)| result.code == i32::from(Code::PermissionDenied));
