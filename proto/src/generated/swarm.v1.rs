@@ -112,7 +112,7 @@ pub struct ListedCertificate {
     pub host: ::prost::alloc::string::String,
     /// the name of the user's secret; empty: the cluster orders the certificate
     #[prost(string, tag = "2")]
-    pub secret: ::prost::alloc::string::String,
+    pub source: ::prost::alloc::string::String,
     #[prost(enumeration = "CertificateState", tag = "3")]
     pub state: i32,
     /// this field and the next two are empty or 0 without a certificate
@@ -210,6 +210,16 @@ pub struct EdgeStatus {
     pub error: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "3")]
     pub unreachable: ::prost::alloc::vec::Vec<UnreachableTarget>,
+    /// the proxy serves the other hosts
+    #[prost(message, repeated, tag = "4")]
+    pub unusable_certificates: ::prost::alloc::vec::Vec<UnusableCertificate>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnusableCertificate {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnreachableTarget {
@@ -4331,6 +4341,8 @@ pub struct UpdateClusterRequest {
 pub struct UpdateClusterResponse {
     #[prost(message, optional, tag = "1")]
     pub cluster: ::core::option::Option<Cluster>,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -4426,6 +4438,8 @@ pub struct UpdateNodeResponse {
     /// tasks of services that run there; those on a drained node move to others
     #[prost(uint32, tag = "3")]
     pub tasks: u32,
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeRequest {
