@@ -98,6 +98,30 @@ fn networks_outlast_the_systemd_service() {
     });
 }
 
+/// A redirect needs no task, so the host needs no engine.
+#[test]
+fn http_proxy_outlasts_the_systemd_service() {
+    scenario(Setup::hosts(1).booted(), |w| {
+        w.form(&[])?;
+        let (h1, file) = (w.host(1), w.dir().join("site.yml"));
+        let route = "{host: a.test, protocol: http, redirect_to: b.test}";
+        std::fs::write(&file, format!("services: {{web: {{image: none, x-ports: [{route}]}}}}"))?;
+        h1.ctl(&format!("stack deploy --detach --resolve-image never -c {} site", file.display()))?.ok()?;
+        let redirects =
+            || h1.sh("curl -sSIm 5 -H 'Host: a.test' http://127.0.0.1/ | grep 'http://b.test/'")?.ok();
+        eventually("the proxy redirects", redirects)?;
+        let proxy = h1.sh("pgrep -x swarmd-proxy")?.ok()?;
+        h1.sh(&format!("grep -qP '^CapEff:\\t0+$' /proc/{proxy}/status"))?.ok()?;
+        h1.stop()?;
+        redirects()?;
+        h1.start()?;
+        eventually("the daemon is back", || h1.ctl("route ls")?.ok().map(drop))?;
+        ensure!(h1.sh("pgrep -x swarmd-proxy")?.ok()? == proxy, "the proxy was replaced");
+        h1.ctl("leave --force")?.ok()?;
+        eventually("the proxy has exited", || h1.sh("pgrep -x -r R,S swarmd-proxy")?.fails().map(drop))
+    });
+}
+
 /// Where systemd does not start the host, `/` is often private.
 #[test]
 fn doctor_says_if_the_service_does_not_see_new_mounts() {
