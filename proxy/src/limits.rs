@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-/// Of a request or a response, in both versions of HTTP.
+/// This limit applies to requests and responses, in both versions of HTTP.
 pub const MAX_HEAD_BYTES: u32 = 64 * 1024;
-/// Of an HTTP/1 connection, in each direction. A head must fit.
+/// An HTTP/1 connection buffers this much in each direction. A head must fit.
 pub const MAX_BUFFER_BYTES: usize = MAX_HEAD_BYTES as usize;
-/// Of an HTTP/2 connection, with a client or a task.
+/// This limit applies to each HTTP/2 connection, with a client or a task.
 pub const MAX_STREAMS: u32 = 128;
 /// The bytes that a peer may send ahead on an HTTP/2 stream.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -16,11 +16,11 @@ pub const STREAM_BUFFER_BYTES: usize = 32 * 1024;
 /// The bounds that tests shorten.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Of clients, on all listeners.
+    /// The client connections of all listeners count toward this limit.
     pub max_connections: usize,
     /// In flight from one IPv4 address or IPv6 /64, unless that is a trusted proxy. One client must not take all connections to a task.
     pub max_client_requests: u32,
-    /// Of one route, while it has no task that accepts them.
+    /// A route holds at most this many requests while no task accepts them.
     pub max_held_requests: usize,
     /// Each connection checks its deadlines at this interval, so that a request needs no timer.
     pub tick: Duration,

@@ -70,7 +70,7 @@ pub struct CertificateRow {
     issuer: String,
     not_before: String,
     not_after: String,
-    /// Of the renewal or the next attempt; empty if none is planned.
+    /// The time of the renewal or of the next attempt; empty if none is planned.
     next_order: String,
     /// Why the last order has failed.
     errors: Vec<String>,

@@ -10,7 +10,7 @@ use core::num::NonZeroU16;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-/// Of networks, port ranges, volumes and hosts together.
+/// Networks, port ranges, volumes and hosts all count toward this limit.
 const MAX_GRANTS: usize = 32;
 const MAX_VOLUME_NAME_BYTES: usize = 255;
 

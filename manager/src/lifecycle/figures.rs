@@ -29,7 +29,7 @@ pub struct Figures {
     pub endpoints: usize,
     /// For each service, `[running, desired]` containers.
     pub services: BTreeMap<String, [usize; 2]>,
-    /// Of the hosts that have routes and a certificate.
+    /// Only hosts with routes and a certificate have an entry.
     pub site_certificates: BTreeMap<SiteName, Validity>,
     pub audit_lines: u64,
     pub audit_lines_lost: u64,

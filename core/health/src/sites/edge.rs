@@ -29,7 +29,7 @@ pub struct EdgeFacts {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EdgeReport {
     Serves,
-    /// Its proxy does not have the current routes and certificates yet.
+    /// The node's proxy does not have the current routes and certificates yet.
     Behind,
     /// It counts as connected, but has not responded.
     Silent,

@@ -12,9 +12,8 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-/// Of one service.
 pub const MAX_ROUTES_PER_SERVICE: usize = 100;
-/// Of all services.
+/// The routes of all services count toward this limit.
 pub const MAX_ROUTES: usize = 1_000;
 
 /// `FromStr` and `Display` use the form of a label's value.

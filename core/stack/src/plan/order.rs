@@ -28,7 +28,7 @@ struct Node<'s> {
     dependencies: Vec<Wait>,
     /// The services whose ports or routes it takes over.
     holders: BTreeSet<usize>,
-    /// Its ports and routes that other services take over.
+    /// Other services take over these ports and routes.
     given: BTreeSet<Claim>,
     /// The services that take over `given`.
     takers: BTreeSet<usize>,
