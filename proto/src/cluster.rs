@@ -49,6 +49,7 @@ impl From<&model::ClusterSettings> for v1::ClusterSettings {
             force_rotate: Some(settings.force_rotate),
             is_scheduling_paused: settings.is_scheduling_paused,
             http: Some((&settings.http).into()),
+            images: Some(settings.images.into()),
         }
     }
 }
@@ -77,6 +78,7 @@ impl TryFrom<v1::ClusterSettings> for model::ClusterSettings {
             force_rotate: settings.force_rotate.unwrap_or_default(),
             is_scheduling_paused: settings.is_scheduling_paused,
             http: inner_or_none("http", settings.http)?.unwrap_or_default(),
+            images: settings.images.map(Into::into).unwrap_or_default(),
         })
     }
 }

@@ -1,7 +1,9 @@
 //! The record of the cluster itself: settings, secrets, root CA and epoch.
 
 use crate::ca::Issuer;
-use crate::{ClusterId, Epoch, HttpSettings, Lineage, RootRotation, SecretRing, UnlockSecret, pem};
+use crate::{
+    ClusterId, Epoch, HttpSettings, ImageSettings, Lineage, RootRotation, SecretRing, UnlockSecret, pem,
+};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
@@ -101,6 +103,9 @@ pub struct ClusterSettings {
     /// Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "HttpSettings::is_default")]
     pub http: HttpSettings,
+    /// Since `IMAGES_LEVEL`.
+    #[serde(default, skip_serializing_if = "ImageSettings::is_default")]
+    pub images: ImageSettings,
 }
 
 fn default_grace_ms() -> u64 {
@@ -150,6 +155,7 @@ impl ClusterSettings {
             force_rotate: 0,
             is_scheduling_paused: false,
             http: HttpSettings::default(),
+            images: ImageSettings::default(),
         }
     }
 

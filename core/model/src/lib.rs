@@ -12,7 +12,9 @@ mod assignment;
 mod backoff;
 mod ca;
 mod cluster;
+mod cluster_image;
 mod details;
+mod digest;
 pub mod duration;
 mod edge;
 mod endpoint;
@@ -23,6 +25,7 @@ mod grants;
 mod http_route;
 mod http_settings;
 mod id;
+mod image_ref;
 mod job;
 mod label_error;
 mod level;
@@ -81,6 +84,10 @@ pub use assignment::{
 pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};
+pub use cluster_image::{
+    Blob, ClusterImage, ImageSettings, MAX_IMAGE_CONFIG_BYTES, MAX_IMAGE_LAYERS, MAX_LAYER_BYTES,
+};
+pub use digest::{Digest, DigestError};
 pub use edge::{AssignedRoute, EdgeAssignment};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
@@ -96,15 +103,17 @@ pub use id::{
     ClusterId, EndpointId, Id, IdParseError, NetworkId, NodeId, RequestId, SandboxId, SecretOrConfigId,
     ServiceId, SessionId, TaskId, TokenId, UserId,
 };
+pub use image_ref::{ImageRef, ImageRefError};
 pub use job::{JobRun, JobRuns, JobSchedule, RunEnd, RunFailure, RunResult, SCHEDULE_LABEL};
 pub use label_error::LabelError;
 pub use level::{
     BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, COMPLETION_LEVEL, CONTAINER_OPTIONS_LEVEL, DATA_LEVEL,
     DATA_PATH_LEVEL, DEPLOYER_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL,
-    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL,
-    NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL,
-    SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL,
+    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL,
+    MACVLAN_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL,
+    REBALANCE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
+    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL,
+    TEXT_LEVEL, VOLUME_MOVES_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;

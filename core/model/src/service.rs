@@ -6,9 +6,9 @@
 
 use crate::node::text_enum;
 use crate::{
-    DnsName, HostBinding, HttpRoute, JobRuns, JobSchedule, MacvlanNetwork, NetworkId, PlacementRules,
-    Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId, UnknownValue,
-    volume_name,
+    DnsName, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork, NetworkId,
+    PlacementRules, Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId,
+    UnknownValue, volume_name,
 };
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -73,6 +73,9 @@ pub struct ServiceSpec {
     /// From its labels, sorted by host and path. Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<HttpRoute>,
+    /// The images of the cluster that its template names, for the container and for mounts. Sorted. Since `IMAGES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImageRef>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -325,6 +328,12 @@ impl Service {
     pub fn versions(&self) -> impl Iterator<Item = (Revision, &Arc<ServiceSpec>)> {
         let earlier = self.earlier.iter().rev().map(|(version, spec)| (*version, spec));
         core::iter::once((self.version, &self.spec)).chain(earlier)
+    }
+
+    /// The images of the cluster that any of its stored specs names.
+    pub fn images(&self) -> BTreeSet<&ImageRef> {
+        let rollback_targets = self.previous.iter().chain(&self.last_changed).map(|target| &target.spec);
+        self.versions().map(|(_, spec)| spec).chain(rollback_targets).flat_map(|spec| &spec.images).collect()
     }
 
     /// The local volumes that a task of this version has in a slot, by [`volume_name`].

@@ -1,6 +1,6 @@
 //! Changes of the settings of an existing cluster.
 
-use crate::{ClusterSettings, HttpSettingsChange};
+use crate::{ClusterSettings, HttpSettingsChange, ImageSettings};
 use alloc::vec::Vec;
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
@@ -36,12 +36,21 @@ pub struct SettingsChange {
     /// Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "HttpSettingsChange::is_empty")]
     pub http: HttpSettingsChange,
+    /// This field and the next one exist since `IMAGES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_storage_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_retention_ms: Option<u64>,
 }
 
 impl SettingsChange {
     /// True if it changes a setting that managers below `SERVICES_LEVEL` do not know.
     pub fn needs_services_level(&self) -> bool {
         self.task_history.is_some() || self.log_entries_kept.is_some()
+    }
+
+    pub fn needs_images_level(&self) -> bool {
+        self.image_storage_bytes.is_some() || self.image_retention_ms.is_some()
     }
 
     pub fn applied_to(&self, settings: &ClusterSettings) -> ClusterSettings {
@@ -64,6 +73,10 @@ impl SettingsChange {
             log_entries_kept: self.log_entries_kept.or(settings.log_entries_kept),
             is_scheduling_paused: self.is_scheduling_paused.unwrap_or(settings.is_scheduling_paused),
             http: self.http.applied_to(&settings.http),
+            images: ImageSettings {
+                storage_bytes: self.image_storage_bytes.unwrap_or(settings.images.storage_bytes),
+                retention_ms: self.image_retention_ms.unwrap_or(settings.images.retention_ms),
+            },
             ..settings.clone()
         }
     }

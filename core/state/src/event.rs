@@ -96,4 +96,6 @@ pub enum Event {
     EdgeNodeChanged(NodeId),
     /// The record of a site's certificate, the ACME account or the HTTP settings have changed. Concerns only managers.
     CertificatesChanged,
+    /// The record of an image or the image settings have changed. Concerns only managers.
+    ImagesChanged,
 }

@@ -44,6 +44,8 @@ pub const MAX_SPEC_BYTES: usize = 192 * 1024 * 1024;
 pub const MAX_SECRETS_AND_CONFIGS: usize = 2_000;
 /// Size of the contents of all secrets and configs. Each manager has them in memory, and in each snapshot.
 pub const MAX_FILE_BYTES: usize = 20 * 1024 * 1024;
+/// Images that the managers store.
+pub const MAX_IMAGES: usize = 2_000;
 /// A deployer can fill each limit of the cluster, divided by this, with its stack.
 pub const STACK_QUOTA_DIVISOR: usize = 4;
 /// Deployers leave each limit of the cluster, divided by this, to admins.

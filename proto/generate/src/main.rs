@@ -44,6 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // With ordered maps, equal messages have equal bytes, and maps convert to the model's without a copy.
         .btree_map(".")
         .bytes(".swarm.v1.StreamFrame")
+        .bytes(".swarm.v1.BlobChunk")
         .skip_debug(secret)
         .out_dir(generated)
         .compile_fds(descriptors)?;

@@ -227,6 +227,15 @@ pub enum Command {
     },
     /// From the leader. → `Done`.
     SetAcmeAccount(Option<AcmeAccount>),
+    /// Records an image once a majority of the managers has its blobs. For a recorded image, it restarts the retention, and may set
+    /// `is_kept`. → `Done`. This command and the next one exist since `IMAGES_LEVEL`.
+    AddImage(Box<ClusterImage>),
+    /// Rejected while a service needs the image. → `Done`.
+    RemoveImage {
+        reference: ImageRef,
+        /// From the leader's cleanup: does nothing if the record has another revision.
+        if_revision: Option<Revision>,
+    },
 }
 
 /// A container engine asks for an endpoint before it says which container, and so which labels, the endpoint is for.

@@ -2,6 +2,7 @@
 
 pub mod address_usage;
 mod hand_overs;
+pub mod images;
 mod room;
 pub mod root;
 pub mod secrets_and_configs;

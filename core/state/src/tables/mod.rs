@@ -79,6 +79,9 @@ pub struct Tables {
     /// Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acme_account: Option<Arc<AcmeAccount>>,
+    /// Since `IMAGES_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<ImageRef, Arc<ClusterImage>>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

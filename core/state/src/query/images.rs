@@ -1,0 +1,71 @@
+//! Looks up the images that the managers store, their users, and the room for more.
+
+use crate::State;
+use crate::limits::{ADMIN_RESERVE_DIVISOR, STACK_QUOTA_DIVISOR};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use swarm_model::{Blob, ClusterImage, Digest, ImageRef, ImageSettings, NodeId, Service};
+
+/// How much of the image storage is in use, in compressed bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ImageUsage {
+    pub bytes: u64,
+    pub limit: u64,
+}
+
+impl ImageUsage {
+    pub fn room(self) -> u64 {
+        self.limit.saturating_sub(self.bytes)
+    }
+}
+
+impl State {
+    /// Sorted by reference.
+    pub fn images(&self) -> impl ExactSizeIterator<Item = &ClusterImage> {
+        self.tables.images.values().map(|image| &**image)
+    }
+
+    pub fn image(&self, reference: &ImageRef) -> Option<&ClusterImage> {
+        self.tables.images.get(reference).map(|image| &**image)
+    }
+
+    pub fn image_settings(&self) -> ImageSettings {
+        self.cluster().map(|cluster| cluster.settings.images).unwrap_or_default()
+    }
+
+    /// The services that need each image, for their tasks or for a rollback. An unused image has no entry.
+    pub fn image_users(&self) -> BTreeMap<&ImageRef, Vec<&Service>> {
+        let mut users: BTreeMap<&ImageRef, Vec<&Service>> = BTreeMap::new();
+        for service in self.services() {
+            for reference in service.images() {
+                users.entry(reference).or_default().push(service);
+            }
+        }
+        users
+    }
+
+    /// The images that the node's tasks need.
+    pub fn images_of_node<'s>(&'s self, node: &'s NodeId) -> impl Iterator<Item = &'s ClusterImage> {
+        let specs = self.tasks_on(node).filter_map(|task| self.service(&task.service)?.spec_of(task.version));
+        specs.flat_map(|spec| &spec.images).filter_map(|reference| self.image(reference))
+    }
+
+    /// The blobs of one stack's images, or of all images.
+    pub fn blobs(&self, of_stack: Option<&str>) -> BTreeMap<Digest, Blob> {
+        let images = self.images().filter(|image| of_stack.is_none() || image.stack.as_deref() == of_stack);
+        images.flat_map(ClusterImage::blobs).map(|blob| (blob.digest, *blob)).collect()
+    }
+
+    /// The usage of the whole cluster, or of one stack with the quota of its deployers. A shared layer counts once.
+    pub fn image_usage(&self, of_stack: Option<&str>) -> ImageUsage {
+        let bytes = self.blobs(of_stack).values().map(|blob| blob.stored_size).fold(0, u64::saturating_add);
+        let divisor = if of_stack.is_some() { STACK_QUOTA_DIVISOR } else { 1 };
+        ImageUsage { bytes, limit: self.image_settings().storage_bytes.div_ceil(divisor as u64) }
+    }
+
+    /// The usage of the whole cluster, with the limit that leaves admins their reserve.
+    pub fn image_usage_for_deployers(&self) -> ImageUsage {
+        let ImageUsage { bytes, limit } = self.image_usage(None);
+        ImageUsage { bytes, limit: limit - limit / ADMIN_RESERVE_DIVISOR as u64 }
+    }
+}

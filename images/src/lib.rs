@@ -1,0 +1,7 @@
+//! The formats of images: configs, compressed layers, and the archives of `docker save` and `docker load`.
+
+mod config;
+mod inflate;
+
+pub use config::{ConfigError, ImageConfig};
+pub use inflate::{BlobError, Inflater, compress, sha256};
