@@ -72,6 +72,7 @@ impl Ledger {
                 | Event::EdgeChanged
                 | Event::EdgeNodeChanged(_)
                 | Event::CertificatesChanged
+                | Event::ImagesChanged
                 | Event::FileChanged(_) => {}
             }
         }

@@ -4,6 +4,8 @@ use swarm_model::{Availability, Driver, MemberState, NodeState, Readiness, Role,
 use swarm_model::{Publication, PublishedPort};
 use swarm_proto::v1;
 
+pub use swarm_model::binary_size;
+
 const UNKNOWN: &str = "unknown";
 pub const READY: &str = Readiness::Ready.as_str();
 
@@ -75,21 +77,6 @@ pub fn round_trip(micros: u64) -> String {
     match micros {
         0 => String::new(),
         known => format!("{}.{:03}ms", known / 1000, known % 1000),
-    }
-}
-
-/// As in `512B`, `1.5GiB` or `340MiB`.
-pub fn binary_size(bytes: u64) -> String {
-    let (mut tenths, mut unit) = (u128::from(bytes) * 10, "B");
-    for larger in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
-        if tenths < 10_240 {
-            break;
-        }
-        (tenths, unit) = (tenths / 1024, larger);
-    }
-    match (tenths / 10, tenths % 10) {
-        (whole @ ..100, decimal @ 1..) => format!("{whole}.{decimal}{unit}"),
-        (whole, _) => format!("{whole}{unit}"),
     }
 }
 

@@ -50,6 +50,19 @@ impl ImageRef {
         &self.path
     }
 
+    /// True if the text is this reference, its path, a prefix of its digest, or the path and such a prefix.
+    pub fn is_named_by(&self, text: &str) -> bool {
+        let text = text.strip_prefix(PREFIX).unwrap_or(text);
+        let is_digest = |text: &str| {
+            let digits = text.strip_prefix("sha256:").unwrap_or(text);
+            !digits.is_empty() && self.config.hex().starts_with(digits)
+        };
+        match text.split_once('@') {
+            Some((path, digest)) => path == self.path && is_digest(digest),
+            None => text == self.path || is_digest(text),
+        }
+    }
+
     /// True if [`Self::new`] gives this reference for the stack.
     pub fn is_of_stack(&self, stack: Option<&str>) -> bool {
         self.path.split_once('/').map(|(own, _)| own) == stack.map(stack_component).as_deref()

@@ -62,6 +62,7 @@ mod settings_change;
 mod silence;
 mod site_certificate;
 mod site_name;
+mod size;
 mod slot;
 mod stack;
 mod subnet;
@@ -166,6 +167,7 @@ pub use site_certificate::{
     OrderAttempts, OrderFailure, OrderStage, SiteCertificate,
 };
 pub use site_name::{SiteName, SiteNameError};
+pub use size::binary_size;
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
 pub use stack::{STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};

@@ -22,7 +22,7 @@ pub fn adoptable(view: &ServiceView<'_>, loads: &mut Loads<'_>) -> BTreeSet<Task
         let (Some(node), Some(old)) = (view.state.node(&task.node), service.spec_of(task.version)) else {
             continue;
         };
-        let is_suitable = !node.is_drained() && mismatch(&service.spec, node).is_none();
+        let is_suitable = !node.is_drained() && mismatch(view.state, &service.spec, node).is_none();
         // `convert` also counts the task on its node, so it comes last.
         if is_suitable && loads.convert(old, &service.spec, node) {
             adopted.insert(task.id);

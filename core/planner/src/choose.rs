@@ -176,7 +176,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         self.rejected_host_access(spec, node)
-            .or_else(|| mismatch(spec, node))
+            .or_else(|| mismatch(self.view.state, spec, node))
             .or_else(|| self.unavailability(node))
             .or_else(|| self.outdated_copy(spec, node))
             .or_else(|| self.loads.shortage(spec, node, freed))

@@ -124,7 +124,7 @@ pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> boo
         return true;
     };
     let is_running_job = spec.mode.is_job() && task.status.has_running_container();
-    let is_node_unsuitable = node.is_drained() || mismatch(spec, node).is_some();
+    let is_node_unsuitable = node.is_drained() || mismatch(view.state, spec, node).is_some();
     !is_running_job && is_node_unsuitable
 }
 

@@ -138,7 +138,7 @@ fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
 fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
     let spec = &service.spec;
     let is_alternative = |node: &Node| {
-        node.id != task.node && unavailability(node).is_none() && mismatch(spec, node).is_none()
+        node.id != task.node && unavailability(node).is_none() && mismatch(state, spec, node).is_none()
     };
     if spec.mode.is_job() && task.status.has_running_container() {
         "would be left to finish"

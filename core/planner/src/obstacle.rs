@@ -5,10 +5,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, Node, NodeState, POLICY_LEVEL,
-    READ_SOCKET_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId, has_read_socket,
-    is_one_off, needs_policy_level,
+    Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, IMAGES_LEVEL, Node, NodeState,
+    POLICY_LEVEL, READ_SOCKET_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId,
+    has_read_socket, is_one_off, needs_policy_level,
 };
+use swarm_state::State;
 
 /// How many nodes a sentence names for each reason.
 const MAX_NAMED: usize = 3;
@@ -34,6 +35,7 @@ pub enum Obstacle {
     NoOneOffs,
     NoNetworkLabels,
     NoRoutes,
+    NoClusterImages,
     /// The engine lacks this config-only network.
     NoConfigNetwork(String),
     /// The node already has the maximum number of the service's tasks.
@@ -88,6 +90,7 @@ impl UnsuitableNodes {
                 | Obstacle::NoOneOffs
                 | Obstacle::NoNetworkLabels
                 | Obstacle::NoRoutes
+                | Obstacle::NoClusterImages
                 | Obstacle::NoConfigNetwork(_)
                 | Obstacle::OutdatedCopy(_) => &mut nodes.constraints,
                 Obstacle::Platform => &mut nodes.platform,
@@ -180,6 +183,7 @@ impl Blocked {
                         | Obstacle::NoOneOffs
                         | Obstacle::NoNetworkLabels
                         | Obstacle::NoRoutes
+                        | Obstacle::NoClusterImages
                 ) =>
             {
                 "; upgrade swarmd there"
@@ -227,6 +231,7 @@ impl Obstacle {
             | Self::NoNetworkLabels
             | Self::NoOneOffs
             | Self::NoRoutes
+            | Self::NoClusterImages
             | Self::NoConfigNetwork(_)
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
@@ -262,6 +267,7 @@ impl Obstacle {
             Self::NoReadSocket => has("a swarmd that is too old for the label swarm.socket"),
             Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
             Self::NoRoutes => has("a swarmd that is too old for HTTP routes"),
+            Self::NoClusterImages => has("a swarmd that is too old to fetch images from the managers"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -295,7 +301,7 @@ fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
 }
 
 /// The placement rule that a node breaks; `None` if it matches them all.
-pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+pub fn mismatch(state: &State, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     // Without an engine, its labels and platform are unknown. Such a node counts as lost, and may match again when it returns.
     let is_known = |constraint: &&Constraint| node.engine.is_some() || !constraint.property.is_of_engine();
     if let Some(broken) =
@@ -318,6 +324,9 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     if node.features < ROUTES_LEVEL && !spec.route_ports().is_empty() {
         return Some(Obstacle::NoRoutes);
     }
+    if node.features < IMAGES_LEVEL && !spec.images.is_empty() {
+        return Some(Obstacle::NoClusterImages);
+    }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {
         return Some(Obstacle::HostRights(None));
@@ -329,7 +338,8 @@ pub fn mismatch(spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
     }
     let platforms = &spec.placement.platforms;
     let runs = platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&engine.platform));
-    (!runs).then_some(Obstacle::Platform)
+    let mut images = spec.images.iter().filter_map(|reference| state.image(reference));
+    (!runs || images.any(|image| !image.platform.runs_on(&engine.platform))).then_some(Obstacle::Platform)
 }
 
 /// Why a node takes no new tasks now; `None` if it takes them. If several reasons apply, the first one here is shown.

@@ -65,6 +65,6 @@ fn during_move(view: &ServiceView<'_>, slot: &SlotView<'_>, earlier: Revision) -
     let target = homes
         .find_map(|home| state.move_target(home.node, &home.name))
         .or_else(|| Some(state.move_watching(service.id, number)?.to))?;
-    let can_run_there = mismatch(service.spec_of(earlier)?, state.node(&target)?).is_none();
+    let can_run_there = mismatch(state, service.spec_of(earlier)?, state.node(&target)?).is_none();
     Some(if can_run_there { earlier } else { service.version })
 }

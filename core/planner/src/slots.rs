@@ -202,7 +202,7 @@ impl<'a> ServiceView<'a> {
     pub fn suits(&self, node: &Node) -> bool {
         node.status.state != NodeState::Disconnected
             && !node.is_drained()
-            && mismatch(&self.service.spec, node).is_none()
+            && mismatch(self.state, &self.service.spec, node).is_none()
     }
 
     /// The time until a node counts as lost because its daemon has not come back from an announced restart. A slot that is

@@ -478,8 +478,36 @@ fn bound_port_needs_a_new_node_on_which_its_address_is_free() {
     }
     assert!(cluster.reasons(3)[0].contains("have port [::1]:80/tcp in use"));
     let old = Node { features: BOUND_PORTS_LEVEL - 1, ..cluster.state.nodes().next().unwrap().clone() };
-    let mismatch = |ip| crate::obstacle::mismatch(&bound("one", ip), &old);
+    let mismatch = |ip| crate::obstacle::mismatch(&cluster.state, &bound("one", ip), &old);
     assert_eq!([mismatch("::1"), mismatch("all")], [Some(crate::obstacle::Obstacle::CannotBindPorts), None]);
+}
+
+#[test]
+fn image_of_the_cluster_needs_a_new_node_of_its_platform() {
+    use crate::obstacle::{Obstacle, mismatch};
+    let mut cluster = Cluster::new();
+    let new = cluster.state.nodes().next().unwrap().clone();
+    let old = Node { features: IMAGES_LEVEL - 1, ..new.clone() };
+    for (architecture, node, expected) in [
+        ("amd64", &new, None),
+        ("amd64", &old, Some(Obstacle::NoClusterImages)),
+        ("arm64", &new, Some(Obstacle::Platform)),
+    ] {
+        let config = Blob { digest: Digest([1; 32]), size: 1, stored_size: 1 };
+        let reference = ImageRef::new(None, architecture, config.digest);
+        cluster.ask(Command::AddImage(Box::new(ClusterImage {
+            reference: reference.clone(),
+            stack: None,
+            platform: Platform { os: "linux".into(), architecture: architecture.into() },
+            config,
+            layers: Vec::new(),
+            is_kept: false,
+            pushed_ms: 0,
+            revision: 0,
+        })));
+        let spec = ServiceSpec { images: vec![reference], ..replicated(1) };
+        assert_eq!(mismatch(&cluster.state, &spec, node), expected);
+    }
 }
 
 #[test]
@@ -487,7 +515,10 @@ fn target_of_a_route_needs_a_new_node() {
     let cluster = Cluster::new();
     let old = Node { features: ROUTES_LEVEL - 1, ..cluster.state.nodes().next().unwrap().clone() };
     let routed = ServiceSpec { routes: vec!["a.test:80".parse().unwrap()], ..replicated(1) };
-    assert_eq!(crate::obstacle::mismatch(&routed, &old), Some(crate::obstacle::Obstacle::NoRoutes));
+    assert_eq!(
+        crate::obstacle::mismatch(&cluster.state, &routed, &old),
+        Some(crate::obstacle::Obstacle::NoRoutes)
+    );
 }
 
 #[test]

@@ -168,10 +168,10 @@ fn hindrance(
     }
     for (service, names) in state.mounts_on(from) {
         let old_rules = version_with_old_rules(service).and_then(|version| service.spec_of(version));
-        let fits_old_rules = old_rules.is_some_and(|spec| mismatch(spec, target).is_none());
+        let fits_old_rules = old_rules.is_some_and(|spec| mismatch(state, spec, target).is_none());
         if names.iter().any(|name| volumes.contains(name))
             && !(direction == Direction::Back && fits_old_rules)
-            && let Some(obstacle) = mismatch(&service.spec, target)
+            && let Some(obstacle) = mismatch(state, &service.spec, target)
         {
             let (name, why) = (&service.spec.name, obstacle.describe(&target.hostname));
             return permanent(format!(

@@ -91,6 +91,7 @@ impl State {
                 }
                 Event::LockChanged
                 | Event::CertificatesChanged
+                | Event::ImagesChanged
                 | Event::ServiceChanged(_)
                 | Event::FileChanged(_)
                 | Event::VolumesChanged
@@ -259,6 +260,7 @@ impl AffectedObjects {
             Event::EdgeNodeChanged(changed_node) => self.edge |= changed_node == node,
             Event::LockChanged
             | Event::CertificatesChanged
+            | Event::ImagesChanged
             | Event::ServiceChanged(_)
             | Event::FileChanged(_)
             | Event::VolumesChanged

@@ -2,8 +2,8 @@
 
 use crate::State;
 use crate::limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS, MAX_SERVICES,
-    MAX_SLOTS, MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_IMAGES, MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS,
+    MAX_SERVICES, MAX_SLOTS, MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
 };
 use crate::pool::{KeptAddress, Leases, Retirement, UNTIL_RELEASED, is_reserved};
 use alloc::collections::BTreeSet;
@@ -57,6 +57,7 @@ impl State {
             ("volumes", tables.volumes.len(), MAX_VOLUMES),
             ("volumes of global services", tables.global_volumes.len(), MAX_VOLUMES),
             ("secrets and configs", tables.files.len(), MAX_SECRETS_AND_CONFIGS),
+            ("images", tables.images.len(), MAX_IMAGES),
         ];
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {
             problems.push(format!("{count} {what}, more than {limit}"));
@@ -206,6 +207,9 @@ impl State {
                 if self.network(&network).is_none() {
                     problems.push(format!("service {} needs network {network}, which is gone", service.id));
                 }
+            }
+            for image in service.images().into_iter().filter(|image| self.image(image).is_none()) {
+                problems.push(format!("service {} needs image {image}, which has no record", service.id));
             }
         }
     }

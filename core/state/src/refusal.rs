@@ -20,6 +20,7 @@ use swarm_model::duration::approximate_ms;
 use swarm_model::{
     Availability, DnsName, Driver, EndpointId, HostPort, MacAddr, NetworkId, NodeId, NodeState, Revision,
     SecretOrConfigId, SecretOrConfigKind, ServiceId, ShortPrefix, SiteName, TaskId, TokenId, UserId, Vni,
+    binary_size,
 };
 
 /// The class of a rejection, from which gRPC and exit codes are derived.
@@ -398,6 +399,24 @@ pub enum Refusal {
     JobNotRunning(DnsName),
     #[error("scheduling is paused; `swarmctl update --scheduling resume` resumes it")]
     SchedulingPaused,
+    #[error("image {0} not found; `swarmctl image ls` lists the images of the cluster")]
+    ImageNotFound(String),
+    #[error("image {reference} is ambiguous ({matches} matches); use a reference from `swarmctl image ls`")]
+    AmbiguousImage { reference: String, matches: usize },
+    #[error("image {image} is needed, for tasks or for a rollback, by service{}", ServiceList(services))]
+    ImageInUse { image: String, services: Vec<DnsName> },
+    #[error(
+        "the image needs at least {} more, and {} has room for {}; remove unused images with `swarmctl image rm`, or have an admin \
+         raise the limit with `swarmctl update --image-storage`",
+        binary_size(*needed),
+        describe_storage(stack.as_deref()),
+        binary_size(*room)
+    )]
+    ImageStorageFull { stack: Option<String>, needed: u64, room: u64 },
+}
+
+fn describe_storage(stack: Option<&str>) -> String {
+    stack.map_or("the cluster's image storage".into(), |stack| format!("the quota of stack \"{stack}\""))
 }
 
 fn count_nodes(number: u32) -> String {
@@ -422,7 +441,7 @@ impl From<ShortPrefix> for Refusal {
 }
 
 impl Refusal {
-    /// Removes the holder from a rejection of a port or name, unless `is_own` accepts that service.
+    /// Removes the holder from a rejection of a port, name or image, unless `is_own` accepts that service.
     pub fn without_other_stacks(self, is_own: impl Fn(&DnsName) -> bool) -> Self {
         match &self {
             Self::PortOfService { port, service, .. }
@@ -434,6 +453,9 @@ impl Refusal {
                 Self::InUse(format!("port {port}"))
             }
             Self::HostOfOtherStack { host, .. } => Self::InUse(format!("host {host}")),
+            Self::ImageInUse { image, services } if !services.iter().all(&is_own) => {
+                Self::InUse(format!("image {image}"))
+            }
             Self::PortTaken { port, .. } => Self::InUse(format!("port {port}")),
             Self::ExternalName { name, .. } | Self::NameOfTwoStacks { name, .. } => {
                 Self::InUse(format!("the name {name:?}"))
@@ -457,8 +479,11 @@ impl Refusal {
             | Self::FileNotFound { .. }
             | Self::FileGone(_)
             | Self::CertificateNotFound(_)
+            | Self::ImageNotFound(_)
             | Self::UserNotFound(_) => Kind::NotFound,
-            Self::Ambiguous { .. } | Self::AmbiguousNode { .. } => Kind::Ambiguous,
+            Self::Ambiguous { .. } | Self::AmbiguousNode { .. } | Self::AmbiguousImage { .. } => {
+                Kind::Ambiguous
+            }
             Self::ClusterExists
             | Self::NodeExists(_)
             | Self::RaftIdTaken { .. }
@@ -543,12 +568,14 @@ impl Refusal {
             | Self::VolumeInUse { .. }
             | Self::VolumeNodeIsMember(_)
             | Self::Volume(_)
+            | Self::ImageInUse { .. }
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
             | Self::TooManyReplicas { .. }
             | Self::SpecsTooLarge { .. }
             | Self::StackQuota { .. }
             | Self::AdminReserve { .. }
+            | Self::ImageStorageFull { .. }
             | Self::VnisExhausted
             | Self::PortsExhausted
             | Self::SubnetsExhausted { .. }

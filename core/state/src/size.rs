@@ -89,8 +89,13 @@ pub fn of_service(spec: &ServiceSpec) -> usize {
     let constraint_values: usize =
         placement.constraints.iter().map(|constraint| constraint.value.len()).sum();
     let targets: usize = spec.files.iter().map(|file| file.target.len()).sum();
-    let fixed =
-        FIXED * (1 + spec.networks.len() + spec.ports.len() + spec.files.len() + spec.routes.len() + rules);
+    let fixed = FIXED
+        * (1 + spec.networks.len()
+            + spec.ports.len()
+            + spec.files.len()
+            + spec.routes.len()
+            + spec.images.len()
+            + rules);
     fixed + texts + targets + aliases.sum::<usize>() + constraint_values + of_map(&spec.labels)
 }
 

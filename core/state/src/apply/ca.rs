@@ -21,6 +21,7 @@ use swarm_model::{Cluster, ClusterSettings, NodeId, RootRotation, SettingsChange
 pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<Reply, Refusal> {
     let settings = change.applied_to(&cluster(step)?.settings);
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
+    settings.images.check().map_err(Refusal::Invalid)?;
     let http = step.state.http_settings();
     if settings.http != http {
         routes::check_settings(step.state, &settings.http)?;
@@ -28,6 +29,9 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
         if settings.http.edge_constraints != http.edge_constraints {
             step.events.push(Event::EdgeChanged);
         }
+    }
+    if settings.images != step.state.image_settings() {
+        step.events.push(Event::ImagesChanged);
     }
     if settings.is_scheduling_paused != step.state.is_scheduling_paused() {
         // While scheduling is paused, every task is assigned as held, so each one changes.

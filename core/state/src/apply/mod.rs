@@ -14,6 +14,7 @@ mod eviction;
 mod global_volume;
 mod growth;
 mod hand_over;
+mod images;
 mod job;
 mod key_generations;
 mod lock;
@@ -164,6 +165,8 @@ impl Step<'_> {
             Command::RemoveCertificate { host } => Ok(certificates::remove(self, host)),
             Command::RenewCertificate { host } => certificates::request_renewal(self, host),
             Command::SetAcmeAccount(account) => Ok(certificates::set_account(self, account.as_ref())),
+            Command::AddImage(image) => images::add(self, image),
+            Command::RemoveImage { reference, if_revision } => images::remove(self, reference, *if_revision),
         }
     }
 

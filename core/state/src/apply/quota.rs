@@ -5,7 +5,7 @@
 
 use super::Step;
 use crate::limits::{
-    ADMIN_RESERVE_DIVISOR, MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_NETWORKS, MAX_SECRETS_AND_CONFIGS,
+    ADMIN_RESERVE_DIVISOR, MAX_ENDPOINTS, MAX_FILE_BYTES, MAX_IMAGES, MAX_NETWORKS, MAX_SECRETS_AND_CONFIGS,
     MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_VOLUMES, STACK_QUOTA_DIVISOR,
 };
 use crate::name_conflicts::count_names;
@@ -90,6 +90,11 @@ pub fn check_network(step: &Step<'_>, network: &Network) -> Result<(), Refusal> 
     let limit = pools.iter().map(|pool| blocks(pool.prefix_len())).sum();
     let usage = quota.state.networks().map(|other| (&other.stack, amount(other)));
     quota.check("subnets of the address pools", limit, amount(network), usage)
+}
+
+pub fn check_new_image(step: &Step<'_>) -> Result<(), Refusal> {
+    let Some(quota) = Quota::of(step) else { return Ok(()) };
+    quota.check("images", MAX_IMAGES, 1, quota.state.images().map(|image| (&image.stack, 1)))
 }
 
 pub fn check_new_file(step: &Step<'_>, bytes: usize) -> Result<(), Refusal> {

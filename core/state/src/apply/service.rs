@@ -2,7 +2,8 @@
 
 use super::port_modes::PortCheck;
 use super::{
-    Step, capacity, job, name_owners, ownership, ports, quota, routes, secrets_and_configs, slot, task,
+    Step, capacity, images, job, name_owners, ownership, ports, quota, routes, secrets_and_configs, slot,
+    task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::{needs_ingress, publishes_on_ingress};
@@ -80,6 +81,7 @@ pub fn existing(step: &Step<'_>, id: ServiceId) -> Result<Arc<Service>, Refusal>
 
 pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
     capacity::check_stored_size(spec)?;
+    images::check_recorded(step.state, spec)?;
     let tasks = match spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { completions, .. } => completions,

@@ -35,11 +35,11 @@ use services::{
     ReportTasks, UpdateService,
 };
 use swarm_model::{
-    AcmeAccount, Availability, ClusterId, ClusterSettings, DnsName, EndpointId, Epoch, Incarnation,
-    JoinSecrets, Labels, MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec, NodeId, NodeState,
-    NodeUpdate, PublishedPort, Readiness, RequestId, Revision, Role, RouteTarget, SandboxId, SecretBytes,
-    SecretOrConfigId, ServiceId, SessionId, SettingsChange, SiteCertificate, SiteName, TaskId, TokenId,
-    UnlockSecret, UserId, VirtualAddress,
+    AcmeAccount, Availability, ClusterId, ClusterImage, ClusterSettings, DnsName, EndpointId, Epoch,
+    ImageRef, Incarnation, JoinSecrets, Labels, MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec,
+    NodeId, NodeState, NodeUpdate, PublishedPort, Readiness, RequestId, Revision, Role, RouteTarget,
+    SandboxId, SecretBytes, SecretOrConfigId, ServiceId, SessionId, SettingsChange, SiteCertificate,
+    SiteName, TaskId, TokenId, UnlockSecret, UserId, VirtualAddress,
 };
 use volumes::{AdvanceMove, BeginMove, NoteImport};
 

@@ -6,9 +6,9 @@ use super::{Command, NewEndpoint};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
-    IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
-    VOLUME_MOVES_LEVEL,
+    IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL,
+    REBALANCE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
+    SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -75,6 +75,8 @@ pub enum Verb {
     RemoveCertificate,
     RenewCertificate,
     SetAcmeAccount,
+    AddImage,
+    RemoveImage,
 }
 
 impl Command {
@@ -83,6 +85,12 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
+            Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
+            Self::UpdateSettings(change) if change.needs_images_level() => IMAGES_LEVEL,
+            Self::CreateService(create) if !create.spec.images.is_empty() => IMAGES_LEVEL,
+            Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if !spec.images.is_empty()) => {
+                IMAGES_LEVEL
+            }
             Self::PutCertificate(_)
             | Self::RemoveCertificate { .. }
             | Self::RenewCertificate { .. }
@@ -270,6 +278,8 @@ impl Command {
             Self::RemoveCertificate { .. } => Verb::RemoveCertificate,
             Self::RenewCertificate { .. } => Verb::RenewCertificate,
             Self::SetAcmeAccount(_) => Verb::SetAcmeAccount,
+            Self::AddImage(_) => Verb::AddImage,
+            Self::RemoveImage { .. } => Verb::RemoveImage,
         }
     }
 }

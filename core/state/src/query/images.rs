@@ -1,10 +1,10 @@
 //! Looks up the images that the managers store, their users, and the room for more.
 
-use crate::State;
 use crate::limits::{ADMIN_RESERVE_DIVISOR, STACK_QUOTA_DIVISOR};
+use crate::{Refusal, State};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use swarm_model::{Blob, ClusterImage, Digest, ImageRef, ImageSettings, NodeId, Service};
+use swarm_model::{Blob, ClusterImage, Digest, ImageRef, ImageSettings, NodeId, Purpose, Service};
 
 /// How much of the image storage is in use, in compressed bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +27,25 @@ impl State {
 
     pub fn image(&self, reference: &ImageRef) -> Option<&ClusterImage> {
         self.tables.images.get(reference).map(|image| &**image)
+    }
+
+    /// Finds the one image that a user names in order to remove it, among those of one stack or all.
+    pub fn resolve_image(&self, text: &str, of_stack: Option<&str>) -> Result<&ClusterImage, Refusal> {
+        let found: Vec<_> =
+            self.images_of(of_stack).filter(|image| image.reference.is_named_by(text)).collect();
+        match found.as_slice() {
+            [] => Err(Refusal::ImageNotFound(text.into())),
+            [image] if text.contains(image.reference.path()) => Ok(image),
+            [image] => {
+                Purpose::Change.check_prefix(text.trim_start_matches("sha256:"))?;
+                Ok(image)
+            }
+            _ => Err(Refusal::AmbiguousImage { reference: text.into(), matches: found.len() }),
+        }
+    }
+
+    fn images_of<'s>(&'s self, stack: Option<&str>) -> impl Iterator<Item = &'s ClusterImage> {
+        self.images().filter(move |image| stack.is_none() || image.stack.as_deref() == stack)
     }
 
     pub fn image_settings(&self) -> ImageSettings {
@@ -52,8 +71,7 @@ impl State {
 
     /// The blobs of one stack's images, or of all images.
     pub fn blobs(&self, of_stack: Option<&str>) -> BTreeMap<Digest, Blob> {
-        let images = self.images().filter(|image| of_stack.is_none() || image.stack.as_deref() == of_stack);
-        images.flat_map(ClusterImage::blobs).map(|blob| (blob.digest, *blob)).collect()
+        self.images_of(of_stack).flat_map(ClusterImage::blobs).map(|blob| (blob.digest, *blob)).collect()
     }
 
     /// The usage of the whole cluster, or of one stack with the quota of its deployers. A shared layer counts once.

@@ -7,9 +7,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
-    EndpointId, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy, RequestId, SecretOrConfig,
-    SecretOrConfigId, Service, ServiceId, SiteCertificate, SiteName, Slot, SlotId, Task, TaskId, TokenId,
-    User, UserId, Volume, VolumeMove,
+    ClusterImage, EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
+    RequestId, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SiteCertificate, SiteName, Slot, SlotId,
+    Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
 };
 
 /// A row that contains its key.
@@ -60,6 +60,12 @@ impl Row for SiteCertificate {
     type Key = SiteName;
     fn key(&self) -> SiteName {
         self.host.clone()
+    }
+}
+impl Row for ClusterImage {
+    type Key = ImageRef;
+    fn key(&self) -> ImageRef {
+        self.reference.clone()
     }
 }
 impl Row for Task {

@@ -33,6 +33,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
         login: None,
         routes: Vec::new(),
+        images: Vec::new(),
     }
 }
 

@@ -62,7 +62,7 @@ pub fn choose_locations(
     let is_silent = |node: &&Node| responses.get(&node.id).is_some_and(Option::is_none);
     let silent: Vec<&Node> = nodes.iter().copied().filter(is_silent).collect();
     let needs_holder = stack_name(&spec.labels).is_some() && !spec.mode.is_global();
-    let possible_holder = silent.iter().find(|node| needs_holder && mismatch(spec, node).is_none());
+    let possible_holder = silent.iter().find(|node| needs_holder && mismatch(state, spec, node).is_none());
     for name in names {
         let has_it =
             |node: &&Node| found_on(responses, node).contains(name) && !state.is_outdated_copy(node.id, name);
@@ -73,7 +73,7 @@ pub fn choose_locations(
                  run `docker volume create {name}` on the node where the task should start empty"
             ));
         }
-        locations.add(spec, name, &holders);
+        locations.add(state, spec, name, &holders);
     }
     if !silent.is_empty() {
         let hosts = hostnames(&silent);
@@ -96,7 +96,7 @@ fn by_preference<'s>(state: &'s State, spec: &ServiceSpec, responses: &Responses
     nodes.sort_by_cached_key(|node| {
         let has_volumes = (recorded.contains(&node.id), found_on(responses, node).len());
         (
-            mismatch(spec, node).is_some(),
+            mismatch(state, spec, node).is_some(),
             Reverse(has_volumes),
             unavailability(node).is_some(),
             node.hostname.clone(),
@@ -107,7 +107,7 @@ fn by_preference<'s>(state: &'s State, spec: &ServiceSpec, responses: &Responses
 
 impl Locations {
     /// `holders`: the nodes that have the volume, the preferred one first.
-    fn add(&mut self, spec: &ServiceSpec, name: &str, holders: &[&Node]) {
+    fn add(&mut self, state: &State, spec: &ServiceSpec, name: &str, holders: &[&Node]) {
         let Some(node) = holders.first() else {
             // Only a stack file says that a volume should exist: its other volumes have the stack's label.
             if stack_name(&spec.labels).is_some() {
@@ -121,7 +121,7 @@ impl Locations {
             return;
         }
         let (host, hosts) = (&node.hostname, hostnames(holders));
-        if mismatch(spec, node).is_some() {
+        if mismatch(state, spec, node).is_some() {
             self.warnings.push(format!(
                 "volume {name:?} exists only on {hosts}, where the service may not run, so the task starts on a new, empty volume"
             ));

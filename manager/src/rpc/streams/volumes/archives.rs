@@ -70,7 +70,7 @@ fn exclusion_warning(state: &State, node: NodeId, name: &str) -> Option<String> 
     let (host, mounts) = (state.node(&node)?, state.mounts_on(node));
     let mut users = mounts.iter().filter(|(_, names)| names.iter().any(|mounted| mounted == name));
     let (service, obstacle) =
-        users.find_map(|(service, _)| Some((service, mismatch(&service.spec, host)?)))?;
+        users.find_map(|(service, _)| Some((service, mismatch(state, &service.spec, host)?)))?;
     Some(format!(
         "service \"{}\" cannot use the volume yet: {}; change its placement, or move the volume",
         service.spec.name,
