@@ -6,6 +6,7 @@
 pub mod container_call;
 pub mod exec;
 pub mod images;
+mod load;
 mod pull;
 pub mod stats;
 mod volumes;

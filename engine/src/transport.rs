@@ -40,7 +40,7 @@ pub enum DockerError {
     Http(#[from] hyper::Error),
     #[error("the engine did not respond within {0:?}")]
     Timeout(Duration),
-    /// A pull has made no progress.
+    /// A pull or a load has made no progress.
     #[error("{cause} for {silence:?}")]
     Stalled { cause: &'static str, silence: Duration },
     /// The engine's own message.
@@ -153,7 +153,10 @@ impl Transport {
     }
 
     /// Sends a request and returns its response line by line, for as long as the engine sends.
-    pub async fn exchange_lines(&self, request: Request<Full<Bytes>>) -> Result<Lines, DockerError> {
+    pub async fn exchange_lines<B>(&self, request: Request<B>) -> Result<Lines, DockerError>
+    where
+        B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    {
         let (head, response) = self.begin(request).await?;
         if !head.status.is_success() {
             return Err(DockerError::refused(head.status, &response.read().await?));

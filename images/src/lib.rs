@@ -2,6 +2,8 @@
 
 mod config;
 mod inflate;
+mod load;
 
 pub use config::{ConfigError, ImageConfig};
 pub use inflate::{BlobError, Inflater, compress, sha256};
+pub use load::{LoadArchive, LoadArchiveError};

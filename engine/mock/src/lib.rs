@@ -112,13 +112,17 @@ async fn read_request(stream: &mut UnixStream) -> Option<String> {
     loop {
         if let Some((head, body)) = request.split_once("\r\n\r\n") {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            if body.len() >= length.map_or(0, |length| length.parse().unwrap()) {
+            let is_whole = match head.contains("transfer-encoding: chunked") {
+                true => request.ends_with("\r\n0\r\n\r\n"),
+                false => body.len() >= length.map_or(0, |length| length.parse().unwrap()),
+            };
+            if is_whole {
                 return Some(request);
             }
         }
         let mut buffer = [0; 4096];
         let read = stream.read(&mut buffer).await.ok().filter(|read| *read > 0)?;
-        request.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
+        request.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }
 }
 

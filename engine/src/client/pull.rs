@@ -111,7 +111,7 @@ struct Progress(BTreeMap<String, (Line, Stage)>);
 
 #[derive(Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Line {
+pub(super) struct Line {
     id: String,
     status: String,
     #[serde(deserialize_with = "null_as_default")]
@@ -132,14 +132,20 @@ struct ErrorDetail {
     message: String,
 }
 
+/// Reads a line of the response to a pull or a load. The engine has responded with 200 already, so an error arrives as the last line.
+pub(super) fn parse_line(line: &[u8]) -> Result<Option<Line>, DockerError> {
+    match serde_json::from_slice::<Line>(line) {
+        Ok(line) if !line.error_detail.message.is_empty() => {
+            Err(DockerError::Refused { status: 500, message: line.error_detail.message })
+        }
+        parsed => Ok(parsed.ok()),
+    }
+}
+
 impl Progress {
     /// Notes a line of the engine's response. True if it says something new.
     fn advances(&mut self, line: &[u8]) -> Result<bool, DockerError> {
-        let Ok(line) = serde_json::from_slice::<Line>(line) else { return Ok(false) };
-        // The engine has responded with 200 already, so an error arrives as the last line.
-        if !line.error_detail.message.is_empty() {
-            return Err(DockerError::Refused { status: 500, message: line.error_detail.message });
-        }
+        let Some(line) = parse_line(line)? else { return Ok(false) };
         // The ID of the first line is the tag.
         if line.id.is_empty() || line.status.starts_with("Pulling from") {
             return Ok(true);
