@@ -48,7 +48,10 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
-pub use local_image::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, PulledImages, is_replaced};
+pub use local_image::{
+    CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
+    is_replaced,
+};
 pub use login::{OtherRegistry, check_login, check_task_login, inherit_login, login_for, login_to_check};
 pub use manual_start::{is_manual_start_error, manual_start_error};
 pub use mesh_endpoint::mesh_endpoint;

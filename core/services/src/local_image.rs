@@ -3,6 +3,10 @@
 //! Pulling a tag overwrites the host's image of that name, and removing an image removes its tags. An image that a user has built, loaded or
 //! tagged there may exist nowhere else. So the node records its own pulls by image ID, and keeps an image whenever a user may want it.
 
+mod loaded;
+
+pub use loaded::{LoadedImages, engine_image_name};
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -97,6 +101,9 @@ pub struct PulledImages {
     images: BTreeMap<String, PulledImage>,
     /// The updates for which the node has asked the registry, oldest first.
     forced_updates: VecDeque<ForcedUpdate>,
+    /// The images that came from the managers.
+    #[serde(default)]
+    pub loaded: LoadedImages,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,7 +140,7 @@ impl PulledImages {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.images.is_empty()
+        self.images.is_empty() && self.loaded.is_empty()
     }
 
     /// The names under which the node has pulled this image.

@@ -4,6 +4,7 @@ use crate::context::WorkerContext;
 use std::time::Duration;
 use swarm_engine::registry::{ImagePlatform, RegistryImage};
 use swarm_engine::transport::DockerError;
+use swarm_model::ImageRef;
 use swarm_proto::v1;
 use tonic::Status;
 
@@ -18,6 +19,9 @@ pub(crate) async fn resolve_image(
     let login = Some(request.registry_login.as_str()).filter(|login| !login.is_empty());
     let failed =
         |error: String, needs_login| v1::ImageResolution { error, needs_login, ..Default::default() };
+    if ImageRef::is_meant_by(&request.image) {
+        return Ok(failed("no registry has the cluster's own images".into(), false));
+    }
     match docker.resolve_image(&request.image, login, within).await {
         Ok(RegistryImage { digest, platforms }) => {
             let platform = |ImagePlatform { os, architecture }| v1::ImagePlatform { os, architecture };

@@ -5,7 +5,9 @@ use super::networks::Connections;
 use super::{data, host_ports, networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::stand_ins::Substitutions;
-use crate::cluster::task_board::{AttachedContainer, EngineOffer, ImageRequest, NeededImages, WaitingClient};
+use crate::cluster::task_board::{
+    AttachedContainer, BlobSource, EngineOffer, ImageRequest, LoadError, NeededImages, WaitingClient,
+};
 use crate::concurrency::turns::in_turn;
 use crate::config::READ_SOCKET;
 use crate::context::WorkerContext;
@@ -16,12 +18,12 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
 use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, MacvlanNetwork, MissingData, NO_IMAGE, Platform, STACK_LABEL,
-    is_one_off, volume_name,
+    AssignedTask, EndpointId, FailureReason, ImageRef, MacvlanNetwork, MissingData, NO_IMAGE, Platform,
+    STACK_LABEL, is_one_off, volume_name,
 };
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
-    is_replaced,
+    engine_image_name, is_replaced,
 };
 
 /// After this time a starting container returns its permit, so that the next one can start.
@@ -138,6 +140,10 @@ async fn fetch_images(
     let mut warnings = Vec::new();
     let images: Vec<&str> = template.images().collect();
     for name in images {
+        if ImageRef::is_meant_by(name) {
+            fetch_from_cluster(host, docker, name).await?;
+            continue;
+        }
         let other_registry =
             task.login.as_ref().and_then(|login| check_task_login(login, &template, name).err());
         // A login is never sent to a registry that it is not meant for.
@@ -151,6 +157,24 @@ async fn fetch_images(
         host.task_board.with(task.id, |known| known.image_warning = warnings.join("; "));
     }
     Ok(())
+}
+
+async fn fetch_from_cluster(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    name: &str,
+) -> Result<(), StartError> {
+    let reference = name.parse::<ImageRef>().map_err(StartError::refused)?;
+    let managers = &host.cluster.managers;
+    // The session's manager comes first. Sessions prefer the node's own manager, and are spread over the others.
+    let source = BlobSource::new(managers.dialer(), managers.routes().into_iter().map(|route| route.addr));
+    let reason = match host.task_board.images.fetch_from_cluster(docker, &reference, source, host).await {
+        Ok(()) => return Ok(()),
+        Err(LoadError::Cluster(reason)) => reason,
+        Err(LoadError::Engine(e)) if e.is_pull_failure() && !e.is_container_race() => e.reason(),
+        Err(LoadError::Engine(e)) => return Err(StartError::Engine(e)),
+    };
+    Err(StartError::Refused(FailureReason::ImagePull, format!("{NO_IMAGE}: {name} ({reason})")))
 }
 
 fn pull_failure(image: &str, error: DockerError, other_registry: Option<OtherRegistry>) -> StartError {
@@ -173,7 +197,7 @@ impl NeededImages for WorkerContext {
             let mut needed = BTreeSet::new();
             for task in assigned.tasks.values().filter(|task| !is_replaced(task, assigned.tasks.values())) {
                 match TaskTemplate::parse(&task.template) {
-                    Ok(template) => needed.extend(template.images().map(str::to_owned)),
+                    Ok(template) => needed.extend(template.images().map(engine_image_name)),
                     // A locked manager lacks the specs of its tasks.
                     Err(_) if task.wanted && task.template.is_empty() => return None,
                     Err(_) => {}

@@ -30,7 +30,7 @@ pub(super) fn run<'a>(
             }
             Operation::NodeVolume(request) => super::volumes::serve(host, request, stream).await,
             // Managers serve these.
-            Operation::RunOneOff(_) | Operation::Volume(_) => Err(unsupported()),
+            Operation::RunOneOff(_) | Operation::Volume(_) | Operation::PushImage(_) => Err(unsupported()),
         }
     })
 }

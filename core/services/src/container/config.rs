@@ -3,6 +3,7 @@
 use super::engine::{ContainerConfig, HostConfig, LogConfig};
 use super::security::security_options;
 use crate::expand::ExpandError;
+use crate::local_image::engine_image_name;
 use crate::placeholders::Placeholders;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -10,7 +11,8 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use swarm_spec::{
-    DeviceRequest, INTERFACE_SYSCTLS, Mount, NetworkAttachment, Resources, TaskTemplate, is_built_in_network,
+    DeviceRequest, INTERFACE_SYSCTLS, Mount, MountType, NetworkAttachment, Resources, TaskTemplate,
+    is_built_in_network,
 };
 
 /// The longest text before the `=` of an environment entry that errors show as its name.
@@ -36,7 +38,7 @@ pub fn container_config(
     });
     let in_hostname = |error| FieldError { field: "Hostname".into(), error };
     Ok(ContainerConfig {
-        image: spec.image.clone(),
+        image: engine_image_name(&spec.image),
         labels: spec.labels.clone(),
         entrypoint: entrypoint(&spec.command),
         cmd: spec.args.clone(),
@@ -158,6 +160,9 @@ fn expand_mount(
         consistency: String::new(),
         ..mount.clone()
     };
+    if mount.kind == Some(MountType::Image) {
+        mount.source = engine_image_name(&mount.source);
+    }
     for value in mount.volume.labels.values_mut().chain(mount.volume.driver.options.values_mut()) {
         match placeholders.expand(value) {
             Ok(expanded) => *value = expanded,

@@ -36,6 +36,16 @@ fn settings_that_are_not_given_are_left_to_the_image() {
 }
 
 #[test]
+fn image_of_the_cluster_is_named_by_its_local_tag() {
+    let image = swarm_model::ImageRef::new(Some("shop"), "web", swarm_model::Digest([1; 32]));
+    let mounts = json!([{ "Type": "image", "Source": image, "Target": "/a" }]);
+    let template = json!({ "ContainerSpec": { "Image": image, "Mounts": mounts } });
+    let body = container_request(&task(&template), &host(), &[], &[]).unwrap().body;
+    assert_eq!(body["Image"], image.local_tag());
+    assert_eq!(body["HostConfig"]["Mounts"][0]["Source"], image.local_tag());
+}
+
+#[test]
 fn environment_that_the_engine_would_quote_in_an_error_is_not_sent() {
     for (entry, field) in
         [("{{.Service.Labels.none}}=s3cret", "Env[0]:"), ("PW=s3cret{{\"\\u0000\"}}", "Env[0] (PW):")]

@@ -128,6 +128,10 @@ impl Managers {
         (current.node?.as_str() == manager).then_some(current.addr)
     }
 
+    pub(crate) fn dialer(&self) -> Arc<dyn Dial> {
+        self.dial.clone()
+    }
+
     pub(crate) async fn dial(&self, addr: &str) -> Result<Channel, String> {
         self.dial.manager(addr).await
     }

@@ -2,12 +2,19 @@
 
 mod cleanup;
 mod disk;
+#[cfg(test)]
+mod load_tests;
+mod loads;
 mod own_pulls;
 mod record;
+mod source;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub(crate) use cleanup::NeededImages;
+pub(crate) use source::BlobSource;
+pub(crate) use transfer::LoadError;
 
 use cleanup::Urgency;
 use disk::Disk;
@@ -26,10 +33,14 @@ use swarm_services::{CompletedPull, ForcedUpdate, ImageUse, LocalImage, canonica
 
 /// How long a check for a newer version of an image is valid.
 const FRESH: Duration = Duration::from_secs(60);
+/// How many images the node fetches from the managers at a time. Each takes a connection and a thread.
+const MAX_LOADS: usize = 4;
 
 pub(crate) struct Images {
-    /// By canonical name. The inner lock is held during a pull, so one image is never pulled twice at a time.
+    /// By canonical name. The inner lock is held during a pull or a load, so one image is never fetched twice at a time. A load also
+    /// locks the digest of a layer here.
     checks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Check>>>>>,
+    loads: tokio::sync::Semaphore,
     own_pulls: OwnPulls,
     record: Record,
     disk: Disk,
@@ -80,6 +91,7 @@ impl Images {
     pub(crate) fn load(file: PathBuf) -> Self {
         Self {
             checks: Mutex::default(),
+            loads: tokio::sync::Semaphore::new(MAX_LOADS),
             own_pulls: OwnPulls::default(),
             record: Record::load(file),
             disk: Disk::default(),
@@ -92,6 +104,10 @@ impl Images {
         self.record.change_in_memory(|pulled| pulled.forget_ended_updates(on_node));
     }
 
+    fn lock_of(&self, name: &str) -> Arc<tokio::sync::Mutex<Option<Check>>> {
+        self.checks.lock().entry(name.to_owned()).or_default().clone()
+    }
+
     /// Pulls the image if it is missing, or if a newer version may exist. Returns a warning if the task gets a copy that may be outdated.
     pub(crate) async fn fetch(
         &self,
@@ -100,7 +116,7 @@ impl Images {
         tasks: &impl NeededImages,
     ) -> Result<Option<String>, DockerError> {
         let image = canonical_image(request.name);
-        let last_check = self.checks.lock().entry(image.clone()).or_default().clone();
+        let last_check = self.lock_of(&image);
         let is_being_pulled = last_check.try_lock().is_err();
         if request.is_first_fetch {
             // A removal that has begun before the task was assigned may be about this image.

@@ -1,12 +1,15 @@
-//! Removes the images that this node has pulled and no longer needs, unless a user wants them too.
+//! Removes the images that this node has pulled or loaded and no longer needs, unless a user wants them too.
 
+use super::loads::proof_container;
 use super::{Images, inspect};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::client::images::ImageEvent;
 use swarm_engine::client::{DockerClient, Events};
 use swarm_engine::transport::DockerError;
+use swarm_model::ImageRef;
 use swarm_services::canonical_image;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +20,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const FIRST_CLEANUP_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) trait NeededImages: Sync {
-    /// The names of the images of this node's tasks, except replaced ones. `None` while the node does not know them all.
+    /// The engine's names for the images of this node's tasks, except replaced ones. `None` while the node does not know them all.
     fn needed_images(&self) -> Option<BTreeSet<String>>;
 
     /// True for the container of a replaced task, which is kept only for its log.
@@ -67,6 +70,10 @@ impl Images {
             return;
         }
         let Ok(Some(local)) = inspect(docker, image).await else { return };
+        // The event of the node's own load names an ID, which the node may have pulled too. A user's tag keeps the image anyway.
+        if image == local.id && local.tags.iter().any(|tag| ImageRef::is_meant_by(tag)) {
+            return;
+        }
         if self.record.change_in_memory(|pulled| pulled.claim(&local.id, at_ms)) {
             self.record.save().await;
             tracing::info!(
@@ -92,7 +99,7 @@ impl Images {
     fn forget_checks(&self, tasks: &impl NeededImages) {
         let Some(names) = tasks.needed_images() else { return };
         let needed: BTreeSet<String> = names.iter().map(|name| canonical_image(name)).collect();
-        self.checks.lock().retain(|image, _| needed.contains(image));
+        self.checks.lock().retain(|image, lock| needed.contains(image) || Arc::strong_count(lock) > 1);
     }
 
     /// Removes all unneeded images if the engine's disk is nearly full.
@@ -109,13 +116,13 @@ impl Images {
         tasks: &impl NeededImages,
         urgency: Urgency,
     ) -> usize {
+        let mut removed = self.clean_up_loaded(docker, tasks, urgency).await;
         let mut needed = NeededIds { tasks, by_name: BTreeMap::new() };
-        let Some(ids) = needed.current(docker).await else { return 0 };
+        let Some(ids) = needed.current(docker).await else { return removed };
         let unneeded = match urgency {
             Urgency::Regular => self.record.change_in_memory(|pulled| pulled.still_unneeded(&ids)),
             Urgency::DiskIsFull => self.record.read(|pulled| pulled.unneeded(&ids)),
         };
-        let mut removed = 0;
         for id in unneeded {
             match self.remove_if_unwanted(docker, &id, &mut needed, urgency).await {
                 Ok(is_removed) => removed += usize::from(is_removed),
@@ -124,6 +131,59 @@ impl Images {
             }
         }
         removed
+    }
+
+    /// Returns how many tags of the cluster's images were removed.
+    async fn clean_up_loaded(
+        &self,
+        docker: &DockerClient,
+        tasks: &impl NeededImages,
+        urgency: Urgency,
+    ) -> usize {
+        let Some(needed) = tasks.needed_images() else { return 0 };
+        let unneeded = match urgency {
+            Urgency::Regular => self.record.change_in_memory(|pulled| pulled.loaded.still_unneeded(&needed)),
+            Urgency::DiskIsFull => self.record.read(|pulled| pulled.loaded.unneeded(&needed)),
+        };
+        let mut removed = 0;
+        for tag in unneeded {
+            match self.remove_loaded(docker, &tag, tasks, urgency).await {
+                Ok(is_removed) => removed += usize::from(is_removed),
+                Err(e) => tracing::debug!("could not remove image {tag}: {e}"),
+            }
+        }
+        removed
+    }
+
+    /// Removes only the node's tag. The engine removes the image with its last name, unless a container uses it.
+    async fn remove_loaded(
+        &self,
+        docker: &DockerClient,
+        tag: &str,
+        tasks: &impl NeededImages,
+        urgency: Urgency,
+    ) -> Result<bool, DockerError> {
+        // A task that is assigned from now on waits for this lock, and then finds the image missing.
+        let Ok(_image) = self.lock_of(tag).try_lock_owned() else { return Ok(false) };
+        if tasks.needed_images().is_none_or(|needed| needed.contains(tag)) {
+            return Ok(false);
+        }
+        if self.record.read(|pulled| pulled.loaded.proven_id(tag).is_none()) {
+            docker.remove_container_if_present(&proof_container(tag)).await?;
+        }
+        let local = inspect(docker, tag).await?;
+        if let Some(local) = &local {
+            match docker.remove_image(tag).await {
+                Err(DockerError::Refused { status: 409, .. }) if urgency == Urgency::DiskIsFull => {
+                    remove_history(docker, &local.id, tasks).await?;
+                    docker.remove_image(tag).await?;
+                }
+                removed => removed?,
+            }
+            tracing::info!("removed image \"{tag}\", which no task needs");
+        }
+        self.record.change(|pulled| pulled.loaded.forget(tag)).await;
+        Ok(local.is_some())
     }
 
     /// True if the image was removed.

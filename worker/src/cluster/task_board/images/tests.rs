@@ -15,17 +15,17 @@ impl NeededImages for &str {
 }
 
 /// `record` has a line `NAME ID` for each pulled image.
-fn images_with(record: &str) -> (Images, TempDir) {
+pub(super) fn images_with(record: &str) -> (Images, TempDir) {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("pulled-images"), record).unwrap();
     (Images::load(directory.path().join("pulled-images")), directory)
 }
 
-fn ok(body: &Value) -> Answer {
+pub(super) fn ok(body: &Value) -> Answer {
     whole("200 OK", &format!("{body}\n"))
 }
 
-fn image(id: &str, tags: &[&str]) -> Answer {
+pub(super) fn image(id: &str, tags: &[&str]) -> Answer {
     ok(&json!({ "Id": id, "RepoTags": tags }))
 }
 
@@ -39,7 +39,7 @@ fn request(force_update: u64) -> ImageRequest<'static> {
     ImageRequest { name: "app:1", login: None, service, force_update, is_first_fetch: true }
 }
 
-fn removals(engine: &MockEngine) -> Vec<String> {
+pub(super) fn removals(engine: &MockEngine) -> Vec<String> {
     let requests = engine.requests.lock();
     let paths = requests.iter().filter_map(|request| request.strip_prefix("DELETE /v1.41/images/"));
     paths.map(|path| path.split(' ').next().unwrap().to_owned()).collect()

@@ -1,0 +1,175 @@
+//! Fetches the record and the blobs of an image from the managers, and turns to the next manager when one fails.
+
+use crate::cluster::dial::Dial;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_images::{BlobError, Inflater};
+use swarm_model::{Blob, ClusterImage, Digest, ImageRef};
+use swarm_proto::v1::blobs_client::BlobsClient;
+use swarm_proto::v1::{BlobChunk, DescribeImageRequest, FetchBlobRequest};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+
+/// A manager sends empty chunks while a transfer is queued, so this long a silence is a stall.
+const MANAGER_SILENCE: Duration = Duration::from_secs(20);
+/// The chunks between the network and the thread that inflates them.
+const QUEUED_CHUNKS: usize = 4;
+
+pub(super) enum FetchError {
+    /// A manager has failed after the sink got a part of the blob. Another attempt does not ask that manager for that blob.
+    Interrupted,
+    /// The text has the reason of each manager.
+    Unavailable(String),
+    SinkClosed,
+}
+
+/// It dials its own connections, so that no transfer delays the node's session. Dropping it closes them.
+pub(crate) struct BlobSource {
+    dial: Arc<dyn Dial>,
+    /// In the order to try them. A manager that fails moves to the end.
+    addresses: VecDeque<String>,
+    connections: BTreeMap<String, Channel>,
+    /// Why a manager has not delivered a blob, or the record (`None`).
+    failures: BTreeMap<Option<Digest>, BTreeMap<String, String>>,
+}
+
+impl BlobSource {
+    pub(crate) fn new(dial: Arc<dyn Dial>, addresses: impl IntoIterator<Item = String>) -> Self {
+        let addresses = addresses.into_iter().collect();
+        Self { dial, addresses, connections: BTreeMap::new(), failures: BTreeMap::new() }
+    }
+
+    /// The error has the reason of each manager.
+    pub(super) async fn describe(&mut self, reference: &ImageRef) -> Result<ClusterImage, String> {
+        loop {
+            let addr = self.next_manager(None)?;
+            match self.describe_at(&addr, reference).await {
+                Ok(image) => return Ok(image),
+                Err(why) => self.note_failure(addr, None, why),
+            }
+        }
+    }
+
+    async fn describe_at(&mut self, addr: &str, reference: &ImageRef) -> Result<ClusterImage, String> {
+        let mut manager = self.connect(addr).await?;
+        let request = DescribeImageRequest { reference: reference.to_string() };
+        let described = unless_silent(manager.describe_image(request)).await?.into_inner();
+        let image = ClusterImage::try_from(described).map_err(|e| e.to_string())?;
+        if image.reference == *reference { Ok(image) } else { Err("it described another image".into()) }
+    }
+
+    /// Writes the uncompressed blob to the sink, which may block. The bytes are verified only when this returns the sink.
+    pub(super) async fn fetch<W>(&mut self, blob: Blob, sink: W) -> Result<W, FetchError>
+    where
+        W: Write + Send + 'static,
+    {
+        let (addr, first, rest) = loop {
+            let addr = self.next_manager(Some(blob.digest)).map_err(FetchError::Unavailable)?;
+            match self.open(&addr, blob.digest).await {
+                Ok((first, rest)) => break (addr, first, rest),
+                Err(why) => self.note_failure(addr, Some(blob.digest), why),
+            }
+        };
+        let (chunks, queued) = mpsc::channel(QUEUED_CHUNKS);
+        let inflating = tokio::task::spawn_blocking(move || inflate(blob, queued, sink));
+        let received = forward(first, rest, chunks).await;
+        let why = match (received, inflating.await) {
+            (_, Err(_) | Ok(Err(BlobError::Sink(_)))) => return Err(FetchError::SinkClosed),
+            (Err(why), _) => why,
+            (Ok(()), Ok(Ok((size, sink)))) if size == blob.size => return Ok(sink),
+            (Ok(()), Ok(Ok((size, _)))) => format!("it sent {size} bytes instead of {}", blob.size),
+            (Ok(()), Ok(Err(e))) => format!("its copy is damaged: {e}"),
+        };
+        self.note_failure(addr, Some(blob.digest), why);
+        Err(FetchError::Interrupted)
+    }
+
+    /// Waits until the transfer has its turn, and returns its first data.
+    async fn open(
+        &mut self,
+        addr: &str,
+        digest: Digest,
+    ) -> Result<(BlobChunk, Streaming<BlobChunk>), String> {
+        let mut manager = self.connect(addr).await?;
+        let request = FetchBlobRequest { digest: digest.to_string() };
+        let mut chunks = unless_silent(manager.fetch_blob(request)).await?.into_inner();
+        loop {
+            let chunk = unless_silent(chunks.message()).await?.ok_or("it sent no data")?;
+            if !chunk.data.is_empty() {
+                return Ok((chunk, chunks));
+            }
+        }
+    }
+
+    async fn connect(&mut self, addr: &str) -> Result<BlobsClient<Channel>, String> {
+        let channel = match self.connections.get(addr).cloned() {
+            Some(channel) => channel,
+            None => self.dial.manager(addr).await?,
+        };
+        self.connections.insert(addr.to_owned(), channel.clone());
+        Ok(BlobsClient::new(channel))
+    }
+
+    fn next_manager(&mut self, wanted: Option<Digest>) -> Result<String, String> {
+        let failures = self.failures.entry(wanted).or_default();
+        if let Some(addr) = self.addresses.iter().find(|addr| !failures.contains_key(*addr)) {
+            return Ok(addr.clone());
+        }
+        if failures.is_empty() {
+            return Err("this node knows no manager".into());
+        }
+        let reasons: Vec<String> = failures.iter().map(|(addr, why)| format!("{addr}: {why}")).collect();
+        Err(format!("no manager delivered it: {}", reasons.join("; ")))
+    }
+
+    fn note_failure(&mut self, addr: String, wanted: Option<Digest>, why: String) {
+        tracing::debug!("cannot fetch a part of an image from the manager at {addr}: {why}");
+        self.connections.remove(&addr);
+        self.addresses.retain(|other| *other != addr);
+        self.addresses.push_back(addr.clone());
+        self.failures.entry(wanted).or_default().insert(addr, why);
+    }
+}
+
+async fn unless_silent<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
+    match timeout(MANAGER_SILENCE, call).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Err("it runs an older release".into()),
+        Ok(Err(status)) => Err(status.message().to_owned()),
+        Err(_) => Err(format!("it sent nothing for {MANAGER_SILENCE:?}")),
+    }
+}
+
+/// Also ends without an error if the receiver has given up.
+async fn forward(
+    first: BlobChunk,
+    mut rest: Streaming<BlobChunk>,
+    chunks: mpsc::Sender<BlobChunk>,
+) -> Result<(), String> {
+    let mut next = Some(first);
+    while let Some(chunk) = next {
+        if chunks.send(chunk).await.is_err() {
+            break;
+        }
+        next = unless_silent(rest.message()).await?;
+    }
+    Ok(())
+}
+
+/// Blocks until the sender is dropped. Returns the uncompressed size.
+fn inflate<W: Write>(
+    blob: Blob,
+    mut chunks: mpsc::Receiver<BlobChunk>,
+    mut sink: W,
+) -> Result<(u64, W), BlobError> {
+    let mut inflater = Inflater::new(blob.digest, blob.size, &mut sink);
+    while let Some(chunk) = chunks.blocking_recv() {
+        inflater.push(&chunk.data)?;
+    }
+    let size = inflater.finish()?;
+    Ok((size, sink))
+}

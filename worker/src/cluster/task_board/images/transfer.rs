@@ -1,0 +1,123 @@
+//! Streams an image from the managers into the engine. Memory does not depend on the image's size.
+
+use super::source::{BlobSource, FetchError};
+use prost::bytes::Bytes;
+use std::io::{self, Write};
+use std::time::Duration;
+use swarm_engine::client::DockerClient;
+use swarm_engine::client::container_call::Upload;
+use swarm_engine::transport::DockerError;
+use swarm_images::LoadArchive;
+use swarm_model::{Blob, ClusterImage, MAX_IMAGE_CONFIG_BYTES};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// The pieces of the archive that wait for the engine. The inflater writes up to 32 KiB at a time.
+const QUEUED_PIECES: usize = 16;
+/// The engine says nothing while it unpacks layers.
+const ENGINE_SILENCE: Duration = Duration::from_secs(3600);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    #[error(transparent)]
+    Engine(#[from] DockerError),
+    /// The managers did not deliver a valid image.
+    #[error("{0}")]
+    Cluster(String),
+}
+
+/// Loads the image without its lowest `omitted` layers.
+pub(super) async fn transfer(
+    docker: &DockerClient,
+    source: &mut BlobSource,
+    image: &ClusterImage,
+    omitted: usize,
+) -> Result<(), LoadError> {
+    let config = fetch_config(source, image.config).await?;
+    let archive =
+        LoadArchive::new(image, &config).map_err(|e| LoadError::Cluster(format!("it is invalid: {e}")))?;
+    // Each repetition has one manager less to ask for some layer.
+    loop {
+        let (pieces, queued) = mpsc::channel(QUEUED_PIECES);
+        let sink = ArchiveSink(pieces);
+        let failure = tokio::select! {
+            loaded = docker.load_image(Upload(queued)) => return loaded.map_err(LoadError::Engine),
+            failure = write_until_failure(source, &archive, omitted, &sink) => failure,
+        };
+        match failure {
+            FetchError::Interrupted => {}
+            FetchError::Unavailable(why) => return Err(LoadError::Cluster(why)),
+            FetchError::SinkClosed => {
+                let cause = "the engine did not finish loading the image";
+                return Err(DockerError::Stalled { cause, silence: ENGINE_SILENCE }.into());
+            }
+        }
+    }
+}
+
+async fn fetch_config(source: &mut BlobSource, config: Blob) -> Result<Vec<u8>, LoadError> {
+    let bounded = Blob { size: config.size.min(MAX_IMAGE_CONFIG_BYTES as u64), ..config };
+    loop {
+        match source.fetch(bounded, Vec::new()).await {
+            Ok(json) => return Ok(json),
+            Err(FetchError::Interrupted) => {}
+            Err(FetchError::Unavailable(why)) => return Err(LoadError::Cluster(why)),
+            Err(FetchError::SinkClosed) => {
+                return Err(LoadError::Cluster("cannot inflate its config".into()));
+            }
+        }
+    }
+}
+
+/// Gives the engine time to respond once it has the whole archive, or has stopped reading it.
+async fn write_until_failure(
+    source: &mut BlobSource,
+    archive: &LoadArchive<'_>,
+    omitted: usize,
+    sink: &ArchiveSink,
+) -> FetchError {
+    match write(source, archive, omitted, sink).await {
+        Ok(()) | Err(FetchError::SinkClosed) => {
+            sleep(ENGINE_SILENCE).await;
+            FetchError::SinkClosed
+        }
+        Err(failure) => failure,
+    }
+}
+
+async fn write(
+    source: &mut BlobSource,
+    archive: &LoadArchive<'_>,
+    omitted: usize,
+    sink: &ArchiveSink,
+) -> Result<(), FetchError> {
+    for layer in archive.layers(omitted) {
+        sink.send(Some(LoadArchive::header(&layer).into())).await?;
+        source.fetch(layer, sink.clone()).await?;
+        sink.send(Some(LoadArchive::padding(layer.size).into())).await?;
+    }
+    sink.send(Some(archive.end().into())).await?;
+    sink.send(None).await
+}
+
+/// Feeds the body of the engine's request.
+#[derive(Clone)]
+struct ArchiveSink(mpsc::Sender<Option<Bytes>>);
+
+impl ArchiveSink {
+    /// `None` completes the archive.
+    async fn send(&self, piece: Option<Bytes>) -> Result<(), FetchError> {
+        self.0.send(piece).await.map_err(|_| FetchError::SinkClosed)
+    }
+}
+
+impl Write for ArchiveSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Some(Bytes::copy_from_slice(bytes)));
+        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
