@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use base64::Engine;
 use base64::prelude::{BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
-use swarm_model::{RegistryLogin, Service, ServiceSpec as StoredSpec};
+use swarm_model::{ImageRef, RegistryLogin, Service, ServiceSpec as StoredSpec};
 use swarm_spec::image::{digest, without_digest};
 use swarm_spec::{Registry, TaskTemplate};
 
@@ -59,7 +59,9 @@ pub(crate) fn bind_login(login: RegistryLogin, image: &str) -> Result<RegistryLo
 pub fn inherit_login(update: &mut StoredSpec, service: &Service) -> Option<String> {
     let kept = service.last_changed.iter().chain(&service.previous).map(|earlier| &*earlier.spec);
     let earlier = kept.chain(service.earlier.values().rev().map(|spec| &**spec));
-    inherit_from(update, &service.spec, earlier).map(|dropped| dropped.to_string())
+    let dropped = inherit_from(update, &service.spec, earlier)?;
+    // An image of the cluster needs no login.
+    (!ImageRef::is_meant_by(&container_image(update))).then(|| dropped.to_string())
 }
 
 /// The service's login, if it is for the registry of `image`.
@@ -75,7 +77,7 @@ pub fn login_to_check(spec: &StoredSpec) -> Option<(&RegistryLogin, String)> {
     let image = TaskTemplate::parse(&spec.template).ok()?.container.image;
     let docker_hub = Registry::of_image("library/image");
     let is_from_registry = digest(&image).is_some() || Registry::of_image(&image) != docker_hub;
-    let login = login_for(spec, &image).filter(|_| is_from_registry)?;
+    let login = login_for(spec, &image).filter(|_| is_from_registry && !ImageRef::is_meant_by(&image))?;
     Some((login, without_digest(&image).to_string()))
 }
 
@@ -112,7 +114,11 @@ fn inherit_from<'s>(
 }
 
 fn image_registry(spec: &StoredSpec) -> Registry {
-    Registry::of_image(&TaskTemplate::parse(&spec.template).unwrap_or_default().container.image)
+    Registry::of_image(&container_image(spec))
+}
+
+fn container_image(spec: &StoredSpec) -> String {
+    TaskTemplate::parse(&spec.template).unwrap_or_default().container.image
 }
 
 fn named_registry(login: &RegistryLogin) -> Option<Registry> {

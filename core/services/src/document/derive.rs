@@ -3,14 +3,15 @@
 use super::error::DocumentError;
 use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
-    Constraint, Discovery, DnsName, PlacementRules, Platform, Protocol, PublishMode, Resources,
-    ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
+    Constraint, Discovery, DnsName, ImageRef, ImageRefError, PlacementRules, Platform, Protocol, PublishMode,
+    Resources, ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
 };
-use swarm_spec::{Placement, Port, PortProtocol, ServiceSpec, UpdateConfig};
+use swarm_spec::{Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
 
 /// The label of a service whose tasks may move to nodes that do not have their local volumes.
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
@@ -43,12 +44,18 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         login: None,
         schedule: None,
         routes: Vec::new(),
+        images: cluster_images(&task)?,
         checked_volumes: Vec::new(),
     })
 }
 
 pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
     name.parse().map_err(|_| if name.len() > 63 { DocumentError::LongName } else { DocumentError::Name })
+}
+
+fn cluster_images(task: &TaskTemplate) -> Result<Vec<ImageRef>, ImageRefError> {
+    let names = task.images().map(str::trim).filter(|name| ImageRef::is_meant_by(name));
+    names.map(str::parse).collect::<Result<BTreeSet<ImageRef>, _>>().map(Vec::from_iter)
 }
 
 fn placement(given: &Placement) -> Result<PlacementRules, DocumentError> {

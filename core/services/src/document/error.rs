@@ -5,7 +5,7 @@ use crate::schedule::ScheduleError;
 use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use swarm_model::{ConstraintError, DnsName, ReservedName};
+use swarm_model::{ConstraintError, DnsName, ImageRefError, ReservedName};
 use swarm_spec::{ParseError, SpecTooLarge};
 
 /// The messages match Docker's where it has one, because scripts look for them. They reach the audit log, so they quote only what
@@ -38,6 +38,8 @@ pub enum DocumentError {
     Image(String),
     #[error("ContainerSpec: the image is not a valid repository/tag")]
     UnquotedImage,
+    #[error(transparent)]
+    ClusterImage(#[from] ImageRefError),
     #[error("ContainerSpec: duplicate mount point: {0}")]
     MountTwice(String),
     #[error("invalid mount target, must be an absolute path: {0}")]

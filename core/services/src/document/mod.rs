@@ -20,7 +20,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin, ServiceNetwork,
+    Alias, DnsName, ImageRef, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin, ServiceNetwork,
     ServiceSpec as StoredSpec,
 };
 use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
@@ -79,7 +79,7 @@ pub fn read_service(
         derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
     stored.schedule = accept_schedule(&spec, previous.as_ref(), &mut warnings)?;
     stored.routes = routes::accept(&spec, previous.as_ref().map(|previous| &previous.parsed), &mut warnings)?;
-    if let Some(login) = login {
+    if let Some(login) = login.filter(|_| !ImageRef::is_meant_by(&spec.task.container.image)) {
         match bind_login(login, &spec.task.container.image) {
             Ok(login) => stored.login = Some(Arc::new(login)),
             Err(other_registry) => warnings.push(other_registry.to_string()),

@@ -293,3 +293,15 @@ fn attachment_that_no_task_could_get_is_rejected_unless_it_is_stored() {
     stored.networks.push(ServiceNetwork { aliases: [alias].into(), ..stored.networks[0].clone() });
     assert!(accept(&twice, Some(&stored)).is_ok() && accept(&reserved, Some(&stored)).is_ok());
 }
+
+#[test]
+fn images_of_the_cluster_are_listed_once_and_need_a_digest() {
+    let named = |name: &str| format!("cluster.invalid/shop/{name}@sha256:{}", "ab".repeat(32));
+    let mount = |source: &str, target: &str| json!({ "Type": "image", "Source": source, "Target": target });
+    let mounts = [mount(&named("web"), "/a"), mount("busybox", "/b"), mount(&named("assets"), "/c")];
+    let with =
+        |image: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image, "Mounts": mounts } } });
+    let spec = read(&with(&named("web"))).unwrap();
+    assert_eq!(spec.images.iter().map(ImageRef::path).collect::<Vec<_>>(), ["shop/assets", "shop/web"]);
+    assert!(matches!(read(&with("cluster.invalid/shop/web:1")), Err(DocumentError::ClusterImage(_))));
+}
