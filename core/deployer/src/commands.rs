@@ -5,8 +5,8 @@ use crate::{aliases, allow_list, volumes};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
-    DEPLOYER_LEVEL, FailureAction, Grants, SecretOrConfig, SecretOrConfigId, Service, ServiceId, ServiceSpec,
-    is_one_off, short_name,
+    ClusterImage, DEPLOYER_LEVEL, FailureAction, Grants, ImageRef, SecretOrConfig, SecretOrConfigId, Service,
+    ServiceId, ServiceSpec, is_one_off, short_name,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -42,6 +42,8 @@ impl CommandCheck<'_> {
             }
             Command::UpdateFile(update) => self.update_file(update),
             Command::RemoveFile { file } => self.own_file(file).map(drop),
+            Command::AddImage(image) => self.add_image(image),
+            Command::RemoveImage { reference, .. } => self.check_own_image(reference),
             _ => Err(Violation::Command),
         }
     }
@@ -97,6 +99,11 @@ impl CommandCheck<'_> {
         let mut without_secret = spec.routes.iter().filter(|route| state.certificate_secret(route).is_none());
         if let Some(missing) = without_secret.find_map(|route| route.certificate.as_ref()) {
             return Err(Violation::outside("secret", missing));
+        }
+        // A service keeps the images that an admin gave it.
+        let stored = state.service(&id).map(Service::images).unwrap_or_default();
+        for reference in spec.images.iter().filter(|reference| !stored.contains(reference)) {
+            self.check_own_image(reference)?;
         }
         aliases::check(state, grants, id, spec)?;
         // An older node mounts any volume, and publishes the ports that an image's label names.
@@ -158,6 +165,22 @@ impl CommandCheck<'_> {
             allow_list::check_route(self.state, self.grants, route)?;
         }
         Ok(())
+    }
+
+    /// Only a manager's handlers make this command, once a majority has the blobs.
+    fn add_image(&self, image: &ClusterImage) -> Result<(), Violation> {
+        let is_own = |image: &ClusterImage| self.grants.owns(&image.stack);
+        let may_add = is_own(image)
+            && image.reference.is_of_stack(Some(self.grants.stack.as_str()))
+            && self.state.image(&image.reference).is_none_or(is_own);
+        if may_add { Ok(()) } else { Err(Violation::outside("image", image.reference.path())) }
+    }
+
+    fn check_own_image(&self, reference: &ImageRef) -> Result<(), Violation> {
+        match self.state.image(reference) {
+            Some(image) if self.grants.owns(&image.stack) => Ok(()),
+            _ => Err(Violation::UnknownImage(reference.clone())),
+        }
     }
 
     /// `holder` is the owner of the object that already has the name.

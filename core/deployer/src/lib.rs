@@ -16,8 +16,10 @@ mod read_socket;
 mod scope;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod violation;
 mod volumes;
 
 pub use read_socket::SocketView;
 pub use scope::{StackScope, network_outside_stack};
+pub use uploads::UploadLedger;

@@ -7,8 +7,8 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
-    DnsName, Grants, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind, Service, ServiceId,
-    Task, User, UserId, UserRole, Volume, short_name,
+    ClusterImage, DnsName, Grants, ImageRef, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind,
+    Service, ServiceId, Task, User, UserId, UserRole, Volume, short_name,
 };
 use swarm_state::{Command, Confined, Refusal, State};
 
@@ -34,6 +34,11 @@ impl StackScope {
             Self::Cluster => None,
             Self::Deployer(_, grants) => Some(grants),
         }
+    }
+
+    /// `None` unless the caller is a deployer.
+    pub fn stack(&self) -> Option<&str> {
+        self.grants().map(|grants| grants.stack.as_str())
     }
 
     /// Checks a command, and returns the form in which it must be applied.
@@ -68,6 +73,11 @@ impl StackScope {
             }
             Refusal::SpecsTooLarge { limit, .. } => {
                 Refusal::Limit { what: "bytes of service specs".into(), limit: *limit }
+            }
+            // The sizes would show which layers other stacks have.
+            Refusal::ImageStorageFull { stack: None, .. } => {
+                let limit = state.image_usage_for_deployers().limit.try_into().unwrap_or(usize::MAX);
+                Refusal::Limit { what: "bytes of images".into(), limit }
             }
             other => other.clone().without_other_stacks(is_own),
         }
@@ -161,6 +171,11 @@ impl StackScope {
                 Refusal::FileNotFound { kind, reference: reference.into() },
             ))
         })
+    }
+
+    pub fn image<'s>(&self, state: &'s State, reference: &ImageRef) -> Result<&'s ClusterImage, Refusal> {
+        let image = state.image(reference).filter(|image| self.includes(&image.stack));
+        image.ok_or_else(|| Violation::UnknownImage(reference.clone()).into())
     }
 
     /// `None` if the caller must not learn the result of a lookup. Even an ambiguous prefix says that other objects exist.

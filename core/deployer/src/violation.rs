@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use swarm_model::{DnsName, PortRange, STACK_LABEL, SiteName};
+use swarm_model::{DnsName, ImageRef, PortRange, STACK_LABEL, SiteName};
 use swarm_spec::HostAccess;
 use swarm_state::Refusal;
 
@@ -66,6 +66,8 @@ pub enum Violation {
         "swarmd on node {0:?} is too old to confine a deployer's tasks; ask an admin to upgrade or remove that node"
     )]
     OldNode(String),
+    #[error("image \"{0}\" not found")]
+    UnknownImage(ImageRef),
 }
 
 impl Violation {
@@ -81,6 +83,9 @@ pub fn excerpt(text: &str) -> String {
 
 impl From<Violation> for Refusal {
     fn from(violation: Violation) -> Self {
-        Self::NotPermitted(violation.to_string())
+        match violation {
+            Violation::UnknownImage(reference) => Self::ImageNotFound(reference.to_string()),
+            other => Self::NotPermitted(other.to_string()),
+        }
     }
 }
