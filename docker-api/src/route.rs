@@ -3,7 +3,7 @@
 use crate::version;
 use hyper::Method;
 use percent_encoding::percent_decode_str;
-use swarm_model::SecretOrConfigKind;
+use swarm_model::{ImageRef, SecretOrConfigKind};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
@@ -46,6 +46,8 @@ pub enum Call {
     /// The engine's response names networks by their IDs.
     ReadContainers,
     CreateVolume,
+    /// A client asks for the digest of an image that the cluster stores.
+    ResolveImage(String),
     ListServices,
     InspectService(String),
     CreateService,
@@ -121,6 +123,9 @@ fn call(method: &Method, words: &[&str]) -> Option<Call> {
         ["containers", "create"] if post => Call::CreateContainer,
         ["containers", "json"] | ["containers", _, "json"] if get => Call::ReadContainers,
         ["volumes", "create"] if post => Call::CreateVolume,
+        ["distribution", name @ .., "json"] if get && ImageRef::is_meant_by(&name.join("/")) => {
+            Call::ResolveImage(name.join("/"))
+        }
         ["services"] if get => Call::ListServices,
         ["services", "create"] if post => Call::CreateService,
         ["services", service] if get => Call::InspectService((*service).to_owned()),
@@ -181,6 +186,7 @@ mod tests {
             ("POST /v1.41/services/t0dd/update?version=38", Call::UpdateService("t0dd".into())),
             ("GET /v1.41/services/web2/logs?stdout=1&tail=all", Call::ServiceLogs("web2".into())),
             ("DELETE /v1.41/services/web", Call::RemoveService("web".into())),
+            ("GET /distribution/cluster.invalid/a/b/json", Call::ResolveImage("cluster.invalid/a/b".into())),
             ("GET /v1.41/tasks/0izr", Call::InspectTask("0izr".into())),
             ("GET /v1.41/secrets?filters=%7B%7D", Call::ListFiles(SecretOrConfigKind::Secret)),
             ("POST /v1.41/configs/create", Call::CreateFile(SecretOrConfigKind::Config)),

@@ -244,6 +244,24 @@ macro_rules! control_rpcs {
                 handler: |call| check::check_changes(call.ctx, call.permit, &call.object).await,
             }
 
+            // ---- Images that the managers store
+            ListImages list_images(ListImagesRequest) -> ListImagesResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "list images",
+                handler: |call| Ok(cluster_images::list(call.ctx, call.permit.scope()).await),
+            }
+            // Its callers may also open the stream `PushImage`. An image runs only once a service names it.
+            ReuseImage reuse_image(ReuseImageRequest) -> ReuseImageResponse {
+                roles: Operators, deployer: Scoped, audit: always, freshness: Current,
+                action: "push images",
+                handler: |call| cluster_images::reuse(call.ctx, call.permit).await,
+            }
+            RemoveImage remove_image(RemoveImageRequest) -> RemoveImageResponse {
+                roles: Operators, deployer: Scoped, audit: always, freshness: Current,
+                action: "remove images",
+                handler: |call| cluster_images::remove(call.ctx, call.permit, &call.object).await,
+            }
+
             // ---- HTTP routes
             ListRoutes list_routes(ListRoutesRequest) -> ListRoutesResponse {
                 roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,

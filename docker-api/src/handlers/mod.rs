@@ -92,6 +92,7 @@ impl Api {
             Call::CreateContainer => containers::create(&self, &api_request).await,
             Call::ReadContainers => containers::read(&self, &api_request).await,
             Call::CreateVolume => containers::create_volume(&self, &api_request).await,
+            Call::ResolveImage(image) => services::resolve_image(&self, image).await,
             Call::ListServices => services::list(&self, &api_request).await,
             Call::InspectService(service) => services::inspect(&self, &service, &api_request).await,
             Call::CreateService => services::create(&self, &api_request).await,

@@ -60,6 +60,17 @@ pub async fn inspect(api: &Api, reference: &str, api_request: &ApiRequest) -> Re
     Ok(response::ok(&service(&found, &spec)))
 }
 
+/// Docker's clients ask for this before they send a spec, and warn if it fails.
+pub async fn resolve_image(api: &Api, image: String) -> Result<ApiResponse, ApiError> {
+    let request = pb::ResolveImageRequest { image, ..Default::default() };
+    let resolution = api.calls.control().resolve_image(request).await?.into_inner();
+    if resolution.digest.is_empty() {
+        return Err(ApiError::new(StatusCode::NOT_FOUND, resolution.error));
+    }
+    let descriptor = json!({ "mediaType": "application/vnd.oci.image.config.v1+json", "digest": resolution.digest, "size": 0 });
+    Ok(response::ok(&json!({ "Descriptor": descriptor, "Platforms": [] })))
+}
+
 pub async fn create(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
     let request = pb::CreateServiceRequest {

@@ -14,6 +14,7 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
         }
         Operation::ServiceLogs(_) => permits_details(caller_role),
         Operation::ContainerCall(_) | Operation::Volume(_) => permits_host_access(caller_role),
+        Operation::PushImage(_) => permits(Method::ReuseImage, caller_role),
         Operation::NodeVolume(_) | Operation::AttachOneOff(_) => false,
     }
 }

@@ -20,6 +20,7 @@ pub enum StreamKind {
     Read,
     Copy,
     Volume,
+    Image,
 }
 
 #[derive(Default)]

@@ -86,6 +86,8 @@ impl AuditSummary for v1::UpdateClusterRequest {
             (!self.added_addr_pools.is_empty()).then(|| {
                 format!("add address pools {}", list(self.added_addr_pools.iter().map(String::as_str)))
             }),
+            count("image storage in bytes", self.image_storage_bytes),
+            duration("image retention", self.image_retention_ms),
             self.http.as_ref().map(http_settings).filter(|summary| !summary.is_empty()),
         ];
         named.into_iter().flatten().collect::<Vec<_>>().join(", ")
@@ -110,6 +112,18 @@ fn http_settings(change: &v1::HttpSettingsChange) -> String {
 impl AuditSummary for v1::RenewCertificateRequest {
     fn audit_summary(&self) -> String {
         format!("certificate of {}", self.host)
+    }
+}
+
+impl AuditSummary for v1::ReuseImageRequest {
+    fn audit_summary(&self) -> String {
+        format!("image {}", self.reference)
+    }
+}
+
+impl AuditSummary for v1::RemoveImageRequest {
+    fn audit_summary(&self) -> String {
+        format!("image {}", self.image)
     }
 }
 

@@ -11,6 +11,7 @@ mod context;
 pub mod dispatcher;
 pub mod failure;
 pub mod health;
+mod image_records;
 pub mod membership;
 pub mod node_requests;
 pub mod raft_access;

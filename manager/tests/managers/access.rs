@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 22] = [
+const VIEWER_METHODS: [&str; 23] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -46,8 +46,9 @@ const VIEWER_METHODS: [&str; 22] = [
     "Control/ListRoutes",
     "Control/CheckRoutes",
     "Control/ListCertificates",
+    "Control/ListImages",
 ];
-const DEPLOYER_METHODS: [&str; 27] = [
+const DEPLOYER_METHODS: [&str; 30] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -75,14 +76,19 @@ const DEPLOYER_METHODS: [&str; 27] = [
     "Control/ListRoutes",
     "Control/CheckRoutes",
     "Control/ListCertificates",
+    "Control/ListImages",
+    "Control/ReuseImage",
+    "Control/RemoveImage",
 ];
-const OPERATOR_METHODS: [&str; 7] = [
+const OPERATOR_METHODS: [&str; 9] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
     "Control/UpdateNetwork",
     "Control/RenewCertificate",
+    "Control/ReuseImage",
+    "Control/RemoveImage",
     "Control/ListFiles",
 ];
 
@@ -148,7 +154,7 @@ async fn check_all_methods(channel: &Channel, who: CallerKind) {
     }
 }
 
-async fn user(control: &mut ControlClient<Channel>, name: &str, role: v1::UserRole) -> UserIdentity {
+pub async fn user(control: &mut ControlClient<Channel>, name: &str, role: v1::UserRole) -> UserIdentity {
     let (key, csr_der) = new_key_and_csr().unwrap();
     let grants =
         (role == v1::UserRole::Deployer).then(|| v1::Grants { stack: "shop".into(), ..Default::default() });

@@ -7,6 +7,7 @@ mod dispatcher;
 mod failover;
 mod golden;
 mod harness;
+mod image_uploads;
 mod lists;
 mod poll;
 mod removed;

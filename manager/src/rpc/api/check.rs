@@ -5,7 +5,7 @@
 
 use super::service_warnings::cluster_warnings;
 use super::volume::VolumeSearch;
-use super::{network, secrets_and_configs, service};
+use super::{cluster_images, network, secrets_and_configs, service};
 use crate::access::Authorized;
 use crate::audit::{AuditObject, AuditSummary};
 use crate::rpc::ManagerContext;
@@ -99,8 +99,15 @@ impl StateCopy {
     async fn try_change(
         &mut self,
         ctx: &ManagerContext,
-        change: v1::PlannedChange,
+        mut change: v1::PlannedChange,
     ) -> Result<v1::ChangeResult, Status> {
+        for planned in std::mem::take(&mut change.new_images) {
+            let image = cluster_images::placeholder(planned)?;
+            if self.scope.image(&self.state, &image.reference).is_err() {
+                self.apply(Command::AddImage(Box::new(image)))?;
+                tokio::task::yield_now().await;
+            }
+        }
         let (command, mut result) = self.to_command(change)?;
         let search = VolumeSearch::for_command(&self.state, &self.scope, &command);
         self.apply(command)?;

@@ -4,7 +4,7 @@ use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::{AskFailed, ask};
 use swarm_deployer::StackScope;
-use swarm_model::{Node, NodeId, NodeState, RegistryLogin, ServiceId};
+use swarm_model::{ImageRef, Node, NodeId, NodeState, RegistryLogin, ServiceId};
 use swarm_proto::v1::{self, answer, question};
 use swarm_services::{check_login, login_for};
 use swarm_state::State;
@@ -20,6 +20,10 @@ pub async fn resolve(
     permit: Authorized<v1::ResolveImageRequest>,
 ) -> Result<v1::ImageResolution, Status> {
     let (permit, v1::ResolveImageRequest { image, registry_login, service }) = permit.split();
+    if ImageRef::is_meant_by(&image) {
+        let reference = image.parse::<ImageRef>().map_err(|e| Status::invalid_argument(e.to_string()))?;
+        return Ok(ctx.replica.read(|state| from_record(state, permit.scope(), &reference)));
+    }
     let login = if registry_login.is_empty() {
         ctx.replica.read(|state| stored_login(state, permit.scope(), &service, &image))
     } else {
@@ -30,6 +34,14 @@ pub async fn resolve(
     }
     let others = ctx.replica.read(|state| other_engines(state, ctx.me().node, |_| true));
     Ok(look_up(ctx, others, image, login.as_ref(), REGISTRY_DEADLINE_MS).await)
+}
+
+/// Names no platform, because a client would copy it into the placement. The planner reads it from the record.
+fn from_record(state: &State, scope: &StackScope, reference: &ImageRef) -> v1::ImageResolution {
+    match scope.image(state, reference) {
+        Ok(_) => v1::ImageResolution { digest: reference.config().to_string(), ..Default::default() },
+        Err(unknown) => v1::ImageResolution { error: unknown.to_string(), ..Default::default() },
+    }
 }
 
 /// Asks the registry through this host's engine, or else through that of one of `others`. The login must belong to the image's registry.

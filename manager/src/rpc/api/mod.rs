@@ -7,6 +7,7 @@ pub(crate) mod certificates;
 mod check;
 mod check_routes;
 mod cluster;
+mod cluster_images;
 mod drain;
 mod endpoint;
 mod events;

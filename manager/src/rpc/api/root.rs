@@ -24,6 +24,7 @@ pub async fn update(
         let mut change = settings_change(&params)?;
         let changed = change.applied_to(&settings);
         changed.check_requested().map_err(|e| Status::invalid_argument(e.to_string()))?;
+        changed.images.check().map_err(Status::invalid_argument)?;
         if !change.added_addr_pools.is_empty() {
             change.avoid = routes_to_avoid(&(ctx.host_routes)(), &[], &changed);
         }
@@ -55,6 +56,8 @@ fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, 
         )?,
         avoid: Vec::new(),
         http: params.http.clone().map(http_change).transpose()?.unwrap_or_default(),
+        image_storage_bytes: params.image_storage_bytes,
+        image_retention_ms: params.image_retention_ms,
     })
 }
 

@@ -4,6 +4,7 @@ use super::budget::{Account, Budget, Holder, Meter, charged};
 use super::limits::KeyedLimit;
 use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
+use super::upload::Uploads;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
 use futures::StreamExt;
@@ -39,6 +40,7 @@ pub struct NodeStreams {
     /// `None` stands for all callers that are not users. The flag counts logs apart, so that following many cannot lock out `exec`.
     pub(super) by_caller: KeyedLimit<(Option<UserId>, bool), MAX_PER_CALLER>,
     pub(super) budget: Budget,
+    pub(super) uploads: Uploads,
     queued: KeyedLimit<(NodeId, Holder), MAX_DIALING>,
     dialing: KeyedLimit<NodeId, MAX_DIALING>,
     own_host: RwLock<Option<ServeStream>>,

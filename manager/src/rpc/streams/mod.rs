@@ -11,9 +11,11 @@ mod limits;
 mod one_off;
 mod one_off_cleanup;
 mod operations;
+mod push_image;
 mod relay;
 mod server;
 mod tickets;
+mod upload;
 mod volumes;
 
 pub use dial_back::{NodeStreams, ServeStream};

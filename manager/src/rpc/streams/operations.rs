@@ -23,7 +23,7 @@ pub fn scope(operation: &Operation) -> Scope {
         Operation::Exec(_) | Operation::PortForward(_) | Operation::AttachOneOff(_) => Scope::Task,
         Operation::ContainerCall(_) => Scope::Task,
         Operation::ServiceLogs(_) => Scope::Node,
-        Operation::RunOneOff(_) | Operation::Volume(_) => Scope::Manager,
+        Operation::RunOneOff(_) | Operation::Volume(_) | Operation::PushImage(_) => Scope::Manager,
         Operation::NodeVolume(_) => Scope::Node,
     }
 }
@@ -43,6 +43,7 @@ pub fn audit_text(operation: &Operation) -> Option<String> {
         Operation::NodeVolume(request) => Some(format!("access volume {}", request.name)),
         Operation::ServiceLogs(logs) => Some(format!("read the logs of service {}", logs.service)),
         Operation::ContainerCall(call) => call.kind.as_ref().and_then(describe_call),
+        Operation::PushImage(push) => Some(super::push_image::audit_text(push)),
     }
 }
 
@@ -58,6 +59,7 @@ pub async fn serve_here(
             super::one_off::run(ctx, permit.scope(), request, client, opener).await
         }
         Operation::Volume(request) => super::volumes::serve(ctx, permit, request, client).await,
+        Operation::PushImage(request) => super::push_image::serve(ctx, permit, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
     }
 }
@@ -105,6 +107,7 @@ impl AuditSummary for v1::StreamOpen {
             }
             Operation::ServiceLogs(_) | Operation::ContainerCall(_) => StreamKind::Read,
             Operation::Volume(_) | Operation::NodeVolume(_) => StreamKind::Volume,
+            Operation::PushImage(_) => StreamKind::Image,
         })
     }
 }

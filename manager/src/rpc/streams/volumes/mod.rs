@@ -7,6 +7,7 @@ mod remove;
 mod sizes;
 
 pub use node::NodeVolume;
+pub(super) use node::unless_idle;
 pub use sizes::add_sizes;
 
 use crate::access::Authorized;

@@ -161,7 +161,7 @@ pub(super) async fn receive<M: prost::Message + Default>(stream: &mut Stream) ->
     unless_idle(stream.rx.message()).await?.ok_or_else(broken)
 }
 
-pub(super) async fn unless_idle<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub async fn unless_idle<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     timeout(IDLE_LIMIT, step).await.map_err(|_| stalled())?
 }
 
