@@ -90,8 +90,13 @@ pub struct PushedConfig {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WantedLayers {
+    /// each once, lowest first
     #[prost(string, repeated, tag = "1")]
     pub digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The manager still waits for the upload's turn, or fetches layers from other managers. It repeats this message every few seconds, and
+    /// the client waits for one without this flag.
+    #[prost(bool, tag = "2")]
+    pub is_pending: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushProgress {
