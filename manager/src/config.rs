@@ -21,6 +21,8 @@ pub struct ManagerConfig {
     /// The directory of the audit log (`<state-dir>/audit`). The directory is kept when the node is no longer a
     /// manager.
     pub audit: PathBuf,
+    /// The directory of the images' layers and configs (`<state-dir>/images`). It outlives `dir`.
+    pub images: PathBuf,
     /// The address and port at which the other managers reach this one.
     pub advertise: SocketAddr,
     /// How often `advertise` has changed. If another manager hears of two addresses of this one, the address with
@@ -43,6 +45,7 @@ impl ManagerConfig {
     pub fn new(dir: PathBuf, key: StoreKey, advertise: SocketAddr) -> Self {
         Self {
             audit: dir.with_file_name("audit"),
+            images: dir.with_file_name("images"),
             dir,
             key,
             advertise,

@@ -17,6 +17,7 @@
 mod access;
 mod audit;
 mod backup;
+mod blobs;
 mod config;
 mod consensus;
 mod control_rpcs;

@@ -30,9 +30,9 @@ fn each_kind_of_caller_reaches_only_its_services() {
     assert_eq!(allowed(CallerRole::Anonymous), BTreeSet::from(["Ca"]));
     assert_eq!(
         allowed(CallerRole::Worker),
-        BTreeSet::from(["Attachments", "Ca", "Dispatcher", "Recovery", "Streams"])
+        BTreeSet::from(["Attachments", "Blobs", "Ca", "Dispatcher", "Recovery", "Streams"])
     );
-    assert_eq!(allowed(CallerRole::Manager).len(), 8);
+    assert_eq!(allowed(CallerRole::Manager).len(), 9);
     assert!(!permits(Method::Backup, CallerRole::Worker), "a backup contains the root CA's key");
     assert!(!permits(Method::Renew, CallerRole::Anonymous), "renewing needs the certificate that is renewed");
 }

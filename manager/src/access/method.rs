@@ -94,6 +94,8 @@ macro_rules! all_methods {
             Attachments { FollowPackets } => Nodes, Denied, Record, "trace packets to another node";
             Attachments { FetchFile } => Nodes, Denied, Record, "fetch the secrets and configs of a node's tasks";
             Attachments { ReadCatalog } => Nodes, Denied, Record, "read the lists of the read-only socket";
+            Blobs { DescribeImage, FetchBlob } => Nodes, Denied, Record, "fetch the images of a node's tasks";
+            Blobs { HoldBlobs, ListMissingImages } => Managers, Denied, Record, "send requests as a manager";
             Membership { JoinRaft, LeaveRaft, ReadIndex, Heard, Weigh, Propose }
                 => Managers, Denied, Record, "send requests as a manager";
             Membership { Greet } => Managers, Denied, Certificate, "send requests as a manager";

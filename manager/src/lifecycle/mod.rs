@@ -13,6 +13,7 @@ pub use other_manager::as_local_operator;
 
 use crate::access::{ApiListener, Method};
 use crate::audit::Audit;
+use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     end_stale_sessions, log_leader_changes, plan_services, run_certificates, run_hand_overs, run_rounds,
@@ -28,6 +29,7 @@ use crate::replica::{StateMachine, StateReplica};
 use crate::rpc::ManagerContext;
 use crate::rpc::api::{ControlService, GossipView};
 use crate::rpc::attachments::AttachmentsService;
+use crate::rpc::blobs::{BlobsService, maintain_blobs};
 use crate::rpc::ca::CaService;
 use crate::rpc::dispatcher::{DispatcherService, SessionServer};
 use crate::rpc::health::watch_cluster;
@@ -45,11 +47,12 @@ use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::StreamOpen;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
+use swarm_proto::v1::blobs_server::BlobsServer;
 use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::membership_server::MembershipServer;
 use swarm_proto::v1::recovery_server::RecoveryServer;
-use swarm_raft::{RaftConfig, RaftNode, StartError, StoreKey};
+use swarm_raft::{FreeSpace, RaftConfig, RaftNode, StartError, StoreKey};
 use swarm_state::State;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -106,22 +109,23 @@ impl Manager {
         }
         let replica = Arc::new(StateReplica::default());
         let links = Links::new(Dialler::new(credentials.clone()));
-        let (dir, former) = (config.dir.clone(), config.former);
+        let blobs = BlobStore::open(config.images.clone(), FreeSpace::default()).await;
         let raft = RaftNode::start(
             RaftConfig {
                 timing: config.timing,
                 snapshot_settings: replica.snapshot_settings(),
-                run_dir: config.run_dir,
+                run_dir: config.run_dir.clone(),
                 awaits_file_check: true,
-                ..RaftConfig::new(load_or_make(&config.dir)?, config.dir, config.key)
+                ..RaftConfig::new(load_or_make(&config.dir)?, config.dir.clone(), config.key.clone())
             },
             StateMachine { replica: replica.clone(), features: config.features },
             Arc::new(links.clone()),
         )
         .await?;
+        blobs.set_raft_reserve(raft.disk_reserve_bytes().await);
         let addresses = Addresses::new(config.advertise, config.moves);
-        let other_epochs = OtherEpochs::load(dir);
-        let audit = Audit::start(config.audit, replica.clone());
+        let other_epochs = OtherEpochs::load(config.dir.clone());
+        let audit = Audit::start(config.audit.clone(), replica.clone());
         let peers = Peers {
             replica,
             raft,
@@ -133,9 +137,7 @@ impl Manager {
             features: config.features,
             membership_lock: tokio::sync::Mutex::new(()),
         };
-        let leader_silence = Duration::from_millis(config.timing.election_min_ms);
-        let directory = config.default_acme_directory;
-        let ctx = Arc::new(ManagerContext::new(peers, audit, config.host_routes, leader_silence, directory));
+        let ctx = Arc::new(ManagerContext::new(peers, audit, blobs, &config));
         let stop = CancellationToken::new();
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
@@ -144,12 +146,13 @@ impl Manager {
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(maintain_blobs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(collect_findings(ctx.peers.clone(), ctx.findings.clone(), stop.clone()));
         ctx.tasks.spawn(log_leader_changes(ctx.clone(), stop.clone()));
-        ctx.tasks.spawn(epochs::watch_former_managers(ctx.peers.clone(), former, stop.clone()));
+        ctx.tasks.spawn(epochs::watch_former_managers(ctx.peers.clone(), config.former, stop.clone()));
         let ca = CaService::new(ctx.clone());
         Ok(Self { ctx, ca, stop })
     }
@@ -211,6 +214,9 @@ impl Manager {
             .add_service(dispatcher)
             .add_service(MeteredStreams::new(self.streams(ApiListener::Tls), max_bytes))
             .add_service(attachments.max_decoding_message_size(max_bytes))
+            .add_service(
+                BlobsServer::new(BlobsService { ctx: ctx.clone() }).max_decoding_message_size(max_bytes),
+            )
             .add_service(membership.max_decoding_message_size(max_bytes))
             .add_service(
                 RecoveryServer::new(RecoveryService { ctx: ctx.clone() })

@@ -31,6 +31,8 @@ pub struct StateReplica {
     hand_overs: watch::Sender<()>,
     /// Notified when a site may need another step for its certificate.
     certificates: watch::Sender<()>,
+    /// Notified when the record of an image or the image settings may have changed.
+    images: watch::Sender<()>,
     /// How often Raft makes snapshots, from the cluster's settings.
     snapshot_settings: watch::Sender<SnapshotSettings>,
 }
@@ -84,6 +86,9 @@ impl StateReplica {
         if outcome.events.iter().any(concerns_certificates) {
             self.certificates.send_replace(());
         }
+        if outcome.events.contains(&Event::ImagesChanged) {
+            self.images.send_replace(());
+        }
         if outcome.events.iter().any(concerns_networks) {
             self.networks.send_replace(index);
         }
@@ -112,6 +117,7 @@ impl StateReplica {
         self.roles.send_modify(|count| *count += 1);
         self.locks.send_modify(|count| *count += 1);
         self.networks.send_replace(revision);
+        self.images.send_replace(());
         self.certificates.send_replace(());
         if let Some(settings) = settings {
             self.snapshot_settings.send_replace(settings);
@@ -136,6 +142,11 @@ impl StateReplica {
     /// Changes with the routes, the edge nodes, the HTTP settings and the records of certificates.
     pub fn watch_certificates(&self) -> watch::Receiver<()> {
         self.certificates.subscribe()
+    }
+
+    /// Changes with the records of images and the image settings.
+    pub fn watch_images(&self) -> watch::Receiver<()> {
+        self.images.subscribe()
     }
 
     /// A revision at or after the last change of a network.

@@ -2,13 +2,15 @@
 
 use crate::access::{Authorized, CallingNode};
 use crate::audit::Audit;
-use crate::config::ReadRoutes;
+use crate::blobs::BlobStore;
+use crate::config::{ManagerConfig, ReadRoutes};
 use crate::consensus::{Done, Linearizer, ProposeFailed, Proposer};
 use crate::peers::{FindingReports, NoAnswerReports, Peers};
 use crate::replica::StateReplica;
 use crate::rpc::AccessControl;
 use crate::rpc::address_hold::AddressHold;
 use crate::rpc::api::LocalGossip;
+use crate::rpc::blobs::Transfers;
 use crate::rpc::health::ClusterHealth;
 use crate::rpc::node_requests::OwnHost;
 use crate::rpc::streams::NodeStreams;
@@ -41,6 +43,8 @@ pub struct ManagerContext {
     /// Handles requests to this manager's own host.
     pub own_host: OwnHost,
     pub streams: NodeStreams,
+    pub blobs: Arc<BlobStore>,
+    pub transfers: Transfers,
     /// After this time without a heartbeat from the leader, another manager may have been elected.
     pub leader_silence: Duration,
     default_acme_directory: String,
@@ -52,13 +56,7 @@ pub struct ManagerContext {
 }
 
 impl ManagerContext {
-    pub fn new(
-        peers: Peers,
-        audit: Audit,
-        host_routes: ReadRoutes,
-        leader_silence: Duration,
-        default_acme_directory: String,
-    ) -> Self {
+    pub fn new(peers: Peers, audit: Audit, blobs: Arc<BlobStore>, config: &ManagerConfig) -> Self {
         let (replica, raft, links) = (peers.replica.clone(), peers.raft.clone(), peers.links.clone());
         let linearizer = Linearizer::new(raft.clone(), links.clone());
         Self {
@@ -75,12 +73,14 @@ impl ManagerContext {
             streams: NodeStreams::default(),
             peers: Arc::new(peers),
             audit,
-            leader_silence,
-            default_acme_directory,
+            blobs,
+            transfers: Transfers::default(),
+            leader_silence: Duration::from_millis(config.timing.election_min_ms),
+            default_acme_directory: config.default_acme_directory.clone(),
             replica,
             raft,
             linearizer,
-            host_routes,
+            host_routes: config.host_routes.clone(),
         }
     }
 

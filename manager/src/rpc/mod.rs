@@ -6,6 +6,7 @@ pub mod acknowledgements;
 mod address_hold;
 pub mod api;
 pub mod attachments;
+pub mod blobs;
 pub mod ca;
 mod context;
 pub mod dispatcher;

@@ -116,6 +116,8 @@ fn may(who: CallerKind, method: &str) -> bool {
             "Ca/",
             "Dispatcher/",
             "Attachments/",
+            "Blobs/DescribeImage",
+            "Blobs/FetchBlob",
             "Recovery/Survey",
             "Streams/AttachStream",
             "Streams/AwaitStreamEnd",

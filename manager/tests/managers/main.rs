@@ -3,6 +3,7 @@
 
 mod access;
 mod admission;
+mod blobs;
 mod dispatcher;
 mod failover;
 mod golden;
