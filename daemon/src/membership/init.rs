@@ -33,6 +33,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
     settings.check_requested().map_err(|e| invalid(e.to_string()))?;
     check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| invalid(e.to_string()))?;
 
+    daemon.state.remove_images();
     daemon.launcher.check_disk_space(NO_STATE_BYTES)?;
     let pool_warnings = warn_of_routed_pools(&settings);
     let started = start_first_manager(daemon, &request, &chosen, settings).await;

@@ -96,6 +96,7 @@ fn leave_response(outcome: LeaveOutcome) -> LeaveResponse {
 }
 
 fn forget(daemon: &Daemon) -> Result<(), Status> {
+    daemon.state.remove_images();
     daemon
         .state
         .forget()

@@ -181,6 +181,21 @@ impl StateDir {
         remove_dir(&discarded)
     }
 
+    /// Removes the files of the cluster's images, because this host is no longer one of its managers. Recovery, a restore and a new
+    /// Raft membership keep them: they may be the only copies. Leftover files only take space, so a failure is just logged.
+    pub fn remove_images(&self) {
+        if let Err(error) = run_blocking(|| remove_dir(&self.path.join("images"))) {
+            tracing::warn!(%error, "cannot remove the image directory");
+        }
+    }
+
+    /// Keeps the images if the cluster continued without this manager, as `remove_raft` keeps the log. A promotion serves them again.
+    pub fn remove_images_after_demotion(&self) {
+        if followed(&self.old_raft()).is_none() {
+            self.remove_images();
+        }
+    }
+
     fn forget_keys(&self) -> io::Result<()> {
         self.keys().forget();
         remove(&key_file(&self.path))
@@ -315,6 +330,19 @@ mod tests {
             std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
         assert_eq!(left, ["raft.key"]);
         state.discard_raft().unwrap();
+    }
+
+    #[test]
+    fn images_outlive_raft_and_the_membership_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (state, images) = (StateDir::new(dir.path()), dir.path().join("images"));
+        std::fs::create_dir(&images).unwrap();
+        state.discard_raft().unwrap();
+        state.remove_raft().unwrap();
+        state.forget().unwrap();
+        assert!(images.exists());
+        state.remove_images();
+        assert!(!images.exists());
     }
 
     #[test]

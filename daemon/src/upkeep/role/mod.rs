@@ -283,6 +283,7 @@ impl RoleKeeper {
         match renewed.role() {
             Role::Worker => {
                 self.stop_manager(managers).await?;
+                self.daemon.state.remove_images_after_demotion();
                 self.running.replace_identity(&self.daemon.state, renewed.identity)?;
                 tracing::info!("this node is a worker now");
                 Ok(())
