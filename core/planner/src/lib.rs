@@ -12,7 +12,7 @@
 //! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
-//! order the certificates of sites.
+//! order the certificates of sites, and `image_cleanup` when to remove unused images.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -28,6 +28,7 @@ mod commands;
 mod counts;
 mod drain;
 mod drain_order;
+mod image_cleanup;
 mod load;
 mod lost;
 mod move_result;
@@ -57,6 +58,7 @@ pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
+pub use image_cleanup::ImageCleanup;
 pub use lost::is_task_lost;
 pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};

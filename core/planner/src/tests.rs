@@ -3,6 +3,7 @@
 
 mod drain_safety;
 mod drains;
+mod image_cleanup;
 mod lost;
 mod missing_data;
 mod move_results;

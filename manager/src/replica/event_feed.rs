@@ -240,6 +240,7 @@ impl KnownObjects {
             | Event::EdgeChanged
             | Event::EdgeNodeChanged(_)
             | Event::CertificatesChanged
+            | Event::ImagesChanged
             | Event::NetworkClosingChanged(_)
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)

@@ -81,6 +81,14 @@ impl State {
         ImageUsage { bytes, limit: self.image_settings().storage_bytes.div_ceil(divisor as u64) }
     }
 
+    /// True if the cluster, or a stack with the quota of its deployers, uses more than half of its bytes or of its number of images.
+    pub fn is_image_storage_half_full(&self, of_stack: Option<&str>) -> bool {
+        let count = self.images_of(of_stack).count();
+        let divisor = if of_stack.is_some() { STACK_QUOTA_DIVISOR } else { 1 };
+        let usage = self.image_usage(of_stack);
+        count > crate::limits::MAX_IMAGES / divisor / 2 || usage.bytes > usage.limit / 2
+    }
+
     /// The usage of the whole cluster, with the limit that leaves admins their reserve.
     pub fn image_usage_for_deployers(&self) -> ImageUsage {
         let ImageUsage { bytes, limit } = self.image_usage(None);
