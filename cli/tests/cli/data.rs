@@ -359,6 +359,7 @@ fn summary(file_bytes: u64) -> v1::BackupSummary {
         networks: 2,
         endpoints: 1,
         file_bytes,
+        images: 0,
     }
 }
 

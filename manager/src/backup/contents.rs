@@ -46,5 +46,6 @@ pub fn summary(made: &BackupHeader, state: &State) -> BackupSummary {
         networks: count(state.networks().len()),
         endpoints: count(state.endpoints().len()),
         file_bytes: 0,
+        images: count(state.images().len()),
     }
 }

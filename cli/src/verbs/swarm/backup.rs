@@ -57,6 +57,11 @@ async fn receive(
 }
 
 fn report(path: Option<PathBuf>, summary: &v1::BackupSummary) -> Result<(), CliError> {
+    if summary.images > 0 {
+        say(
+            "note: a backup does not contain the cluster's images; after a restore, deploy or push them again",
+        );
+    }
     let description = format!(
         "Backup of swarm {} at revision {}: {}, {} bytes",
         summary.cluster,

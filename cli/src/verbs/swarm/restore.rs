@@ -49,6 +49,11 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     }
     let response = response?.into_inner();
     print(&restore_message(&response))?;
+    if response.backup.as_ref().is_some_and(|backup| backup.images > 0) {
+        say(
+            "note: a backup does not contain the cluster's images; `swarmctl doctor` names those to deploy or push again",
+        );
+    }
     if response.is_scheduling_paused {
         print(
             "\nScheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
