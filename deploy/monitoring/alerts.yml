@@ -89,6 +89,15 @@ groups:
           summary: "{{ $labels.job }}: over 5% of the responses of {{ $labels.route }} are server errors"
           description: Run `swarmctl doctor` on a manager, and check the service's logs.
 
+      - alert: SwarmdImagesMissing
+        expr: swarmd_images_missing > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The manager on {{ $labels.instance }} lacks copies of images
+          description: Run `swarmctl doctor` on a manager to see which images, and why.
+
       - alert: SwarmdSilent
         expr: up{job=~"swarmd.*"} == 0
         for: 5m

@@ -226,3 +226,19 @@ tests:
             exp_annotations:
               summary: "swarmd: over 5% of the responses of shop.test are server errors"
               description: Run `swarmctl doctor` on a manager, and check the service's logs.
+
+  - name: one manager keeps lacking an image, and another lacks some briefly
+    interval: 1m
+    input_series:
+      - series: swarmd_images_missing{job="swarmd",instance="host1"}
+        values: 1+0x40
+      - series: swarmd_images_missing{job="swarmd",instance="host2"}
+        values: 0+0x30 3+0x9
+    alert_rule_test:
+      - alertname: SwarmdImagesMissing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: swarmd, instance: host1, severity: warning}
+            exp_annotations:
+              summary: The manager on host1 lacks copies of images
+              description: Run `swarmctl doctor` on a manager to see which images, and why.

@@ -353,6 +353,15 @@ pub fn roll_service_back(service: &str) -> String {
     format!("swarmctl service rollback {service}")
 }
 
+pub fn push_image(stack: Option<&str>) -> String {
+    let stack = stack.map(|stack| format!(" --stack {}", quote(stack))).unwrap_or_default();
+    format!("swarmctl image push{stack} --name NAME IMAGE")
+}
+
+pub fn raise_image_storage() -> String {
+    "swarmctl update --image-storage SIZE".into()
+}
+
 // --- Sandboxes and containers
 
 /// A sandbox of swarmd, or a container of the Docker engine.

@@ -22,6 +22,7 @@ mod examination;
 mod finding;
 pub mod firewall;
 pub mod host;
+pub mod images;
 mod interface;
 mod listing;
 mod logins;

@@ -41,6 +41,9 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
         }
         Phase::Member(running) => {
             check_may_leave(&running, force || was_joining)?;
+            if !was_joining && !running.worker.is_leaving() {
+                check_images_stay(&running).await?;
+            }
             running.stop.cancel();
             let outcome = leave_as_member(&running).await?;
             forget(daemon)?;
@@ -78,6 +81,15 @@ fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
          it from Raft immediately"
     };
     Err(Status::failed_precondition(message))
+}
+
+/// A manager deletes its images when it leaves, and nothing stops a `leave` that has begun. So this check comes first.
+async fn check_images_stay(running: &RunningNode) -> Result<(), Status> {
+    let Some(server) = running.manager_server() else { return Ok(()) };
+    let Some(reason) = server.manager.reason_to_stay().await else { return Ok(()) };
+    Err(Status::failed_precondition(format!(
+        "this manager cannot leave, because {reason}; try again once `swarmctl image ls` shows their copies"
+    )))
 }
 
 async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> {

@@ -209,6 +209,21 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
         },
         Metric::gauge("swarmd_networks", "Networks in the cluster.", number(figures.networks as u64)),
         Metric::gauge("swarmd_endpoints", "Endpoints in the cluster.", number(figures.endpoints as u64)),
+        Metric::gauge(
+            "swarmd_image_storage_bytes",
+            "Compressed size of the cluster's images.",
+            number(figures.image_bytes),
+        ),
+        Metric::gauge(
+            "swarmd_image_storage_limit_bytes",
+            "Limit of the compressed size of the cluster's images.",
+            number(figures.image_limit_bytes),
+        ),
+        Metric::gauge(
+            "swarmd_images_missing",
+            "Images of which this manager has no complete copy.",
+            number(figures.missing_images as u64),
+        ),
         service_containers(
             "swarmd_service_containers_running",
             "Running tasks, by service.",

@@ -33,7 +33,9 @@ pub fn next_departure(status: &Status, state: &State) -> Option<Departure> {
     }
     let leaving = || status.voters.iter().filter(|(_, member)| is_leaving(&member.node));
     let blocked = |raft_id: u64, node: &str| Departure::Blocked { raft_id, host: host(node, state) };
-    if let Some((&raft_id, follower)) = leaving().find(|(id, _)| **id != status.id) {
+    // A dead manager goes first, because one that runs may have to wait until the others have its images.
+    let followers = leaving().filter(|(id, _)| **id != status.id);
+    if let Some((&raft_id, follower)) = followers.min_by_key(|(id, _)| status.heard.contains(*id)) {
         if others_have_quorum(status, raft_id) {
             return Some(Departure::Remove { raft_id });
         }
@@ -114,6 +116,13 @@ mod tests {
         demote(&mut state, 2);
         let expected = Departure::Blocked { raft_id: 2, host: "n2".to_owned() };
         assert_eq!(next_departure(&heard(&[1, 2]), &state), Some(expected));
+    }
+
+    #[test]
+    fn dead_manager_is_removed_before_one_that_runs() {
+        let status = Status { heard: BTreeSet::from([1, 2, 4, 5]), ..status(&[1, 2, 3, 4, 5]) };
+        let state = with_managers(&[1, 4, 5]);
+        assert_eq!(next_departure(&status, &state), Some(Departure::Remove { raft_id: 3 }));
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod corrections;
 mod departures;
 mod feature_level;
 mod hand_overs;
+mod image_cleanup;
 mod leader_log;
 mod liveness;
 mod root_rotation;
@@ -19,6 +20,7 @@ mod wrong_address;
 
 use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
 use crate::rpc::ManagerContext;
+use crate::rpc::image_copies::image_copies;
 use backoff::Backoff;
 pub use certificates::run_certificates;
 pub use corrections::corrections;
@@ -26,6 +28,7 @@ pub use departures::{Departure, next_departure};
 pub use feature_level::{ManagerReport, next_feature_level};
 use futures::StreamExt;
 pub use hand_overs::run_hand_overs;
+pub use image_cleanup::remove_unused_images;
 pub use leader_log::log_leader_changes;
 use liveness::{Contacts, GracePeriods, Liveness, StateChange, StateSince};
 pub use services::plan_services;
@@ -239,6 +242,12 @@ async fn remove_departing_managers(ctx: &ManagerContext, backoff: &mut Backoff<D
             );
             return;
         }
+        if let Departure::Remove { raft_id } = departure
+            && let Some(reason) = images_in_the_way(ctx, &status, raft_id).await
+        {
+            tracing::info!(raft_id, reason, "keeping a manager in Raft until the others have its images");
+            return;
+        }
         let result = match departure {
             Departure::HandOver { to } => ctx.raft.transfer_leader(to).await,
             Departure::Remove { raft_id } => ctx.raft.remove(raft_id).await,
@@ -273,6 +282,12 @@ async fn check_remaining_quorum(ctx: &ManagerContext, status: &Status, raft_id: 
         Some(node) => survey::check_quorum_without(&ctx.peers, node).await,
         None => Ok(()),
     }
+}
+
+/// Says which images the others must fetch first. A manager deletes its copies once Raft has removed it.
+async fn images_in_the_way(ctx: &ManagerContext, status: &Status, raft_id: u64) -> Option<String> {
+    let node: NodeId = status.voters.get(&raft_id)?.node.parse().ok()?;
+    image_copies(ctx).await.reason_to_stay(node, status.heard.contains(&raft_id))
 }
 
 /// Corrects the record of managers to what Raft says. Does nothing while a manager joins or leaves.

@@ -31,6 +31,11 @@ pub struct Figures {
     pub services: BTreeMap<String, [usize; 2]>,
     /// Only hosts with routes and a certificate have an entry.
     pub site_certificates: BTreeMap<SiteName, Validity>,
+    /// The compressed size of the recorded images.
+    pub image_bytes: u64,
+    pub image_limit_bytes: u64,
+    /// The recorded images of which this manager lacks a blob.
+    pub missing_images: usize,
     pub audit_lines: u64,
     pub audit_lines_lost: u64,
     /// The findings of the whole cluster.
@@ -48,6 +53,9 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
         networks: state.networks().len(),
         endpoints: state.endpoints().len(),
         services: containers_by_service(state, now_ms),
+        image_bytes: state.image_usage(None).bytes,
+        image_limit_bytes: state.image_settings().storage_bytes,
+        missing_images: ctx.blobs.copies_missing(state).len(),
         ..Figures::default()
     });
     Figures {

@@ -16,8 +16,8 @@ use crate::audit::Audit;
 use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
-    end_stale_sessions, log_leader_changes, plan_services, run_certificates, run_hand_overs, run_rounds,
-    run_volume_moves,
+    end_stale_sessions, log_leader_changes, plan_services, remove_unused_images, run_certificates,
+    run_hand_overs, run_rounds, run_volume_moves,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -33,6 +33,7 @@ use crate::rpc::blobs::{BlobsService, maintain_blobs};
 use crate::rpc::ca::CaService;
 use crate::rpc::dispatcher::{DispatcherService, SessionServer};
 use crate::rpc::health::watch_cluster;
+use crate::rpc::image_copies::image_copies;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
@@ -143,6 +144,7 @@ impl Manager {
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
@@ -177,6 +179,12 @@ impl Manager {
     pub fn is_last_manager(&self) -> bool {
         let status = self.ctx.raft.status();
         status.voters.len() == 1 && status.voters.contains_key(&status.id)
+    }
+
+    /// Says why this manager must not leave yet: the others lack its images. If most of them are down, waiting would not help.
+    pub async fn reason_to_stay(&self) -> Option<String> {
+        let (copies, me) = (image_copies(&self.ctx).await, self.ctx.me().node);
+        copies.reason_to_stay(me, true).filter(|_| copies.has_majority_without(me))
     }
 
     /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader transfers

@@ -11,6 +11,7 @@ use std::time::Instant;
 use swarm_identity::Dialler;
 use swarm_model::{ManagerPeer, NodeId};
 use swarm_proto::MAX_MESSAGE_BYTES;
+use swarm_proto::v1::blobs_client::BlobsClient;
 use swarm_proto::v1::membership_client::MembershipClient;
 use swarm_proto::v1::recovery_client::RecoveryClient;
 use swarm_raft::Member;
@@ -53,6 +54,11 @@ impl Links {
         let channel = self.channel(&Member { node: peer.node.to_string(), addr: peer.addr }).await?;
         let client = RecoveryClient::new(channel);
         Ok(client.max_decoding_message_size(MAX_SURVEY_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// A client that asks another manager which images it lacks. Blobs must not travel on this channel.
+    pub async fn image_reports(&self, peer: &ManagerPeer) -> Result<BlobsClient<Channel>, Unreachable> {
+        Ok(BlobsClient::new(self.channel(&Member { node: peer.node.to_string(), addr: peer.addr }).await?))
     }
 
     async fn channel(&self, member: &Member) -> Result<Channel, Unreachable> {

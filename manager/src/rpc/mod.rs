@@ -13,6 +13,7 @@ pub mod dispatcher;
 pub mod failure;
 pub mod health;
 mod image_records;
+pub mod image_copies;
 pub mod membership;
 pub mod node_requests;
 pub mod raft_access;

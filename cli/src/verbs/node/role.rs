@@ -5,7 +5,7 @@ use crate::args::node::NodesArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, list_help};
 use crate::render::words::changed;
-use crate::stdio::{ErrorReport, print, say};
+use crate::stdio::{ErrorReport, print, print_warnings, say};
 use crate::verbs::poller::Poller;
 use std::time::Duration;
 use swarm_model::Role;
@@ -63,7 +63,9 @@ async fn change(client: &Client, reference: &str, role: Role) -> Result<String, 
         request_id: request_id()?,
         ..v1::UpdateNodeRequest::default()
     };
-    let node = call(client.control().update_node(request)).await?.node.unwrap_or_default();
+    let response = call(client.control().update_node(request)).await?;
+    print_warnings(&response.warnings);
+    let node = response.node.unwrap_or_default();
     let shown = changed(&node.hostname, &node.id, &reference);
     if role == v1::Role::Manager && !becomes_ready(client, node).await {
         say(&format!("warning: node \"{shown}\" is not ready; it becomes a manager when it reconnects"));

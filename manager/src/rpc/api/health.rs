@@ -4,6 +4,7 @@ use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::rpc::ManagerContext;
 use crate::rpc::api::logins::check_logins;
 use crate::rpc::api::node;
+use crate::rpc::image_copies::check_images;
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::sites::{facts_for_doctor, unchecked_names_note};
 use crate::rpc::unhealthy_services::details_of_failure;
@@ -58,21 +59,22 @@ pub async fn examine(
         state.nodes().filter(|node| is_asked(&node.id)).map(to_ref).collect()
     });
     let sees_details = permits_details(permit.caller_role());
-    let (Examination { results, mut findings, dead }, (rejected_logins, login_note), sites) = tokio::join!(
+    let (Examination { results, mut findings, dead }, (rejected_logins, login_note), sites, images) = tokio::join!(
         examine_nodes(ctx, nodes, is_asked),
         check_logins(ctx, !sees_details),
-        facts_for_doctor(ctx)
+        facts_for_doctor(ctx),
+        check_images(ctx)
     );
     let manager_count = ctx.replica.read(|state| check_manager_count(state, &findings));
-    findings.extend(rejected_logins.into_iter().chain(manager_count).map(ClusterFinding::from));
+    findings.extend(rejected_logins.into_iter().chain(manager_count).chain(images).map(ClusterFinding::from));
     let Results { reports, not_possible, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
     if let Some(sites) = sites {
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));
-        findings.sort_by_key(|merged| merged.finding.severity);
     }
+    findings.sort_by_key(|merged| merged.finding.severity);
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
         // The nodes get a finding of their own, or only a note if another finding already explains why they were not examined.

@@ -9,6 +9,7 @@ use crate::rpc::api::health;
 use crate::rpc::api::liveness::LivenessView;
 use crate::rpc::api::root::tls_status;
 use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::image_copies::image_copies;
 use crate::rpc::sites::no_edge_node_warning;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::StackScope;
@@ -94,8 +95,10 @@ pub async fn update(
     if update.role.is_some() && !permits_role(permit.caller_role()) {
         return Err(Denied::RoleNotPermitted { caller_role: permit.caller_role() }.into());
     }
+    let mut delay = None;
     if update.role == Some(Role::Worker) {
         check_demotion(ctx, node).await?;
+        delay = demotion_delay(ctx, node).await;
     }
     let command = permit.map(|_| Command::UpdateNode(UpdateNode { node, update, if_revision }));
     match ctx.proposer.propose(command, request).await?.reply {
@@ -109,7 +112,7 @@ pub async fn update(
                     .map(Into::into)
                     .collect(),
                 tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
-                warnings: Vec::from_iter(no_edge_node_warning(state, Some(&node))),
+                warnings: delay.into_iter().chain(no_edge_node_warning(state, Some(&node))).collect(),
             }))
         }
         other => Err(unexpected(&other)),
@@ -145,6 +148,14 @@ async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status
             "the remaining managers would have no quorum without this one ({reason}); bring them back or demote them first"
         ))
     })
+}
+
+/// The warning that the leader will keep this manager in Raft until the others have its images.
+async fn demotion_delay(ctx: &ManagerContext, node: NodeId) -> Option<String> {
+    let reason = image_copies(ctx).await.reason_to_stay(node, false)?;
+    Some(format!(
+        "the node stays a manager for now, because {reason}; keep it running while `swarmctl doctor` reports this"
+    ))
 }
 
 pub async fn remove(
