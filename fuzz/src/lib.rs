@@ -5,6 +5,7 @@
 
 mod admission;
 mod http_route;
+mod image;
 mod path_frame;
 mod replicated;
 mod schedule;
@@ -12,6 +13,7 @@ mod stack_file;
 
 pub use admission::{csr, token};
 pub use http_route::{http_request, route_label};
+pub use image::{image_archive, image_blob, image_config};
 pub use path_frame::path_frame;
 pub use replicated::{entries, snapshot};
 pub use schedule::schedule;
@@ -44,7 +46,7 @@ pub fn volume_archive(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 19] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -61,4 +63,7 @@ pub const TARGETS: [Target; 16] = [
     ("volume_archive", volume_archive),
     ("http_request", http_request),
     ("route_label", route_label),
+    ("image_archive", image_archive),
+    ("image_config", image_config),
+    ("image_blob", image_blob),
 ];

@@ -3,7 +3,9 @@
 mod config;
 mod inflate;
 mod load;
+mod saved;
 
 pub use config::{ConfigError, ImageConfig};
 pub use inflate::{BlobError, Inflater, compress, sha256};
 pub use load::{LoadArchive, LoadArchiveError};
+pub use saved::{Extent, SavedError, SavedImage, SavedLayer};

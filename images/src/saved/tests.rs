@@ -1,0 +1,74 @@
+use super::*;
+use crate::sha256;
+use serde_json::json;
+use std::io::Cursor;
+use tar::{Builder, EntryType, Header};
+
+const LAYER: &[u8] = b"content";
+
+fn append(builder: &mut Builder<Vec<u8>>, kind: EntryType, path: &str, content: &[u8]) {
+    let mut header = Header::new_ustar();
+    header.set_entry_type(kind);
+    header.set_size(content.len() as u64);
+    builder.append_data(&mut header, path, content).unwrap();
+}
+
+/// Completes an archive whose image has the same layer at each of the paths.
+fn finish(mut builder: Builder<Vec<u8>>, paths: &[&str]) -> Vec<u8> {
+    let rootfs = json!({"diff_ids": vec![sha256(LAYER); paths.len()]});
+    let config = json!({"os": "linux", "architecture": "amd64", "rootfs": rootfs});
+    let manifest = json!([{"Config": "c.json", "RepoTags": ["postgres:17"], "Layers": paths}]);
+    append(&mut builder, EntryType::Regular, "c.json", config.to_string().as_bytes());
+    append(&mut builder, EntryType::Regular, "manifest.json", manifest.to_string().as_bytes());
+    builder.into_inner().unwrap()
+}
+
+fn with_layer(content: &[u8]) -> Builder<Vec<u8>> {
+    let mut builder = Builder::new(Vec::new());
+    append(&mut builder, EntryType::Regular, "a/layer.tar", content);
+    builder
+}
+
+fn layer_of(archive: &[u8]) -> Result<SavedLayer, SavedError> {
+    SavedImage::read(Cursor::new(archive)).map(|image| image.layers[&sha256(LAYER)])
+}
+
+#[test]
+fn layers_are_plain_or_gzip_and_zstd_is_rejected() {
+    let read = |content: &[u8]| layer_of(&finish(with_layer(content), &["a/layer.tar"]));
+    assert_eq!(read(LAYER).unwrap(), SavedLayer { extent: Extent { offset: 512, size: 7 }, is_gzip: false });
+    assert!(read(GZIP_MAGIC).unwrap().is_gzip);
+    assert!(matches!(read(ZSTD_MAGIC), Err(SavedError::Zstd(_))));
+}
+
+#[test]
+fn repeated_layer_is_found_through_its_symlink() {
+    let (mut builder, mut header) = (with_layer(LAYER), Header::new_ustar());
+    header.set_entry_type(EntryType::Symlink);
+    header.set_size(0);
+    builder.append_link(&mut header, "b/layer.tar", "../a/layer.tar").unwrap();
+    assert_eq!(layer_of(&finish(builder, &["a/layer.tar", "b/layer.tar"])).unwrap().extent.offset, 512);
+}
+
+#[test]
+fn size_in_an_extended_header_overrides_the_plain_one() {
+    let (mut builder, mut header) = (Builder::new(Vec::new()), Header::new_ustar());
+    append(&mut builder, EntryType::XHeader, "pax", b"10 size=7\n");
+    header.set_size(0);
+    builder.append_data(&mut header, "big", LAYER).unwrap();
+    assert_eq!(layer_of(&finish(builder, &["big"])).unwrap().extent, Extent { offset: 1536, size: 7 });
+}
+
+#[test]
+fn omitted_layer_is_noticed() {
+    let archive = finish(with_layer(LAYER), &["a/layer.tar", "b/layer.tar"]);
+    assert!(matches!(layer_of(&archive), Err(SavedError::MissingLayer(_))));
+}
+
+#[test]
+fn archive_that_is_cut_anywhere_is_rejected() {
+    let archive = finish(with_layer(LAYER), &["a/layer.tar"]);
+    for length in 0..archive.len() - 512 {
+        assert!(matches!(layer_of(&archive[..length]), Err(SavedError::Truncated)), "{length}");
+    }
+}
