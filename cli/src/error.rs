@@ -25,6 +25,7 @@ pub mod list_help {
     pub const SECRETS: &str = "`swarmctl secret ls` lists the secrets";
     pub const CONFIGS: &str = "`swarmctl config ls` lists the configs";
     pub const VOLUMES: &str = "`swarmctl volume ls` lists the volumes and their nodes";
+    pub const IMAGES: &str = "`swarmctl image ls` lists the images";
     pub const CERTIFICATES: &str = "`swarmctl certificate ls` lists the hosts";
     pub const CONTEXTS: &str = "`swarmctl context ls` lists the contexts";
     pub const USERS: &str = "`swarmctl user ls` lists the users";

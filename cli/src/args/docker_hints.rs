@@ -51,12 +51,18 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
     (TOP, &["cp"], "use `swarmctl service exec SERVICE -- cat FILE` for a file, or `volume export` and `volume import` for a volume"),
     (TOP, &["container", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
-    (TOP, &["image", "images", "pull", "build"], "use `docker` on your own machine to build and push images; nodes pull a service's image when they need it"),
+    (TOP, &["images"], "use `swarmctl image ls`"),
+    (TOP, &["push"], "use `swarmctl image push IMAGE`"),
+    (TOP, &["rmi"], "use `swarmctl image rm IMAGE`"),
+    (&["", "image"], &["build"], "`swarmctl stack deploy` builds the services that have `build`; or use `docker build` and `swarmctl image push`"),
+    (&["", "image"], &["pull"], "nodes pull a service's image when they need it"),
+    (&["image"], &["prune"], "the cluster removes unused builds by itself; for a pushed image, use `swarmctl image rm IMAGE`"),
+    (&["image"], &["inspect"], "use `swarmctl image ls --format json`"),
     (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
     (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
-    (&["", "stack", "service", "job", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
+    (&["", "stack", "service", "job", "image", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];
 const EXEC: &str = "use `swarmctl service exec SERVICE -- CMD`";
 const DEPLOY: &str = "use `swarmctl stack deploy -c FILE STACK`";
@@ -92,7 +98,7 @@ const FLAG_HINTS: &[Hint] = &[
 const UPDATE_ELSEWHERE: &str = "change the stack file and run `swarmctl stack deploy`, or log in to a manager and run `docker service update` on its Docker API socket";
 #[rustfmt::skip]
 const LISTS: &[&str] = &[
-    "stack ls", "stack ps", "service ls", "service ps", "job ls", "secret ls", "config ls", "volume ls", "node ps",
+    "stack ls", "stack ps", "service ls", "service ps", "job ls", "image ls", "secret ls", "config ls", "volume ls", "node ps",
 ];
 const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 

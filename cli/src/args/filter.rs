@@ -46,6 +46,8 @@ pub const NETWORKS: Keys = Keys(&[
     ("label", ANY),
 ]);
 pub const POLICIES: Keys = Keys(&[("name", ANY), ("mode", &["enforce", "audit"])]);
+pub const IMAGES: Keys =
+    Keys(&[("name", ANY), ("stack", ANY), ("service", ANY), ("kept", &["true", "false"])]);
 pub const ROUTES: Keys = Keys(&[("host", ANY), ("service", ANY), ("stack", ANY)]);
 pub const CERTIFICATES: Keys =
     Keys(&[("host", ANY), ("stack", ANY), ("state", &["valid", "ordering", "failed", "expired", "unused"])]);

@@ -7,7 +7,7 @@ use std::fmt::Write;
 /// Each heading and its commands, in the order of the help and of docs/reference/cli.md.
 #[rustfmt::skip]
 pub const GROUPS: [(&str, &[&str]); 4] = [
-    ("Applications", &["stack", "service", "job", "route", "certificate", "secret", "config", "volume", "network", "policy"]),
+    ("Applications", &["stack", "service", "job", "image", "route", "certificate", "secret", "config", "volume", "network", "policy"]),
     ("Cluster", &[
         "context", "node", "init", "join", "join-token", "leave", "rejoin", "update", "backup", "restore", "unlock", "unlock-key", "ca", "user",
     ]),

@@ -9,6 +9,7 @@ pub mod doctor;
 pub mod events;
 pub mod filter;
 pub mod groups;
+pub mod image;
 pub mod job;
 pub mod network;
 pub mod node;
@@ -77,6 +78,9 @@ pub enum Command {
     /// List, run and stop jobs
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Manage the images that the cluster stores
+    #[command(subcommand)]
+    Image(image::ImageCommand),
     /// List HTTP routes
     #[command(subcommand)]
     Route(route::RouteCommand),

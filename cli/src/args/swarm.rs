@@ -3,8 +3,8 @@
 use super::filter;
 use super::output::{ListOutput, OneOutput};
 use super::values::{
-    address, count, duration_ms, ipv4_subnet, label, manager, path, positive, prefix_length, reference,
-    trimmed, udp_port, whole_number, yes_or_no,
+    address, byte_count, count, duration_ms, ipv4_subnet, label, manager, path, positive, prefix_length,
+    reference, trimmed, udp_port, whole_number, yes_or_no,
 };
 use clap::{ArgAction, Args, Subcommand, ValueEnum, ValueHint};
 use ipnet::Ipv4Net;
@@ -271,6 +271,12 @@ pub struct UpdateArgs {
     /// Pause or resume scheduling; while paused, containers keep running but no tasks are started or replaced
     #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
     pub scheduling: Option<SchedulingArg>,
+    /// Limit of the compressed images on each manager, such as 50GiB (initially 20GiB)
+    #[arg(long, value_name = "SIZE", value_parser = byte_count)]
+    pub image_storage: Option<u64>,
+    /// How long to keep a built image that no service needs, at least 5s (initially 1h)
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    pub image_retention: Option<u64>,
     /// ACME directory of the CA that issues certificates for HTTP routes; '' restores the default, Let's Encrypt
     #[arg(long, value_name = "URL", value_parser = trimmed::<String>)]
     pub acme_directory: Option<String>,

@@ -63,6 +63,11 @@ pub fn duration_ms(given: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a duration such as 90s, 1h30m or 30d (units: d, h, m, s, ms)".to_owned())
 }
 
+/// A size as in stack files, in bytes. All units are powers of 1024.
+pub fn byte_count(given: &str) -> Result<u64, String> {
+    swarm_stack::parse_bytes(given.trim()).ok_or_else(|| "expected a size such as 500MiB or 20GiB".to_owned())
+}
+
 /// A date, seconds since 1970, or a duration before now, in nanoseconds since 1970.
 pub fn past_time_ns(given: &str) -> Result<u64, String> {
     swarm_logs::timestamp::parse_time(given.trim(), swarm_os::now_ns()).ok_or_else(|| {

@@ -118,6 +118,9 @@ struct ClusterView {
     task_history_limit: Option<i64>,
     /// Time between two renewals of the secrets of encrypted networks and gossip; empty if the manager's release does not report it.
     key_rotation: String,
+    /// In bytes. This field and the next are `None` if the manager's release stores no images.
+    image_storage: Option<u64>,
+    image_retention: Option<String>,
     /// No task is started or replaced.
     scheduling_paused: bool,
     /// The managers' files are locked.
@@ -244,6 +247,8 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         max_snapshots: settings.max_snapshots,
         task_history_limit: settings.task_history,
         key_rotation: settings.key_rotation_ms.map(duration::exact_ms).unwrap_or_default(),
+        image_storage: settings.images.map(|images| images.storage_bytes),
+        image_retention: settings.images.map(|images| duration::exact_ms(images.retention_ms)),
         scheduling_paused: settings.is_scheduling_paused,
         autolock: settings.autolock,
         cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
@@ -391,6 +396,10 @@ impl ClusterView {
         if let Some(limit) = self.task_history_limit {
             let limit = if limit < 0 { "unlimited".to_owned() } else { format!("{limit} per slot") };
             lines.indented(1, "Task history", limit);
+        }
+        if let (Some(storage), Some(retention)) = (self.image_storage, &self.image_retention) {
+            lines.indented(1, "Image storage", words::binary_size(storage));
+            lines.indented(1, "Image retention", retention);
         }
         if let Some(http) = &self.http {
             http.lines(lines);

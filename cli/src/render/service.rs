@@ -1,5 +1,6 @@
 //! The printed form of services, their tasks, stacks, secrets and configs.
 
+use super::image::{listed_image, short_image};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
@@ -8,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::PublishMode;
 use swarm_model::{duration, rfc3339};
 use swarm_proto::v1::{self, TaskState};
-use swarm_spec::{Port, ServiceSpec, image};
+use swarm_spec::{Port, ServiceSpec};
 
 /// The labels in the spec of a service, secret or config. All three have them in the same field.
 pub fn labels(document: &str) -> BTreeMap<String, String> {
@@ -45,7 +46,7 @@ impl ServiceRow {
         let ports = on_every_node.chain(spec.endpoint.ports.iter().filter_map(host_port)).collect();
         Self {
             mode: spec.mode.name().to_owned(),
-            image: image::without_digest(&spec.task.container.image).to_owned(),
+            image: listed_image(&spec.task.container.image),
             labels: spec.labels,
             running: service.running,
             wanted: service.wanted,
@@ -101,7 +102,7 @@ impl Row for ServiceRow {
             self.name.clone(),
             self.mode.clone(),
             self.containers(),
-            self.image.clone(),
+            short_image(&self.image),
             self.update.clone(),
             self.ports.join(", "),
         ]
@@ -175,7 +176,7 @@ impl TaskRow {
         Self {
             id: task.id,
             name,
-            image: image::without_digest(&task.image).to_owned(),
+            image: listed_image(&task.image),
             created_ms: task.created_ms,
             node: hostname.to_owned(),
             state: state.to_owned(),
@@ -246,7 +247,7 @@ impl Row for TaskRow {
         vec![
             self.id(full_ids).to_owned(),
             self.name.clone(),
-            self.image.clone(),
+            short_image(&self.image),
             self.node.clone(),
             if self.node_down { format!("{} (node down)", self.state) } else { self.state.clone() },
             duration::age_ms(self.age_ms),

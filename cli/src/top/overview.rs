@@ -3,6 +3,7 @@
 use crate::live::{Model, Rates};
 use crate::render::event::EventObject;
 use crate::render::finding::FindingObject;
+use crate::render::image::short_image;
 use crate::render::overview::{EndpointEntry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry};
 use crate::render::service::ServiceRow;
 use crate::render::sort::natural;
@@ -145,7 +146,7 @@ fn service_entry(
         per_second: total_rate(sum),
         usage: model.usage.get(&service.id).cloned().unwrap_or_default(),
         name: row.name,
-        image: row.image,
+        image: short_image(&row.image),
     }
 }
 

@@ -3,6 +3,7 @@
 //! for nodes, networks, volumes and containers.
 
 use crate::render::event::EventObject;
+use crate::render::image::ImageRow;
 use crate::render::network::NetworkRow;
 use crate::render::node::{EndpointRow, NodeRow};
 use crate::render::route::{CertificateRow, RouteRow};
@@ -10,7 +11,7 @@ use crate::render::sandbox::SandboxRow;
 use crate::render::service::{labels, slot_name, task_name};
 use crate::render::{volume, words};
 use std::collections::BTreeMap;
-use swarm_model::{is_same_text, stack_name};
+use swarm_model::{ImageRef, is_same_text, stack_name};
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::ServiceSpec;
 
@@ -103,6 +104,16 @@ pub fn policy(policy: &v1::NetworkPolicy, filters: &Filters) -> bool {
     all_keys(filters, |key, value| match key {
         "name" => has_prefix(&policy.name, value),
         "mode" => policy.is_audit == (value == "audit"),
+        _ => false,
+    })
+}
+
+pub fn image(row: &ImageRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "name" => row.reference.parse::<ImageRef>().is_ok_and(|image| contains(image.path(), value)),
+        "stack" => row.stack.eq_ignore_ascii_case(value),
+        "service" => row.services.iter().any(|service| service.eq_ignore_ascii_case(value)),
+        "kept" => row.kept == (value == "true"),
         _ => false,
     })
 }

@@ -4,6 +4,7 @@ mod certificate;
 mod context;
 mod doctor;
 mod filter;
+mod image;
 mod input;
 mod job;
 mod level;
@@ -88,6 +89,7 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
         Command::Network(command) => network::dispatch(target, command).await,
         Command::Policy(command) => policy::dispatch(target, command).await,
         Command::Job(command) => job::dispatch(target, command).await,
+        Command::Image(command) => image::dispatch(target, command).await,
         Command::Route(command) => route::dispatch(target, command).await,
         Command::Certificate(command) => certificate::dispatch(target, command).await,
         Command::Stack(command) => stack::dispatch(target, command).await,

@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
-use crate::{data, routes, service_data};
+use crate::{data, images, routes, service_data};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -20,6 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Daemon {
     pub dir: Arc<tempfile::TempDir>,
+    pub images: Arc<Mutex<images::Store>>,
     state: Arc<Mutex<FakeState>>,
 }
 
@@ -86,7 +87,7 @@ impl Daemon {
             log: Err(Status::unimplemented("")),
             route_checks: Vec::new(),
         };
-        let daemon = Self { dir, state: Arc::new(Mutex::new(state)) };
+        let daemon = Self { dir, images: Arc::default(), state: Arc::new(Mutex::new(state)) };
         let listener = UnixListener::bind(daemon.socket()).unwrap();
         let serving = tonic::transport::Server::builder()
             .add_service(LocalServer::new(daemon.clone()))
@@ -604,6 +605,13 @@ answers! {
     };
     renew_certificate(RenewCertificateRequest) -> RenewCertificateResponse =
         |daemon, _| control_answer(daemon, v1::RenewCertificateResponse {});
+    list_images(ListImagesRequest) -> ListImagesResponse = |daemon, _| control_answer(daemon, images::listed());
+    reuse_image(ReuseImageRequest) -> ReuseImageResponse = |daemon, request| {
+        let is_stored = daemon.images.lock().unwrap().has(&request.reference);
+        control_answer(daemon, v1::ReuseImageResponse { is_stored })
+    };
+    remove_image(RemoveImageRequest) -> RemoveImageResponse =
+        |daemon, request| control_answer(daemon, v1::RemoveImageResponse { reference: request.image });
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =
         |daemon, _| control_answer(daemon, v1::ListEndpointsResponse { endpoints: daemon.cluster().endpoints });
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse = |daemon, _| {

@@ -8,6 +8,7 @@ mod daemon;
 mod data;
 mod failures;
 mod golden;
+mod images;
 mod inputs;
 mod routes;
 mod sandboxes;

@@ -1,10 +1,11 @@
 //! The streams of the fake daemon. Every service has the same log.
 
 use crate::daemon::Daemon;
+use crate::images;
 use swarm_engine::log::Channel;
 use swarm_logs::batch::Line;
 use swarm_logs::timestamp::Timestamp;
-use swarm_proto::stream::{Frame, ResponseFrames, Stream};
+use swarm_proto::stream::{Frame, Operation, ResponseFrames, Stream};
 use swarm_proto::v1::streams_server::Streams;
 use swarm_proto::v1::{self, StreamFrame, log_message};
 use tonic::{Request, Response, Status, Streaming};
@@ -18,9 +19,13 @@ impl Streams for Daemon {
         &self,
         request: Request<Streaming<StreamFrame>>,
     ) -> Result<Response<ResponseFrames>, Status> {
-        let log = self.log()?;
-        let (stream, frames) = Stream::accept(Box::pin(request.into_inner()));
-        tokio::spawn(send_log(stream, log));
+        let (mut stream, frames) = Stream::accept(Box::pin(request.into_inner()));
+        let first = stream.rx.next().await?;
+        if let Frame::Open(v1::StreamOpen { operation: Some(Operation::PushImage(push)), .. }) = first {
+            tokio::spawn(images::serve_push(self.clone(), stream, push));
+        } else {
+            tokio::spawn(send_log(stream, self.log()?));
+        }
         Ok(Response::new(frames))
     }
 

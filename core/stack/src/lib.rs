@@ -48,6 +48,7 @@ pub use problem::{At, Problem};
 pub use stack::{
     Condition, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig, StackService,
 };
+pub use values::bytes as parse_bytes;
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::level;
-use swarm_model::{HttpSettingsChange, ROUTES_LEVEL, SettingsChange};
+use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
@@ -58,6 +58,8 @@ fn settings_change(args: &UpdateArgs) -> SettingsChange {
         max_snapshots: args.max_snapshots,
         task_history: args.task_history_limit,
         is_scheduling_paused: args.scheduling.map(|scheduling| scheduling == SchedulingArg::Pause),
+        image_storage_bytes: args.image_storage,
+        image_retention_ms: args.image_retention,
         added_addr_pools: args.added_addr_pools.clone(),
         ..SettingsChange::default()
     }
@@ -72,6 +74,9 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     if http.is_some() {
         level::require(client, ROUTES_LEVEL, "changing the settings of HTTP routes").await?;
     }
+    if wanted.needs_images_level() {
+        level::require(client, IMAGES_LEVEL, "changing the settings of images").await?;
+    }
     let pools: Vec<String> = wanted.added_addr_pools.iter().map(ToString::to_string).collect();
     let request = v1::UpdateClusterRequest {
         added_addr_pools: pools.clone(),
@@ -84,6 +89,8 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         task_history: wanted.task_history,
         is_scheduling_paused: wanted.is_scheduling_paused,
         http,
+        image_storage_bytes: wanted.image_storage_bytes,
+        image_retention_ms: wanted.image_retention_ms,
         request_id: request_id()?,
         ..Default::default()
     };

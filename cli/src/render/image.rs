@@ -1,0 +1,82 @@
+//! The printed form of the images that the cluster stores.
+
+use super::words::{binary_size, short, some_of};
+use super::{Row, View};
+use serde::Serialize;
+use swarm_model::{ImageRef, duration, rfc3339};
+use swarm_proto::v1;
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImageRow {
+    pub reference: String,
+    pub stack: String,
+    platform: String,
+    /// Uncompressed, in bytes.
+    size: u64,
+    /// Compressed, in bytes.
+    stored_size: u64,
+    pub kept: bool,
+    pushed_at: String,
+    pub services: Vec<String>,
+    copies: u32,
+    managers: u32,
+    #[serde(skip)]
+    age_ms: u64,
+}
+
+impl ImageRow {
+    pub fn new(image: v1::ListedImage, managers: u32, now_ms: u64) -> Self {
+        Self {
+            reference: image.reference,
+            stack: image.stack,
+            platform: format!("{}/{}", image.os, image.architecture),
+            size: image.size,
+            stored_size: image.stored_size,
+            kept: image.is_kept,
+            pushed_at: rfc3339(image.pushed_ms),
+            services: image.services,
+            copies: image.copies,
+            managers,
+            age_ms: now_ms.saturating_sub(image.pushed_ms),
+        }
+    }
+}
+
+impl View for ImageRow {
+    fn example() -> Self {
+        Self::default()
+    }
+}
+
+impl Row for ImageRow {
+    const HEADERS: &'static [&'static str] = &["IMAGE", "SIZE", "SERVICES", "COPIES", "AGE", "KEPT"];
+
+    fn cells(&self, _: bool) -> Vec<String> {
+        vec![
+            short_image(&self.reference),
+            binary_size(self.size),
+            if self.services.is_empty() { "-".into() } else { some_of(&self.services) },
+            format!("{}/{}", self.copies, self.managers),
+            duration::age_ms(self.age_ms),
+            if self.kept { "yes" } else { "no" }.into(),
+        ]
+    }
+
+    fn id(&self, _: bool) -> &str {
+        &self.reference
+    }
+}
+
+/// Shortens an image of the cluster to `shop/web@3fa2b1c4d5e6`, which `image rm` accepts. Any other image stays as it is.
+pub fn short_image(image: &str) -> String {
+    match image.parse::<ImageRef>() {
+        Ok(reference) => format!("{}@{}", reference.path(), short(&reference.config().hex())),
+        Err(_) => image.to_owned(),
+    }
+}
+
+/// An image of the cluster has no tag, so it keeps its digest.
+pub fn listed_image(image: &str) -> String {
+    String::from(if ImageRef::is_meant_by(image) { image } else { swarm_spec::image::without_digest(image) })
+}

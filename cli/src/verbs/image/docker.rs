@@ -1,0 +1,149 @@
+//! Runs the user's `docker`, so that its contexts and `DOCKER_HOST` apply.
+
+use crate::client::request_id;
+use crate::error::CliError;
+use serde::Deserialize;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use swarm_model::Platform;
+use swarm_proto::stream::CHUNK_BYTES;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+/// The classic image store is silent until it has copied all layers.
+const MAX_SILENCE: Duration = Duration::from_secs(30 * 60);
+const MAX_ERROR_BYTES: u64 = 16 * 1024;
+
+#[derive(Debug, Clone)]
+pub struct LocalDocker {
+    binary: PathBuf,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct InspectedImage {
+    pub id: String,
+    #[serde(default)]
+    pub os: String,
+    #[serde(default)]
+    pub architecture: String,
+}
+
+pub enum RunError {
+    /// Docker's own message, or the reason why it did not run.
+    Docker(String),
+    /// The output cannot be stored.
+    Output(io::Error),
+}
+
+impl LocalDocker {
+    pub fn find() -> Result<Self, CliError> {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let binary = std::env::split_paths(&path)
+            .map(|directory| directory.join("docker"))
+            .find(|file| is_executable(file));
+        binary.map(|binary| Self { binary }).ok_or_else(|| {
+            CliError::Failed("cannot find `docker` in PATH".into()).with_help(
+                "install Docker and its buildx plugin on this machine: https://docs.docker.com/get-docker/",
+            )
+        })
+    }
+
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        command
+    }
+
+    pub(super) async fn inspect(&self, image: &str) -> Result<InspectedImage, CliError> {
+        let mut json = Vec::new();
+        let ran = self.run(&["image", "inspect", "--format", "{{json .}}", "--", image], &mut json).await;
+        ran.map_err(|error| error.about(image))?;
+        serde_json::from_slice(&json).map_err(|e| {
+            RunError::Docker(format!("invalid output of `docker image inspect`: {e}")).about(image)
+        })
+    }
+
+    /// Returns the archive as a file without a name. `platform` requires Docker 28.
+    pub(super) async fn save(&self, image: &str, platform: Option<&Platform>) -> Result<File, RunError> {
+        let flag = platform.map(|platform| format!("--platform={}/{}", platform.os, platform.architecture));
+        let args: Vec<&str> = ["save"].into_iter().chain(flag.as_deref()).chain(["--", image]).collect();
+        let mut spool = tokio::fs::File::from_std(unlinked_file().map_err(RunError::Output)?);
+        self.run(&args, &mut spool).await?;
+        Ok(spool.into_std().await)
+    }
+
+    async fn run(&self, args: &[&str], output: &mut (impl AsyncWrite + Unpin)) -> Result<(), RunError> {
+        let mut child = self
+            .command()
+            .args(args)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(cannot_run)?;
+        let pipes = child.stdout.take().zip(child.stderr.take());
+        let (stdout, stderr) = pipes.ok_or_else(|| cannot_run(io::ErrorKind::BrokenPipe.into()))?;
+        let ((), message) = tokio::try_join!(copy(stdout, output), read_message(stderr))?;
+        match child.wait().await.map_err(cannot_run)? {
+            status if status.success() => Ok(()),
+            status if message.is_empty() => Err(RunError::Docker(format!("`docker` failed ({status})"))),
+            _ => Err(RunError::Docker(message)),
+        }
+    }
+}
+
+impl RunError {
+    pub fn about(self, image: &str) -> CliError {
+        match self {
+            Self::Docker(cause) => {
+                CliError::Failed(format!("cannot read image \"{image}\" from Docker: {cause}"))
+            }
+            Self::Output(e) => CliError::Failed(format!(
+                "cannot write image \"{image}\" to a temporary file in {}: {e}",
+                std::env::temp_dir().display()
+            ))
+            .with_help("set TMPDIR to a directory with room for the whole image"),
+        }
+    }
+}
+
+fn is_executable(file: &Path) -> bool {
+    file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
+}
+
+/// The kernel frees the file when this process exits, even if it is killed.
+fn unlinked_file() -> io::Result<File> {
+    let path = std::env::temp_dir().join(format!("swarmctl-{}", request_id().map_err(io::Error::other)?));
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    std::fs::remove_file(path).map(|()| file)
+}
+
+async fn copy(
+    mut pipe: impl AsyncRead + Unpin,
+    output: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), RunError> {
+    let mut buffer = Vec::with_capacity(CHUNK_BYTES);
+    loop {
+        let read = timeout(MAX_SILENCE, pipe.read_buf(&mut buffer)).await;
+        if read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(cannot_run)? == 0 {
+            return output.flush().await.map_err(RunError::Output);
+        }
+        output.write_all(&buffer).await.map_err(RunError::Output)?;
+        buffer.clear();
+    }
+}
+
+async fn read_message(pipe: impl AsyncRead + Unpin) -> Result<String, RunError> {
+    let mut bytes = Vec::new();
+    pipe.take(MAX_ERROR_BYTES).read_to_end(&mut bytes).await.map_err(cannot_run)?;
+    Ok(String::from_utf8_lossy(&bytes).split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+fn cannot_run(error: io::Error) -> RunError {
+    RunError::Docker(format!("cannot run `docker`: {error}"))
+}

@@ -1,0 +1,141 @@
+//! Sends an image's config and its missing layers over one stream (`PushImage` in images.proto).
+
+use super::local::Archive;
+use super::progress::Progress;
+use crate::client::Client;
+use crate::error::CliError;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_images::{Extent, SavedLayer, compress};
+use swarm_model::Digest;
+use swarm_proto::stream::{CHUNK_BYTES, Operation, Stream, StreamReceiver, StreamSender, broken};
+use swarm_proto::v1;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::Status;
+
+/// The limit of each wait to send or receive one frame. The upload as a whole has no deadline.
+const MAX_IDLE: Duration = Duration::from_secs(120);
+const QUEUED_CHUNKS: usize = 4;
+
+/// A piece of a layer in gzip.
+struct Chunk {
+    data: Vec<u8>,
+    /// The bytes of the archive that were read since the previous chunk.
+    read_bytes: u64,
+}
+
+pub async fn upload(
+    client: &Client,
+    request: v1::PushImage,
+    archive: &Arc<Archive>,
+    progress: &mut Progress,
+) -> Result<(), CliError> {
+    let open = v1::StreamOpen { operation: Some(Operation::PushImage(request)), ..Default::default() };
+    let (_, Stream { tx, mut rx }) = client.open_stream(open).await?;
+    let config = v1::PushedConfig { json: archive.image.config_json.clone() };
+    // If the stream has closed, its receiving half has the reason.
+    is_sent(tx.message(&config)).await?;
+    let wanted = wanted_layers(&mut rx, progress).await?;
+    let layers = wanted.iter().map(|digest| find_layer(archive, digest)).collect::<Result<Vec<_>, _>>()?;
+    progress.start(&layers, archive.image.layers.len());
+    tokio::select! {
+        biased;
+        result = early_end(&mut rx) => return Ok(result?),
+        result = send_layers(&tx, archive, &layers, progress) => result?,
+    }
+    while let Some(copies) = unless_idle(rx.message::<v1::PushProgress>()).await? {
+        progress.note_copies(&copies);
+    }
+    Ok(())
+}
+
+async fn wanted_layers(manager: &mut StreamReceiver, progress: &mut Progress) -> Result<Vec<String>, Status> {
+    loop {
+        let wanted: v1::WantedLayers = unless_idle(manager.message()).await?.ok_or_else(broken)?;
+        if !wanted.is_pending {
+            return Ok(wanted.digests);
+        }
+        progress.show("waiting for the manager");
+    }
+}
+
+fn find_layer(archive: &Archive, digest: &str) -> Result<SavedLayer, Status> {
+    let layer = digest.parse::<Digest>().ok().and_then(|digest| archive.image.layers.get(&digest).copied());
+    layer.ok_or_else(|| {
+        Status::internal(format!("the manager asks for {digest}, which is not a layer of the image"))
+    })
+}
+
+async fn unless_idle<T>(pending: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let stalled =
+        |_| Status::deadline_exceeded(format!("the upload made no progress for {} s", MAX_IDLE.as_secs()));
+    timeout(MAX_IDLE, pending).await.map_err(stalled)?
+}
+
+/// A manager that rejects a layer ends the stream without waiting for the rest.
+async fn early_end(manager: &mut StreamReceiver) -> Result<(), Status> {
+    while manager.data().await?.is_some() {}
+    Ok(())
+}
+
+/// Also succeeds if the stream has closed, because its receiving half then has the reason.
+async fn send_layers(
+    manager: &StreamSender,
+    archive: &Arc<Archive>,
+    layers: &[SavedLayer],
+    progress: &mut Progress,
+) -> Result<(), Status> {
+    for &layer in layers {
+        let (queue, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
+        let archive = archive.clone();
+        let reader = tokio::task::spawn_blocking(move || read_layer(&archive, layer, &queue));
+        while let Some(Chunk { data, read_bytes }) = chunks.recv().await {
+            let sent_bytes = data.len() as u64;
+            if !is_sent(manager.data(data.into())).await? {
+                return Ok(());
+            }
+            progress.note_chunk(read_bytes, sent_bytes);
+        }
+        let read = reader.await.unwrap_or_else(|e| Err(e.into()));
+        read.map_err(|e| Status::internal(format!("cannot read the image's temporary file: {e}")))?;
+        if !is_sent(manager.eof()).await? {
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+async fn is_sent(sending: impl Future<Output = Result<(), Status>>) -> Result<bool, Status> {
+    unless_idle(async { Ok(sending.await.is_ok()) }).await
+}
+
+/// Blocks. Only the last chunk is smaller than a full frame, because small frames are padded.
+fn read_layer(archive: &Archive, layer: SavedLayer, queue: &mpsc::Sender<Chunk>) -> io::Result<()> {
+    let send = |data, read_bytes| {
+        queue.blocking_send(Chunk { data, read_bytes }).map_err(|_| io::ErrorKind::BrokenPipe)
+    };
+    let (mut encoder, mut read_bytes) = (compress(Vec::new()), 0);
+    let Extent { offset, size } = layer.extent;
+    for start in (0..size).step_by(CHUNK_BYTES) {
+        let mut block = vec![0; (size - start).min(CHUNK_BYTES as u64) as usize];
+        // The reader of an earlier attempt may still use the file, so there is no shared position.
+        archive.file.read_exact_at(&mut block, offset + start)?;
+        read_bytes += block.len() as u64;
+        if layer.is_gzip {
+            send(block, std::mem::take(&mut read_bytes))?;
+            continue;
+        }
+        encoder.write_all(&block)?;
+        while encoder.get_ref().len() >= CHUNK_BYTES {
+            let rest = encoder.get_mut().split_off(CHUNK_BYTES);
+            send(std::mem::replace(encoder.get_mut(), rest), std::mem::take(&mut read_bytes))?;
+        }
+    }
+    if !layer.is_gzip {
+        send(encoder.finish()?, read_bytes)?;
+    }
+    Ok(())
+}
