@@ -123,7 +123,7 @@ fn healthcheck(fields: &Fields<'_>) -> Healthcheck {
 }
 
 /// Converts `NAME:ADDRESS`, `NAME=ADDRESS` or a mapping to the spec's form, `ADDRESS NAME`.
-fn hosts(fields: &Fields<'_>) -> Vec<String> {
+pub fn hosts(fields: &Fields<'_>) -> Vec<String> {
     let Some(node) = fields.take("extra_hosts") else { return Vec::new() };
     let mut lines = Vec::new();
     if let Value::Map(entries) = &node.value {
@@ -156,7 +156,7 @@ fn dns(fields: &Fields<'_>) -> DnsConfig {
     DnsConfig { nameservers, search, options, ..DnsConfig::default() }
 }
 
-fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
+pub fn ulimits(fields: &Fields<'_>) -> Vec<Ulimit> {
     let Some(node) = fields.take("ulimits") else { return Vec::new() };
     let mut limits = Vec::new();
     for entry in fields::entries(node, fields.findings) {

@@ -4,6 +4,8 @@
 //! The crate does no I/O. Files and variables come from functions that the caller provides.
 
 mod budget;
+mod build;
+mod build_sections;
 mod clean_path;
 mod container;
 mod deploy;
@@ -40,6 +42,7 @@ mod values;
 mod variables;
 mod yaml;
 
+pub use build::{Bake, Build, BuildContext, BuildPolicy, BuildSecret, ImageSource};
 pub use dotenv::{EnvProblem, EnvVariables, read_env};
 pub use export::{Exported, Running, export};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};

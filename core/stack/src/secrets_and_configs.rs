@@ -17,6 +17,15 @@ pub struct DeclaredSecretOrConfig {
     /// `None` if it is external.
     definition: Option<Definition>,
     pub is_used: Cell<bool>,
+    /// This alone does not create it in the cluster.
+    pub is_used_by_build: Cell<bool>,
+}
+
+impl DeclaredSecretOrConfig {
+    /// `None` if it is external.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.definition.as_ref().map(|definition| &definition.origin)
+    }
 }
 
 struct Definition {
@@ -25,7 +34,7 @@ struct Definition {
     is_template: bool,
 }
 
-enum Origin {
+pub enum Origin {
     File(String),
     Content(String),
     Variable(String),
@@ -55,7 +64,13 @@ pub fn read_secrets_and_configs(
                 definition(&fields, entry.at, stack)
             };
             fields.finish();
-            let file = DeclaredSecretOrConfig { at: entry.at, name, definition, is_used: Cell::new(false) };
+            let file = DeclaredSecretOrConfig {
+                at: entry.at,
+                name,
+                definition,
+                is_used: Cell::new(false),
+                is_used_by_build: Cell::new(false),
+            };
             files.insert((kind, entry.key.clone()), file);
         }
     }
@@ -89,9 +104,9 @@ pub fn load_used(
     findings: &Findings,
 ) -> Vec<StackSecretOrConfig> {
     let mut used = Vec::new();
-    for ((kind, key), DeclaredSecretOrConfig { at, name, definition, is_used }) in files {
+    for ((kind, key), DeclaredSecretOrConfig { at, name, definition, is_used, is_used_by_build }) in files {
         if !is_used.get() {
-            if definition.is_some() {
+            if definition.is_some() && !is_used_by_build.get() {
                 findings.note(at, format!("{kind} \"{key}\" is not created: no service uses it"));
             }
             continue;

@@ -1,8 +1,9 @@
 //! Builds a stack from the sections of its merged files.
 
 use crate::budget::Budget;
+use crate::build_sections::select_builds;
 use crate::fields::{Fields, Findings};
-use crate::inputs::Inputs;
+use crate::inputs::{Inputs, Options};
 use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
@@ -19,22 +20,25 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Services {
     /// With `extends` resolved. They keep their order.
     pub active: Vec<Entry>,
+    /// The services whose profiles are not active. A build can use their images.
+    pub inactive: Vec<Entry>,
     /// The keys of the services that become jobs, because another service waits for their completion.
     pub awaited: BTreeSet<String>,
 }
 
-/// `root` is the file without its services. `is_remote` is as in `Options`.
+/// `root` is the file without its services.
 pub fn read_sections(
     root: &Node,
     services: &Services,
     inputs: &Inputs<'_>,
-    is_remote: bool,
+    options: &Options,
     findings: &Findings,
 ) -> Stack {
     let top = Fields::new(root, &keys::FILE, findings);
     let scope = Scope {
         inputs,
-        is_remote,
+        is_remote: options.is_remote,
+        build: options.build,
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
         files: read_secrets_and_configs(&top, inputs.stack),
@@ -49,14 +53,24 @@ pub fn read_sections(
         .iter()
         .map(|entry| findings.in_service(&entry.key, || read_service(entry, &scope, findings)))
         .collect();
+    let entries = services.active.iter().chain(&services.inactive);
     let mut services = resolve(drafts, &services.awaited, &scope.budget, findings);
+    let builds = select_builds(&mut services, entries, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);
     check_unique_names(&services, findings);
     check_loops(&services, findings);
     let networks = used_networks(scope.networks, &services);
     let files = load_used(scope.files, inputs, &scope.budget, findings);
-    Stack { networks, files, services, inactive_services: Vec::new(), notes: Vec::new(), sources: Vec::new() }
+    Stack {
+        networks,
+        files,
+        services,
+        builds,
+        inactive_services: Vec::new(),
+        notes: Vec::new(),
+        sources: Vec::new(),
+    }
 }
 
 /// Names in the cluster have no dots and ignore case, so two keys can result in one name.

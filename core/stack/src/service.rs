@@ -1,5 +1,6 @@
 //! Converts one service of a stack file to Docker's `ServiceSpec`.
 
+use crate::build::{BuildPolicy, ImageSource};
 use crate::container::container_spec;
 use crate::fields::{Fields, Findings};
 use crate::networks::{add_alias, attachments};
@@ -17,9 +18,12 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     let Entry { key, at, node } = entry;
     let fields = Fields::new(node, &keys::SERVICE, findings);
     let image = fields.text("image").unwrap_or_default().trim().to_owned();
-    if image.is_empty() {
-        let hint = fields.peek("build").map_or("", |_| "; build one, push it to a registry and set `image`");
-        findings.error(*at, format!("service \"{key}\" has no image{hint}"));
+    // `select_builds` reads this key.
+    if fields.take("build").is_none() && image.is_empty() {
+        findings.error(*at, format!("service \"{key}\" has no image; set `image` or `build`"));
+    }
+    if !image.is_empty() && scope.build == BuildPolicy::WithoutImage {
+        fields.ignore("build", "the service runs its `image`; use `--build` to build and upload it instead");
     }
     let name = without_dots(format!("{}_{key}", scope.inputs.stack), *at, findings);
     if name.parse::<DnsName>().is_err() {
@@ -32,7 +36,8 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     add_container_name(&fields, &mut spec);
     let relations = Relations::read(&fields);
     fields.finish();
-    (StackService { at: *at, key: key.clone(), name, image, spec, depends_on: Vec::new() }, relations)
+    let source = ImageSource::Named;
+    (StackService { at: *at, key: key.clone(), name, image, source, spec, depends_on: Vec::new() }, relations)
 }
 
 fn service_spec(key: &str, image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ServiceSpec {

@@ -1,6 +1,7 @@
 //! A stack as its files describe it.
 
 use crate::At;
+use crate::build::{Build, ImageSource};
 use crate::problem::Problem;
 use std::collections::BTreeMap;
 use swarm_model::{NetworkSpec, SecretOrConfigKind};
@@ -13,13 +14,21 @@ pub struct StackService {
     pub key: String,
     /// With the stack's name.
     pub name: String,
+    /// Empty for a service that has only `build`, until [`Self::set_image`] is called.
     pub image: String,
+    pub source: ImageSource,
     /// Networks, secrets and configs are named, and have no IDs yet.
     pub spec: ServiceSpec,
     pub depends_on: Vec<Dependency>,
 }
 
 impl StackService {
+    pub fn set_image(&mut self, image: String) {
+        self.spec.labels.insert(IMAGE.to_owned(), image.clone());
+        self.spec.task.container.image.clone_from(&image);
+        self.image = image;
+    }
+
     /// True if it has HTTP routes, under `x-ports` or as labels.
     pub fn has_routes(&self) -> bool {
         crate::route_labels::of_labels(&self.spec.labels).next().is_some()
@@ -57,6 +66,8 @@ pub struct Stack {
     pub files: Vec<StackSecretOrConfig>,
     /// Each service comes after those that it depends on.
     pub services: Vec<StackService>,
+    /// The builds that the services need, by the key of the service that defines each.
+    pub builds: BTreeMap<String, Build>,
     /// The full names of the services that are left out because none of their profiles is active.
     pub inactive_services: Vec<String>,
     /// Keys that have no effect, and variables without a value.

@@ -258,10 +258,7 @@ fn errors_have_file_line_and_column() {
             "services:\n  web:\n    image: a\n    enviroment: [A=1]\n",
             "compose.yml:4:5: service \"web\": unknown key enviroment; did you mean environment?",
         ),
-        (
-            "services: {web: {build: .}}",
-            "service \"web\" has no image; build one, push it to a registry and set `image`",
-        ),
+        ("services: {web: {user: app}}", "service \"web\" has no image; set `image` or `build`"),
         ("services: {web: {image: a, networks: [back]}}", "network \"back\" is not defined"),
         ("services: {web: {image: a, volumes: ['data:/d']}}", "volume \"data\" is not defined"),
         ("services: {web: {image: a, secrets: [s]}}", "secret \"s\" is not defined"),

@@ -1,4 +1,4 @@
-//! Parses the durations, sizes and shell commands of Compose files.
+//! Parses the durations, sizes, build contexts and shell commands of Compose files.
 
 use swarm_model::typed::decimal;
 
@@ -27,6 +27,12 @@ pub fn bytes(text: &str) -> Option<u64> {
 /// A CPU count in nano-CPUs.
 pub fn cpus(text: &str) -> Option<u64> {
     decimal(text.strip_prefix('+').unwrap_or(text), 1_000_000_000)
+}
+
+/// True if a build context is a directory, and not a URL or another service.
+pub fn is_local_context(context: &str) -> bool {
+    !context.contains("://")
+        && !["git@", "github.com/", "service:"].iter().any(|prefix| context.starts_with(prefix))
 }
 
 /// A command line, split into words.

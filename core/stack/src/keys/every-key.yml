@@ -33,7 +33,13 @@
       ]
     },
     db: {
-      image: db, healthcheck: {disable: true},
+      healthcheck: {disable: true},
+      build: {
+        context: db, dockerfile: Other, target: t, args: [A=1], labels: [a=b], additional_contexts: [base=service:debug],
+        secrets: [{source: s, target: t}], ssh: [default], cache_from: [a], cache_to: [a], no_cache: true, no_cache_filter: [a], pull: true,
+        network: none, extra_hosts: [h=10.0.0.2], shm_size: 1m, ulimits: {nofile: {soft: 1, hard: 2}}, platforms: [linux/amd64],
+        entitlements: [network.host], privileged: true
+      },
       deploy: {
         endpoint_mode: dnsrr, labels: [a=b], mode: replicated-job, replicas: 2,
         placement: {constraints: [node.role==manager], max_replicas_per_node: 1, preferences: [{spread: node.labels.a}]},
@@ -50,7 +56,7 @@
       }
     },
     agent: {image: agent, network_mode: host},
-    debug: {image: debug, profiles: [debug]}
+    debug: {build: {dockerfile_inline: FROM scratch}, profiles: [debug]}
   },
   networks: {
     own: {

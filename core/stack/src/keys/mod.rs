@@ -3,11 +3,13 @@
 //! The readers take the keys that they apply. Whatever they leave is reported as its row says, so no key is dropped silently.
 //! `docs/reference/compose-support.md` is generated from this table.
 
+mod build;
 mod deploy;
 mod service;
 mod service_parts;
 mod top_level;
 
+pub use build::*;
 pub use deploy::*;
 pub use service::*;
 pub use service_parts::*;

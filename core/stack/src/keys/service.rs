@@ -54,6 +54,7 @@ pub static SERVICE: Section = Section {
             ],
             "",
         ),
+        supported(&["build"], "a service that also has `image` is built only with `--build`"),
         supported(
             &["command", "entrypoint"],
             "a string is split into words but not run by a shell; an empty `entrypoint` clears the image's entrypoint",
@@ -92,7 +93,6 @@ pub static SERVICE: Section = Section {
         ignored(&["annotations"], "the container gets no annotations; use `labels`"),
         ignored(&["attach"], "deploying does not print logs; use `swarmctl service logs`"),
         ignored(&["blkio_config"], "disk I/O is not limited"),
-        ignored(&["build"], "images are not built; build the image and push it to a registry"),
         ignored(
             &["cgroup", "cgroup_parent"],
             "the container gets the engine's default cgroup and cgroup namespace",
@@ -120,7 +120,10 @@ pub static SERVICE: Section = Section {
         ),
         ignored(&["pid"], "the container sees only its own processes"),
         ignored(&["post_start", "pre_stop"], "the commands do not run; put them in the entrypoint"),
-        ignored(&["pull_policy", "pull_refresh_after"], "`--resolve-image` controls when a tag is resolved"),
+        ignored(
+            &["pull_policy", "pull_refresh_after"],
+            "`--resolve-image` controls when a tag is resolved, and `--build` when an image is built",
+        ),
         ignored(&["runtime"], "the container runs with the engine's default runtime"),
         ignored(&["storage_opt"], "the container's file system has the engine's default options"),
         ignored_unless(&["use_api_socket"], &["false"], "the container gets no Docker API socket; mount it"),

@@ -84,8 +84,10 @@ pub static FILE_USE: Section = Section {
     ],
 };
 
-pub static ULIMIT: Section =
-    Section { paths: &["services.*.ulimits.*"], rows: &[supported(&["hard", "soft"], "")] };
+pub static ULIMIT: Section = Section {
+    paths: &["services.*.ulimits.*", "services.*.build.ulimits.*"],
+    rows: &[supported(&["hard", "soft"], "")],
+};
 
 pub static MOUNT: Section = Section {
     paths: &["services.*.volumes"],

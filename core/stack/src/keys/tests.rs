@@ -5,7 +5,7 @@ use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use std::collections::BTreeSet;
 
-pub static SECTIONS: [&Section; 36] = [
+pub static SECTIONS: [&Section; 38] = [
     &FILE,
     &INCLUDE,
     &NETWORK,
@@ -15,6 +15,8 @@ pub static SECTIONS: [&Section; 36] = [
     &SECRET_OR_CONFIG,
     &EXTERNAL,
     &SERVICE,
+    &BUILD,
+    &BUILD_SECRET,
     &DEPENDENCY,
     &DEVICE,
     &ENV_FILE,

@@ -60,15 +60,23 @@ impl Loader<'_> {
         expanded
     }
 
-    /// Gives each name in `environment` that has no value the value of the variable, if it is set.
+    /// Gives each name in `environment` and in a build's `args` that has no value the value of the variable, if it is set.
     pub(super) fn resolve_bare_variables(&self, root: &mut Node, variables: Lookup<'_>) {
-        for environment in objects(root, "services").filter_map(|service| service.get_mut("environment")) {
-            pairs_to_map(environment);
-            for entry in environment.entries_mut().iter_mut().filter(|entry| entry.node.value == Value::Null)
-            {
-                if let Some(value) = self.look_up(entry.at, entry.key.trim(), variables) {
-                    entry.node.value = Value::Text(value);
-                }
+        for service in objects(root, "services") {
+            if let Some(environment) = service.get_mut("environment") {
+                self.resolve_bare_names(environment, variables);
+            }
+            if let Some(args) = service.get_mut("build").and_then(|build| build.get_mut("args")) {
+                self.resolve_bare_names(args, variables);
+            }
+        }
+    }
+
+    fn resolve_bare_names(&self, pairs: &mut Node, variables: Lookup<'_>) {
+        pairs_to_map(pairs);
+        for entry in pairs.entries_mut().iter_mut().filter(|entry| entry.node.value == Value::Null) {
+            if let Some(value) = self.look_up(entry.at, entry.key.trim(), variables) {
+                entry.node.value = Value::Text(value);
             }
         }
     }

@@ -17,6 +17,7 @@ mod tests;
 use crate::fields::Findings;
 use crate::inputs::{Inputs, Options, Source, decode};
 use crate::merge::{apply_tags, merge};
+use crate::objects::cluster_name;
 use crate::relations::awaited_services;
 use crate::sections::{Services, read_sections};
 use crate::stack::Stack;
@@ -96,13 +97,15 @@ impl Loader<'_> {
         let mut root = root.unwrap_or(Node::new(At { file: 0, line: 1, column: 1 }, Value::Null));
         let mut services = self.take_services(&mut root)?;
         let awaited = awaited_services(&services);
-        let inactive_services = self.remove_inactive(&mut services)?;
+        let inactive = self.remove_inactive(&mut services)?;
+        let full_name = |entry: &Entry| cluster_name(&format!("{}_{}", self.inputs.stack, entry.key));
+        let inactive_services = inactive.iter().map(full_name).collect();
         self.read_env_files(&root, &mut services)?;
         let stack = read_sections(
             &root,
-            &Services { active: services, awaited },
+            &Services { active: services, inactive, awaited },
             self.inputs,
-            self.options.is_remote,
+            self.options,
             &self.findings,
         );
         let services = order::by_dependencies(stack.services, &self.findings)?;
@@ -145,6 +148,7 @@ impl Loader<'_> {
         }
         let mut root = merged?;
         apply_tags(&mut root);
+        paths::add_default_contexts(&mut root, project.directory);
         self.resolve_bare_variables(&mut root, project.variables);
         Some(root)
     }

@@ -1,6 +1,8 @@
 //! Makes the paths in included and extended files relative to the stack's directory.
 
-use crate::yaml::{Node, Value};
+use crate::merge::pairs_to_map;
+use crate::values::is_local_context;
+use crate::yaml::{Entry, Node, Value};
 
 pub fn directory_of(path: &str) -> String {
     match path.rsplit_once('/') {
@@ -58,6 +60,9 @@ pub fn rebase(root: &mut Node, directory: &str) {
                 rebase_path(Some(mount));
             }
         }
+        if let Some(build) = service.get_mut("build") {
+            rebase_build(build, directory);
+        }
         rebase_path(service.get_mut("extends").and_then(|extends| extends.get_mut("file")));
     }
     for section in ["secrets", "configs"] {
@@ -67,6 +72,38 @@ pub fn rebase(root: &mut Node, directory: &str) {
         let flags = options.get("o").and_then(Node::as_text).unwrap_or_default();
         if flags.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind")) {
             rebase_path(options.get_mut("device").filter(|device| is_relative(device)));
+        }
+    }
+}
+
+/// `dockerfile` is relative to the context, so it stays.
+fn rebase_build(build: &mut Node, directory: &str) {
+    rebase_context(build, directory);
+    for Entry { key, node, .. } in build.entries_mut() {
+        if key == "context" {
+            rebase_context(node, directory);
+        } else if matches!(key.as_str(), "additional_contexts" | "ssh") && pairs_to_map(node) {
+            let paths = node.entries_mut().iter_mut().filter(|entry| entry.node.as_text() != Some(""));
+            paths.for_each(|entry| rebase_context(&mut entry.node, directory));
+        }
+    }
+}
+
+fn rebase_context(node: &mut Node, directory: &str) {
+    if let Value::Text(context) = &mut node.value
+        && is_local_context(context)
+    {
+        *context = join(directory, context);
+    }
+}
+
+/// Gives the directory of an included project to its builds that name no context.
+pub fn add_default_contexts(root: &mut Node, directory: &str) {
+    for build in objects(root, "services").filter_map(|service| service.get_mut("build")) {
+        let context =
+            build.remove("context").unwrap_or_else(|| Node::new(build.at, Value::Text(join(directory, "."))));
+        if let Value::Map(entries) = &mut build.value {
+            entries.push(Entry { key: "context".to_owned(), at: context.at, node: context });
         }
     }
 }

@@ -3,7 +3,6 @@
 use super::Loader;
 use crate::At;
 use crate::fields::{flag, texts};
-use crate::objects::cluster_name;
 use crate::yaml::{Entry, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 type Inactive = BTreeMap<String, String>;
 
 impl Loader<'_> {
-    /// Returns the full names of the removed services, or `None` if no service is left.
-    pub(super) fn remove_inactive(&self, services: &mut Vec<Entry>) -> Option<Vec<String>> {
+    /// Returns the removed services, or `None` if no service is left.
+    pub(super) fn remove_inactive(&self, services: &mut Vec<Entry>) -> Option<Vec<Entry>> {
         let (active, start) = (self.active_profiles(), services.first()?.at);
-        let mut inactive = Inactive::new();
+        let (mut inactive, mut removed) = (Inactive::new(), Vec::new());
         // `*` activates all profiles, so it never gets the note about an unknown one.
         let mut known = BTreeSet::from(["*".into()]);
         for mut service in std::mem::take(services) {
@@ -30,7 +29,8 @@ impl Loader<'_> {
                             service.key
                         ),
                     );
-                    inactive.insert(service.key, profile.clone());
+                    inactive.insert(service.key.clone(), profile.clone());
+                    removed.push(service);
                 }
                 _ => services.push(service),
             }
@@ -51,7 +51,8 @@ impl Loader<'_> {
             return None;
         }
         services.iter_mut().for_each(|service| self.check_references(service, &inactive));
-        Some(inactive.keys().map(|key| cluster_name(&format!("{}_{key}", self.inputs.stack))).collect())
+        removed.sort_by(|a, b| a.key.cmp(&b.key));
+        Some(removed)
     }
 
     fn active_profiles(&self) -> BTreeSet<String> {

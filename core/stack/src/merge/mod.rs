@@ -19,10 +19,12 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
         | ["services", _, "healthcheck", "test"]
         | ["services", _, "ulimits" | "environment" | "annotations" | "sysctls", _]
         | ["services", _, "deploy", "labels", _]
+        | ["services", _, "build", "args" | "labels" | "ssh" | "ulimits", _]
         | [_, _, "labels", _] => after,
         _ if after.value == Value::Null => before,
         ["services", _, "environment" | "annotations" | "sysctls"]
         | ["services", _, "deploy", "labels"]
+        | ["services", _, "build", "additional_contexts" | "args" | "labels" | "ssh"]
         | [_, _, "labels"] => merge_as_maps(path, before, after, pair),
         ["services", _, "networks"] => {
             merge_as_maps(path, before, after, |name, item| Entry::new(name, item.at, Value::Null))
@@ -32,7 +34,10 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
             merge_lists(path, before, after)
         }
         ["services", _, "ports"] => merge_ports(path, before, after),
-        ["services", _, "extra_hosts"] => merge_hosts(path, before, after),
+        ["services", _, "extra_hosts"] | ["services", _, "build", "extra_hosts"] => {
+            merge_hosts(path, before, after)
+        }
+        ["services", _, "build"] => merge_maps(path, long_build(before), long_build(after)),
         // The options of one logging driver mean nothing to another.
         ["services", _, "logging"] if changes_driver(&before, &after) => after,
         ["networks", _, "ipam", "config"] => merge_subnets(before, after),
@@ -73,6 +78,14 @@ pub fn fingerprint(node: &Node) -> String {
             format!("{{{}}}", String::from_iter(entries.iter().map(of_entry).collect::<BTreeSet<_>>()))
         }
     }
+}
+
+/// Rewrites `build: PATH` as `build: {context: PATH}`.
+fn long_build(mut build: Node) -> Node {
+    if let Value::Text(_) = build.value {
+        build.value = Value::Map([Entry::new("context", build.at, build.value)].into());
+    }
+    build
 }
 
 fn changes_driver(before: &Node, after: &Node) -> bool {

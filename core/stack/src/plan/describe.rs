@@ -2,6 +2,7 @@
 
 use super::{Action, Change, Comparison, ObjectKind, Plan, Removal, Step, UnusedObject};
 use std::fmt;
+use swarm_model::ImageRef;
 use swarm_spec::image;
 
 impl Plan {
@@ -110,8 +111,19 @@ fn port_list(ports: &[u16]) -> String {
     if ports.is_empty() { "none".to_owned() } else { join(ports, " ") }
 }
 
+/// An image of the cluster has no tag, so the start of its digest identifies it.
+fn short_image(image: &str) -> String {
+    match image.parse::<ImageRef>() {
+        Ok(reference) => format!("{}@{:.12}", reference.path(), reference.config().hex()),
+        Err(_) => image::with_tag(image),
+    }
+}
+
 fn image_change(from: &str, to: &str) -> String {
-    let (old, new) = (image::with_tag(from), image::with_tag(to));
+    let (old, new) = (short_image(from), short_image(to));
+    if ImageRef::is_meant_by(from) || ImageRef::is_meant_by(to) {
+        return format!("{old} → {new}");
+    }
     if image::has_same_tag(from, to) {
         let change =
             if image::digest(from).is_none() { "is pinned to its digest" } else { "has a new digest" };
@@ -123,4 +135,12 @@ fn image_change(from: &str, to: &str) -> String {
         }
         _ => format!("{old} → {new}"),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn changed_cluster_image_is_shown_with_short_digests() {
+    let image = |byte| ImageRef::new(Some("shop"), "web", swarm_model::Digest([byte; 32])).to_string();
+    assert_eq!(image_change(&image(1), &image(2)), "shop/web@010101010101 → shop/web@020202020202");
+    assert_eq!(image_change("web", &image(2)), "web:latest → shop/web@020202020202");
 }

@@ -1,0 +1,93 @@
+//! How the images of a stack are built from source.
+
+mod bake;
+#[cfg(test)]
+mod tests;
+
+pub use bake::Bake;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Which services get an image from their `build`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum BuildPolicy {
+    /// Those without `image`.
+    #[default]
+    WithoutImage,
+    /// `--build`
+    Always,
+    /// `--no-build`
+    Never,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImageSource {
+    /// The service runs the image that `image` names.
+    Named,
+    /// The service runs the result of the entry of `Stack::builds` with this key.
+    Build(String),
+    /// The service has a build that `--no-build` skips.
+    SkippedBuild,
+}
+
+/// A `build` section. Its local paths are absolute, except those of caches.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Build {
+    /// A directory or a URL.
+    pub context: String,
+    /// Relative to the context.
+    pub dockerfile: Option<String>,
+    pub dockerfile_inline: Option<String>,
+    pub target: Option<String>,
+    pub args: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub additional_contexts: BTreeMap<String, BuildContext>,
+    /// By their IDs in the Dockerfile.
+    pub secrets: BTreeMap<String, BuildSecret>,
+    /// The path of a key or socket for each ID. `None` stands for the user's SSH agent.
+    pub ssh: BTreeMap<String, Option<String>>,
+    pub cache_from: Vec<String>,
+    pub cache_to: Vec<String>,
+    pub no_cache: bool,
+    pub no_cache_filter: Vec<String>,
+    pub pull: bool,
+    pub network: Option<String>,
+    /// The addresses of each host.
+    pub extra_hosts: BTreeMap<String, Vec<String>>,
+    pub shm_size: Option<u64>,
+    /// As `NAME=SOFT:HARD`.
+    pub ulimits: Vec<String>,
+    /// The platforms to choose from, as `OS/ARCHITECTURE[/VARIANT]`. Empty for any.
+    pub platforms: Vec<String>,
+    pub entitlements: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BuildContext {
+    /// A directory or a URL.
+    Location(String),
+    /// The key of another entry of `Stack::builds`.
+    Service(String),
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub enum BuildSecret {
+    File(String),
+    Value(String),
+}
+
+impl std::fmt::Debug for BuildSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("BuildSecret(…)")
+    }
+}
+
+impl Build {
+    /// The keys of the services whose images this build uses.
+    pub(crate) fn bases(&self) -> impl Iterator<Item = &String> {
+        self.additional_contexts.values().filter_map(|context| match context {
+            BuildContext::Service(key) => Some(key),
+            BuildContext::Location(_) => None,
+        })
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests from stack files to bake definitions.
+
+use crate::*;
+use serde_json::{Value, json};
+
+fn load(policy: BuildPolicy, files: &[&str]) -> Result<Stack, String> {
+    let source = |text: &&str| Source { name: "compose.yml".into(), text: (*text).into() };
+    let inputs = Inputs {
+        stack: "shop",
+        files: files.iter().map(source).collect(),
+        variables: &|name| (name == "TOKEN").then(|| "hunter2".into()),
+        read: &|path| match path.trim_start_matches("./") {
+            "sub/c.yml" => {
+                Ok("services: {short: {build: app}, git: {build: 'https://git.test/a.git#main'}, \
+                 long: {build: {additional_contexts: [up=.., s=service:short], ssh: [k=key]}}}"
+                    .into())
+            }
+            _ => Err("no such file".into()),
+        },
+        exists: &|_| false,
+        absolute: &|path| if path.starts_with('/') { path.into() } else { format!("/srv/{path}") },
+    };
+    read_stack_with(&inputs, &Options { build: policy, ..Options::default() })
+        .map_err(|(_, problems)| problems.into_iter().map(|problem| problem.text).collect())
+}
+
+fn bake(files: &[&str]) -> (Bake, Value) {
+    let (stack, mut bake) = (load(BuildPolicy::Always, files).unwrap(), Bake::default());
+    for service in &stack.services {
+        if let ImageSource::Build(key) = &service.source {
+            bake.add(&stack.builds, key, "linux/amd64", "t:x");
+        }
+    }
+    let definition: Value = serde_json::from_str(&bake.definition()).unwrap();
+    (bake, definition["target"].clone())
+}
+
+#[test]
+fn faulty_build_beside_an_image_fails_only_with_the_flag() {
+    let file = "services: {web: {image: a, build: {surprise: 1, secrets: [missing], args: 3}}}";
+    let stack = load(BuildPolicy::WithoutImage, &[file]).unwrap();
+    let plain = load(BuildPolicy::WithoutImage, &["services: {web: {image: a}}"]).unwrap();
+    assert_eq!((&stack.services, stack.builds.len()), (&plain.services, 0));
+    assert!(stack.notes[0].text.contains("`--build`"));
+    assert_eq!(load(BuildPolicy::Never, &[file]).unwrap().services[0].source, ImageSource::SkippedBuild);
+    assert!(load(BuildPolicy::Always, &[file]).unwrap_err().contains("unknown key surprise"));
+}
+
+#[test]
+fn identical_builds_and_users_of_their_image_share_a_target() {
+    let (bake, targets) =
+        bake(&["services: {a: {build: ., image: app}, b: {build: {dockerfile: Dockerfile}}, \
+         c: {image: 'app:latest'}, default: {build: other}}"]);
+    assert_eq!(Vec::from_iter(bake.tags().keys()), ["a", "default_"]);
+    assert_eq!(targets["a"]["context"], "/srv");
+    let stack =
+        load(BuildPolicy::Always, &["services: {a: {build: ., image: app}, c: {image: app}}"]).unwrap();
+    assert!(stack.services.iter().all(|service| service.source == ImageSource::Build("a".into())));
+}
+
+#[test]
+fn paths_in_included_and_extended_files_begin_at_those_files() {
+    let (_, targets) = bake(&["include: [sub/c.yml]"]);
+    assert_eq!(targets["short"]["context"], "/srv/sub/app");
+    assert_eq!(targets["git"]["context"], "https://git.test/a.git#main");
+    assert_eq!(targets["long"]["context"], "/srv/sub");
+    assert_eq!(targets["long"]["contexts"], json!({"up": "/srv", "s": "target:short"}));
+    assert_eq!(targets["long"]["ssh"], json!(["k=/srv/sub/key"]));
+    let (_, targets) =
+        bake(&["services: {a: {extends: {file: sub/c.yml, service: short}, build: {target: t}}}"]);
+    assert_eq!((&targets["a"]["context"], &targets["a"]["target"]), (&json!("/srv/sub/app"), &json!("t")));
+}
+
+#[test]
+fn override_files_merge_short_and_long_forms() {
+    let (_, targets) = bake(&[
+        "services: {a: {build: {context: x, args: [A=1, B=2, UNSET]}}}",
+        "services: {a: {build: y}}",
+        "services: {a: {build: {args: {B: '$${x} %{y}', TOKEN: }}}}",
+    ]);
+    assert_eq!(targets["a"]["context"], "/srv/y");
+    assert_eq!(targets["a"]["args"], json!({"A": "1", "B": "$${x} %%{y}", "TOKEN": "hunter2"}));
+}
+
+#[test]
+fn build_secrets_reach_neither_the_cluster_nor_the_definition() {
+    let file = "services: {a: {build: {secrets: [f, {source: e, target: id}], ssh: [default]}}}\n\
+                secrets: {f: {file: /keys/f}, e: {environment: TOKEN}}";
+    let stack = load(BuildPolicy::WithoutImage, &[file]).unwrap();
+    assert!(stack.files.is_empty() && stack.notes.is_empty() && !format!("{stack:?}").contains("hunter2"));
+    let (bake, targets) = bake(&[file]);
+    let expected = [r#""id=f","src=/keys/f""#, r#""id=id","env=SWARMCTL_BUILD_SECRET_0""#];
+    assert_eq!(targets["a"]["secret"], json!(expected));
+    assert!(
+        !bake.definition().contains("hunter2") && bake.environment().any(|(_, value)| value == "hunter2")
+    );
+    assert_eq!(Vec::from_iter(bake.allowed()), ["fs.read=/keys/f", "fs.read=/srv", "ssh"]);
+}
+
+#[test]
+fn base_with_an_inactive_profile_is_built_but_not_loaded() {
+    let (bake, targets) =
+        bake(&["services: {a: {build: {additional_contexts: [b=service:b]}}, b: {build: b, profiles: [x]}}"]);
+    assert_eq!((bake.tags().len(), &targets["b"]["output"]), (1, &json!(["type=cacheonly"])));
+}
+
+#[test]
+fn invalid_builds_are_rejected() {
+    for (services, expected) in [
+        ("a: {build: {additional_contexts: [x=service:a]}}", "form a cycle"),
+        ("a: {build: {additional_contexts: [x=service:b]}}, b: {image: b}", "names no service with `build`"),
+        ("a: {build: {dockerfile: a, dockerfile_inline: b}}", "either `dockerfile` or"),
+        ("a: {build: {secrets: [outside]}}", "cannot read the external secret"),
+        ("a: {build: a, image: i}, b: {build: b, image: i}, c: {image: i}", "is ambiguous"),
+    ] {
+        let file = format!("services: {{{services}}}\nsecrets: {{outside: {{external: true}}}}");
+        let error = load(BuildPolicy::Always, &[&file]).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
