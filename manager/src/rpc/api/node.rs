@@ -47,7 +47,7 @@ pub async fn list_records(ctx: &ManagerContext, id: Option<NodeId>) -> Vec<v1::N
     })
 }
 
-/// Only what a client needs to show where tasks run, and to wait for them.
+/// Only what a client needs to build images for the nodes, to show where tasks run, and to wait for them.
 fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
     let outline = |node: v1::Node| v1::Node {
         id: node.id,
@@ -56,7 +56,12 @@ fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
         availability: node.availability,
         features: node.features,
         status: node.status.map(|status| v1::NodeStatus { state: status.state, ..Default::default() }),
-        engine: node.engine.map(|engine| v1::Engine { is_away: engine.is_away, ..Default::default() }),
+        engine: node.engine.map(|engine| v1::Engine {
+            os: engine.os,
+            architecture: engine.architecture,
+            is_away: engine.is_away,
+            ..Default::default()
+        }),
         ..Default::default()
     };
     v1::ListNodesResponse {
