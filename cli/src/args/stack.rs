@@ -59,7 +59,13 @@ pub enum EnvFileFormat {
 pub struct DeployArgs {
     #[command(flatten)]
     pub files: FileArgs,
-    /// Validate the stack and print the plan without applying it
+    /// Also build the services that have both `build` and `image`, and run the result instead of `image`
+    #[arg(long, conflicts_with = "no_build")]
+    pub build: bool,
+    /// Build nothing; services that were built keep their current images
+    #[arg(long)]
+    pub no_build: bool,
+    /// Validate the stack and print the plan without applying it; images are built but not uploaded
     #[arg(long)]
     pub dry_run: bool,
     /// Remove services that are no longer in the Compose files

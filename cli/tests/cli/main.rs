@@ -3,6 +3,7 @@
 
 mod backup;
 mod browser;
+mod builds;
 mod contexts;
 mod daemon;
 mod data;

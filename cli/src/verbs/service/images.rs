@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::registry::resolve_image;
 use swarm_engine::transport::Transport;
+use swarm_model::ImageRef;
 use swarm_proto::v1;
 use swarm_spec::{Platform, Registry, TaskTemplate, image};
 use tokio::sync::Semaphore;
@@ -43,7 +44,9 @@ impl Images {
     ) -> Result<Self, CliError> {
         let (mut lookups, permits) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PARALLEL_LOOKUPS)));
         // Invalid references are skipped: the manager rejects them later, in an error that names the service.
-        let is_tag = |image: &str| image::digest(image).is_none() && image::is_valid(image);
+        let is_tag = |image: &str| {
+            image::digest(image).is_none() && image::is_valid(image) && !ImageRef::is_meant_by(image)
+        };
         for (image, lookup) in wanted.into_iter().filter(|(image, _)| is_tag(image.trim())) {
             let (client, permits) = (client.clone(), Arc::clone(&permits));
             lookups.spawn(async move {
@@ -96,7 +99,7 @@ impl Images {
 /// Fails if the registry rejects this login for the image. A registry that does not respond is no reason to fail.
 pub async fn check_login(client: &Client, image: &str, login: &str) -> Result<(), CliError> {
     let lookup = Lookup { login: Some(login.to_owned()), ..Lookup::default() };
-    if resolve(client, image, &lookup).await?.needs_login {
+    if !ImageRef::is_meant_by(image) && resolve(client, image, &lookup).await?.needs_login {
         let cause = format!("the new registry login cannot pull image \"{image}\", so the stored one stays");
         return Err(CliError::Failed(cause).with_help(login_help(image, &lookup)));
     }

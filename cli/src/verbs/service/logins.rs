@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use swarm_model::ImageRef;
 use swarm_spec::Registry;
 
 /// The name under which Docker's client stores the login for Docker Hub.
@@ -33,6 +34,9 @@ impl Logins {
 
     /// The login for an image as in `X-Registry-Auth`; empty if there is none.
     pub fn of(&self, image: &str) -> Result<String, CliError> {
+        if ImageRef::is_meant_by(image) {
+            return Ok(String::new());
+        }
         let registry = match Registry::named_in(image) {
             Some(named) if !Registry::of_image(image).is_docker_hub() => named,
             _ => DOCKER_HUB,

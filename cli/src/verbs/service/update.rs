@@ -11,6 +11,7 @@ use crate::error::CliError;
 use crate::stdio::print_warnings;
 use crate::verbs::route::wait::until_routes_work;
 use std::collections::BTreeMap;
+use swarm_model::ImageRef;
 use swarm_proto::v1;
 use swarm_spec::{ServiceSpec, image};
 
@@ -37,7 +38,7 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
         if args.with_registry_auth {
             login = Some(Logins::read()?.of(image)?);
         }
-        let had_digest = image::digest(&old_image).is_some();
+        let had_digest = image::digest(&old_image).is_some() && !ImageRef::is_meant_by(&old_image);
         // The platforms were resolved together with the old image's digest.
         if had_digest {
             spec.task.placement.platforms.clear();

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
 use swarm_stack::{
-    EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack, decode, read_env,
-    read_stack_with,
+    BuildPolicy, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack, decode,
+    read_env, read_stack_with,
 };
 
 /// The default file names and the override file names are both in Compose's order of preference.
@@ -27,9 +27,9 @@ const OVERRIDE_NAMES: [&str; 4] = [
 type Variables = BTreeMap<String, String>;
 
 /// Reports each problem with its position in the files, and prints notes about settings that have no effect.
-pub fn read(args: &FileArgs, stack: &str, is_remote: bool) -> Result<Stack, CliError> {
+pub fn read(args: &FileArgs, stack: &str, is_remote: bool, build: BuildPolicy) -> Result<Stack, CliError> {
     let (paths, EnvVariables { values: variables, incomplete }) = paths_and_variables(args)?;
-    let options = Options { is_remote, incomplete_variables: incomplete, ..options(args) };
+    let options = Options { is_remote, build, incomplete_variables: incomplete, ..options(args) };
     let resolve = |path: &str| directory_of(&paths).join(expand_home(path));
     let inputs = Inputs {
         stack,
@@ -199,7 +199,7 @@ fn expand_home(path: &str) -> PathBuf {
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let is_remote = false;
-    let stack = read(&args.files, &args.stack, is_remote)?;
+    let stack = read(&args.files, &args.stack, is_remote, BuildPolicy::default())?;
     let networks = stack
         .networks
         .iter()

@@ -35,11 +35,13 @@ pub async fn validate(
     plan: &Plan,
     mut requests: Requests<'_>,
     sources: &[String],
+    new_images: &[v1::PlannedImage],
 ) -> Result<BTreeSet<String>, CliError> {
-    let (mut steps, mut changes) = (Vec::new(), Vec::new());
+    let (mut steps, mut changes) = (Vec::new(), Vec::<v1::PlannedChange>::new());
     for step in plan.all_steps() {
         let Some(request) = requests.of(step)? else { continue };
-        let change = v1::PlannedChange { request: Some(request), file_id: request_id()? };
+        let new_images = if changes.is_empty() { new_images.to_vec() } else { Vec::new() };
+        let change = v1::PlannedChange { request: Some(request), file_id: request_id()?, new_images };
         requests.note_created(step, &change.file_id);
         steps.push(step);
         changes.push(change);

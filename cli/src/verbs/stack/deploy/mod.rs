@@ -1,5 +1,7 @@
-//! `stack deploy`: computes a plan, has a manager validate it, prints it, and executes it.
+//! `stack deploy`: builds images, computes a plan, has a manager validate it, prints it, uploads the images, and executes it.
 
+mod buildx;
+mod built;
 mod check;
 mod deployed;
 mod execute;
@@ -13,47 +15,131 @@ use super::scope;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
+use crate::signals::Signals;
 use crate::stdio::{print, print_error, say};
+use crate::verbs::level;
 use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
+use buildx::Buildx;
+use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
 use requests::Requests;
 use std::collections::BTreeMap;
+use swarm_model::{IMAGES_LEVEL, ImageRef};
 use swarm_spec::image;
-use swarm_stack::Stack;
-use swarm_stack::plan::{Comparison, Deployed, plan};
+use swarm_stack::plan::{Comparison, Deployed, Plan, plan};
+use swarm_stack::{BuildPolicy, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
 type ServiceLogins = BTreeMap<String, String>;
 
+/// The state of one run of the command.
+struct Deploy<'d> {
+    target: &'d Target,
+    args: DeployArgs,
+    client: Client,
+    stack: Stack,
+    logins: ServiceLogins,
+}
+
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let mut stack = read(&args.files, &args.stack, target.is_remote())?;
+    let policy = match (args.build, args.no_build) {
+        (true, _) => BuildPolicy::Always,
+        (_, true) => BuildPolicy::Never,
+        _ => BuildPolicy::WithoutImage,
+    };
+    let mut stack = read(&args.files, &args.stack, target.is_remote(), policy)?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;
     check_scope(&client, &args.stack, &stack, &cluster).await?;
-    let lookups = image_lookups(&stack, &cluster, &logins, args.resolve_image);
-    let images = Images::look_up(&client, lookups, "--resolve-image never").await?;
-    stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
+    keep_current_images(&mut stack, &cluster)?;
+    let has_builds = !stack.builds.is_empty();
+    if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
+        level::require(&client, IMAGES_LEVEL, "deploying images without a registry").await?;
+    }
+    let mut deploy = Deploy { target, args, client, stack, logins };
+    if has_builds { deploy.with_builds().await } else { deploy.apply(&cluster, BuiltImages::default()).await }
+}
 
-    let mut deployed = deployed::read(&client, &cluster, &stack, &logins).await?;
-    if args.resolve_image != ResolveImage::Never {
-        for (image, login) in untried_logins(&stack, &deployed, &logins, &images) {
-            check_login(&client, image, login).await?;
-        }
+impl Deploy<'_> {
+    /// Removes the local images however the deploy ends.
+    async fn with_builds(&mut self) -> Result<(), CliError> {
+        let (bake, builds) = plan_builds(&self.stack, &self.client.nodes().await?)?;
+        let buildx = Buildx::new(bake)?;
+        let mut signals = Signals::catch()?;
+        let result = tokio::select! {
+            result = self.build_and_apply(&buildx, &builds) => result,
+            _ = signals.next() => Err(CliError::Ended(exit::INTERRUPTED)),
+        };
+        buildx.clean_up().await;
+        result
     }
-    if args.prune {
-        deployed::read_rollback_targets(&client, &cluster, &stack, &mut deployed).await?;
+
+    async fn build_and_apply(&mut self, buildx: &Buildx, builds: &ServiceBuilds) -> Result<(), CliError> {
+        let built = BuiltImages::build(buildx, builds, &self.args.stack, &mut self.stack).await?;
+        // The cluster may have changed during the build.
+        let cluster = Cluster::read(&self.client).await?;
+        self.apply(&cluster, built).await
     }
-    let plan = plan(&args.stack, &stack, &deployed, args.prune).map_err(|conflicts| {
-        for conflict in &conflicts {
-            print_error(&CliError::from_message(CliError::Failed, &Stack::show(&stack.sources, conflict)));
+
+    async fn apply(&mut self, cluster: &Cluster, mut built: BuiltImages) -> Result<(), CliError> {
+        let deployed = self.read_deployed(cluster).await?;
+        let Self { target, args, client, stack, logins } = &*self;
+        let plan = plan(&args.stack, stack, &deployed, args.prune).map_err(|conflicts| {
+            for conflict in &conflicts {
+                print_error(&CliError::from_message(
+                    CliError::Failed,
+                    &Stack::show(&stack.sources, conflict),
+                ));
+            }
+            CliError::Reported(exit::FAILED)
+        })?;
+        let requests = || Requests::new(&deployed, &plan.steps, logins);
+        let warnings = check::validate(client, &plan, requests(), &stack.sources, &built.planned).await?;
+        print_plan(&plan, stack, &deployed, target)?;
+        if !args.dry_run {
+            built.upload(client, &args.stack).await?;
+            // This frees the temporary files of `docker save` before the rollout.
+            drop(built);
+            let execution = execute::Execution::new(client, cluster, &plan, requests(), warnings).await?;
+            execution.run(args.detach).await?;
         }
-        CliError::Reported(exit::FAILED)
-    })?;
-    let requests = || Requests::new(&deployed, &plan.steps, &logins);
-    let warnings = check::validate(&client, &plan, requests(), &stack.sources).await?;
+        // After a failed deploy, services may still use these objects.
+        plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
+        if args.dry_run || args.detach {
+            return Ok(());
+        }
+        deployed::check_unchanged(client, stack).await?;
+        let routed = stack.services.iter().filter(|service| service.has_routes());
+        until_declared_routes_work(client, routed.map(|service| service.name.clone()).collect()).await
+    }
+
+    /// Pins the images to their digests, and collects what the plan needs to know about the cluster.
+    async fn read_deployed(&mut self, cluster: &Cluster) -> Result<Deployed, CliError> {
+        let Self { args, client, stack, logins, .. } = self;
+        for service in stack.services.iter().filter(|service| service.source != ImageSource::Named) {
+            logins.remove(&service.name);
+        }
+        let lookups = image_lookups(stack, cluster, logins, args.resolve_image);
+        let images = Images::look_up(client, lookups, "--resolve-image never").await?;
+        stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
+
+        let mut deployed = deployed::read(client, cluster, stack, logins).await?;
+        if args.resolve_image != ResolveImage::Never {
+            for (image, login) in untried_logins(stack, &deployed, logins, &images) {
+                check_login(client, image, login).await?;
+            }
+        }
+        if args.prune {
+            deployed::read_rollback_targets(client, cluster, stack, &mut deployed).await?;
+        }
+        Ok(deployed)
+    }
+}
+
+fn print_plan(plan: &Plan, stack: &Stack, deployed: &Deployed, target: &Target) -> Result<(), CliError> {
     for warning in &plan.warnings {
         say(&format!("warning: {}", Stack::show(&stack.sources, warning)));
     }
@@ -71,19 +157,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
             target.command
         ));
     }
-    plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))?;
-    if !args.dry_run {
-        let execution = execute::Execution::new(&client, &cluster, &plan, requests(), warnings).await?;
-        execution.run(args.detach).await?;
-    }
-    // After a failed deploy, services may still use these objects.
-    plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
-    if args.dry_run || args.detach {
-        return Ok(());
-    }
-    deployed::check_unchanged(&client, &stack).await?;
-    let routed = stack.services.iter().filter(|service| service.has_routes());
-    until_declared_routes_work(&client, routed.map(|service| service.name.clone()).collect()).await
+    plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))
 }
 
 /// The images whose stored login the deploy replaces without having resolved their tag. A wrong login would otherwise fail only when a task
@@ -125,7 +199,10 @@ fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
     // A credential helper is a separate process, so it is run only once per image.
     let mut by_image: BTreeMap<&str, String> = BTreeMap::new();
     let mut by_service = ServiceLogins::new();
-    for service in &stack.services {
+    let is_built = |source: &ImageSource| matches!(source, ImageSource::Build(_));
+    for service in
+        stack.services.iter().filter(|service| !service.image.is_empty() && !is_built(&service.source))
+    {
         let login = match by_image.get(service.image.as_str()) {
             Some(cached) => cached.clone(),
             None => logins.of(&service.image)?,
@@ -143,7 +220,7 @@ fn image_lookups(
     when: ResolveImage,
 ) -> BTreeMap<String, Lookup> {
     let mut lookups: BTreeMap<String, Lookup> = BTreeMap::new();
-    for service in &stack.services {
+    for service in stack.services.iter().filter(|service| service.source == ImageSource::Named) {
         let known = cluster.services.get(&service.name);
         let running = known.and_then(|known| spec_of(known).ok()).map(|spec| spec.task.container.image);
         let running_with_same_tag = running.filter(|running| image::has_same_tag(running, &service.image));

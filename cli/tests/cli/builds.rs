@@ -1,0 +1,92 @@
+//! Tests the builds of `stack deploy` with a fake `docker`.
+
+use crate::daemon::{Daemon, Outcome, finish};
+use crate::data;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use swarm_model::IMAGES_LEVEL;
+use swarm_proto::v1;
+
+/// `$BAKE` is a command that ends the build. The image is for `$PLATFORM`.
+const DOCKER: &str = r#"#!/bin/sh
+echo "$*" >> calls
+case "$1 $2 $3" in
+"buildx bake --help") echo "--allow" ;;
+"buildx bake --print") echo '{"target": {"app": {}}}' ;;
+"buildx bake "*)
+    echo "output of the build"
+    while [ "$1" != --metadata-file ]; do shift; done
+    printf '{"app": {"containerimage.config.digest": "sha256:%064d"}}' 1 > "$2"
+    eval "$BAKE" ;;
+"image inspect "*) echo "$PLATFORM" ;;
+esac
+"#;
+
+fn prepare_cluster(cluster: &mut data::Cluster) {
+    cluster.cluster.cluster.as_mut().unwrap().feature_level = IMAGES_LEVEL;
+    for node in &mut cluster.nodes {
+        node.features = IMAGES_LEVEL;
+        node.engine =
+            Some(v1::Engine { os: "linux".into(), architecture: "x86_64".into(), ..Default::default() });
+    }
+}
+
+/// Returns the outcome and the calls of `docker`. Checks that no service was created, and that no temporary file remains.
+async fn deploy(flag: &str, build: &str, variables: &[(&str, &str)]) -> (Outcome, String) {
+    let daemon = Daemon::manager();
+    daemon.change(prepare_cluster, None);
+    let directory = daemon.dir.path();
+    fs::write(directory.join("docker"), DOCKER).unwrap();
+    fs::set_permissions(directory.join("docker"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(directory.join("compose.yml"), format!("services: {{app: {{build: {build}}}}}")).unwrap();
+    fs::create_dir(directory.join("tmp")).unwrap();
+    let mut command = daemon.command(&format!("stack deploy {flag} site"));
+    command
+        .env("PATH", format!("{}:/usr/bin:/bin", directory.display()))
+        .env("TMPDIR", directory.join("tmp"));
+    command.env("PLATFORM", "linux/amd64").env("BAKE", "true").envs(variables.iter().copied());
+    let outcome = finish(command).await;
+    assert_eq!(daemon.count_asked("CreateService"), 0);
+    assert_eq!(fs::read_dir(directory.join("tmp")).unwrap().count(), 0);
+    (outcome, fs::read_to_string(directory.join("calls")).unwrap_or_default())
+}
+
+#[tokio::test]
+async fn dry_run_builds_and_prints_only_the_plan_without_saving() {
+    let (outcome, calls) = deploy("--dry-run", ".", &[]).await;
+    assert_eq!(
+        (outcome.code, outcome.out.as_str()),
+        (0, "+ network site_default\n+ service site_app\n"),
+        "{outcome:?}"
+    );
+    assert!(outcome.err.contains("output of the build"), "{outcome:?}");
+    assert!(
+        calls.contains("--allow=fs.read=/") && !calls.lines().any(|call| call.starts_with("save")),
+        "{calls}"
+    );
+}
+
+#[tokio::test]
+async fn failed_or_interrupted_build_changes_nothing_and_removes_its_tag() {
+    for (build, variable, code, expected) in [
+        (".", ("BAKE", "exit 1"), 1, "the build failed"),
+        (".", ("BAKE", "kill -INT $PPID; exec sleep 30"), 130, ""),
+        (".", ("PLATFORM", "linux/arm64"), 1, "is for linux/arm64 instead of linux/amd64"),
+        ("{network: none}", ("BAKE", "true"), 1, "would ignore `network`"),
+    ] {
+        let (outcome, calls) = deploy("", build, &[variable]).await;
+        assert!(outcome.code == code && outcome.err.contains(expected), "{outcome:?}");
+        assert!(calls.lines().last().unwrap().starts_with("image rm --no-prune swarmctl-build:"), "{calls}");
+    }
+}
+
+#[tokio::test]
+async fn impossible_deploy_fails_before_it_runs_docker() {
+    for (flag, build, expected) in [
+        ("--no-build", ".", "has no image yet"),
+        ("", "{platforms: [linux/s390x]}", "but its nodes are linux/amd64"),
+    ] {
+        let (outcome, calls) = deploy(flag, build, &[]).await;
+        assert!(outcome.code == 1 && outcome.err.contains(expected) && calls.is_empty(), "{outcome:?}");
+    }
+}
