@@ -5,6 +5,7 @@ mod addresses;
 mod backup;
 mod bad_input;
 mod branches;
+mod built_images;
 mod certificates;
 mod client_addresses;
 mod clocks;
