@@ -53,7 +53,7 @@ fn check_build_with_image(project: &Project<'_>) -> Result<()> {
         &[service("web", &format!("build: ., image: '{IMAGE}', command: [/bin/busybox, sleep, '1000']"))],
     )?;
     let deployed = project.ctl("stack deploy --resolve-image never shop")?;
-    ensure!(deployed.code == 0 && deployed.stderr.contains("--build"), "{deployed}");
+    ensure!(deployed.code == 0 && deployed.to_string().contains("--build"), "{deployed}");
     ensure!(references(host)? == before, "the image was built without --build");
     project.ctl("stack deploy --build shop")?.ok()?;
     wait_for_page(host, "shop_web", "two").map(drop)

@@ -22,7 +22,7 @@ fn remote_deployer_uses_only_its_own_images_within_its_quota() {
         let url = format!("tcp://{}:2375", remote.ip);
         builder.stop()?;
         builder.start(&["--tls=false", "-H", &url, "-H", "unix:///var/run/docker.sock"])?;
-        manager.ctl("update --image-storage 40MB")?.ok()?;
+        manager.ctl("update --image-storage 40MiB")?.ok()?;
 
         let project = web_project(w, client, DATA)?.with_engine(url.clone());
         let project = project.connect(manager, "ci --role deployer --stack shop")?;
@@ -41,9 +41,9 @@ fn remote_deployer_uses_only_its_own_images_within_its_quota() {
 
         let before = references(manager)?;
         project.write_random("data", 12 * MB)?;
-        project.ctl(DEPLOY)?.refused_naming(ANY_FAILURE, &["shop", "MB"])?;
+        project.ctl(DEPLOY)?.refused_naming(ANY_FAILURE, &["shop", "quota"])?;
         ensure!(references(manager)? == before, "an image beyond the quota was recorded");
-        manager.ctl("update --image-storage 400MB")?.ok()?;
+        manager.ctl("update --image-storage 400MiB")?.ok()?;
         project.ctl(DEPLOY)?.ok().map(drop)
     });
 }

@@ -55,8 +55,8 @@ fn doctor_names_images_after_a_restore_and_uploading_fixes_them() {
 
 fn check_full_storage(manager: &Host) -> Result<()> {
     let code = "image-storage-nearly-full";
-    manager.ctl("update --image-storage 4MB")?.ok()?;
-    Fix { words: &[("SIZE", "1GB")], ..Fix::new(code, commands::raise_image_storage()) }
+    manager.ctl("update --image-storage 4MiB")?.ok()?;
+    Fix { words: &[("SIZE", "1GiB")], ..Fix::new(code, commands::raise_image_storage()) }
         .run(manager, manager)?;
     wait_until_gone(manager, code)
 }

@@ -45,7 +45,8 @@ fn interrupted_upload_resumes_and_concurrent_uploads_succeed() {
         project.ctl("image push web")?.ok()?;
         let sent = upload.bytes()? - before;
         ensure!((DATA..DATA + DATA / 2).contains(&sent), "the second push sent {sent} bytes");
-        check_concurrent_uploads(w, &project, &upload)
+        check_concurrent_uploads(w, &project, &upload)?;
+        check_cleanup_during_upload(manager, &project, &upload)
     });
 }
 
@@ -78,6 +79,23 @@ fn check_concurrent_uploads(w: &World, project: &Project<'_>, upload: &Meter) ->
     wait_until_stored_below(manager, before + DATA + MB)
 }
 
+/// The upload relies on layers whose last record is removed while it runs.
+fn check_cleanup_during_upload(manager: &Host, project: &Project<'_>, upload: &Meter) -> Result<()> {
+    project.write_random("page", DATA)?;
+    project.build("web")?;
+    upload.stall_after(DATA / 2)?;
+    let remove_other_images = || {
+        upload.wait_until_stalled()?;
+        manager.ctl(&format!("image rm {}", references(manager)?.join(" ")))?.ok()?;
+        // BusyBox, `data` and a part of the new `page` stay.
+        wait_until_stored_below(manager, 2 * DATA)?;
+        upload.resume()
+    };
+    project.ctl_during("image push web", remove_other_images)?.ok()?;
+    ensure!(stored_bytes(manager)? > 2 * DATA, "{:?}", stored_files(manager)?);
+    wait_for_copies(manager, 1)
+}
+
 #[test]
 fn deploy_continues_when_the_leader_dies_during_the_upload() {
     scenario(Setup::hosts(4), |w| {
@@ -108,10 +126,10 @@ fn upload_to_a_nearly_full_disk_is_rejected_and_writes_continue() {
         host.sh(&format!("mkdir -p {dir} && mount -t tmpfs -o size=16g,mode=700 tmpfs {dir}"))?.ok()?;
         let _engine = form_with_engine(w, &[], host)?;
         let project = web_project(w, host, 48 * MB)?;
-        // The layer would fit, but leave less than the 64 MiB that Raft needs.
-        let size = format!("$(($(df -k --output=used {dir} | tail -1) + 100 * 1024))k");
+        // The layer would fit, but leave less than the 128 MiB that a manager reserves for Raft.
+        let size = format!("$(($(df -k --output=used {dir} | tail -1) + 140 * 1024))k");
         host.sh(&format!("mount -o remount,size={size} {dir}"))?.ok()?;
-        project.ctl(DEPLOY)?.refused_naming(ANY_FAILURE, &["disk"])?;
+        project.ctl(DEPLOY)?.refused_naming(ANY_FAILURE, &["not enough disk space"])?;
         create_network(host, "written")?;
         wait_until_stored_below(host, 2 * MB)?;
         host.sh(&format!("mount -o remount,size=16g {dir}"))?.ok()?;
