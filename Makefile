@@ -13,6 +13,8 @@ FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
 # For the group `proxy`, which also needs `traefik` in PATH. nghttp2-client has h2load.
 BENCH_PACKAGES += nginx caddy nghttp2-client openssl curl procps
+# For the group `images`.
+BENCH_PACKAGES += docker-registry
 # Debian's newest Docker is unpacked on first use. Delete target/tools/docker-testing to get a newer one.
 WITH_DOCKER := scripts/with-docker.sh newest containerd
 NEXTEST_VERSION := 0.9.148

@@ -17,6 +17,7 @@ mod hardware;
 mod hollow;
 mod host_failure;
 mod idle;
+mod images;
 mod interrupt;
 mod kernel_tables;
 mod large;
@@ -95,6 +96,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         service_moves::rows,
     ),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
+    ("images", "a deploy from source against Docker's own swarm with a registry", images::rows),
     ("streams", "exec, logs and a volume move against the local engine and `tar | nc`", streams::rows),
     ("stalled", "a manager's memory with stalled streams at every limit", stalled_streams::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
@@ -119,6 +121,8 @@ const GROUPS: &[(&str, &str, Measure)] = &[
 /// Programs that the measurements need. They are checked before anything begins.
 const PROGRAMS: &[&str] =
     &["dockerd", "docker", "etcd", "iperf3", "ethtool", "strace", "nc", "ip", "unshare", "nsenter"];
+/// Programs that only one group needs.
+const GROUP_PROGRAMS: &[(&str, &[&str])] = &[("proxy", proxy::PROGRAMS), ("images", images::PROGRAMS)];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -163,8 +167,10 @@ fn check_requirements(wanted: &[String]) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "namespaces and engines need root: run it as root");
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let found = |name: &&&str| std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
-    let has_proxy = wanted.is_empty() || wanted.iter().any(|name| name == "proxy");
-    let programs = PROGRAMS.iter().chain(if has_proxy { proxy::PROGRAMS } else { &[] });
+    let runs = |group: &str| wanted.is_empty() || wanted.iter().any(|name| name == group);
+    let of_groups =
+        GROUP_PROGRAMS.iter().filter(|(group, _)| runs(group)).flat_map(|(_, programs)| *programs);
+    let programs = PROGRAMS.iter().chain(of_groups);
     let missing: Vec<_> = programs.filter(|name| !found(name)).copied().collect();
     ensure!(
         !missing.contains(&"traefik"),

@@ -5,6 +5,7 @@ pub mod etcd;
 pub mod handmade;
 pub mod http;
 pub mod proxies;
+pub mod registry_swarm;
 
 use std::sync::LazyLock;
 
