@@ -98,7 +98,7 @@ test-full: full-packages quick lint-scripts $(NEXTEST) ## also run slow and time
 	scripts/bpf.sh --build
 	$(BUILD_TESTS)
 	status=0; $(WITH_NEXTEST) $(WITH_DOCKER) scripts/run_tests.py full $(SEED:%=--seed %) || status=1; \
-	  SWARM_BIN_DIR=$(CURDIR)/target/debug $(WITH_DOCKER) deploy/demo.sh && exit $$status
+	  DEMO_STRICT=1 SWARM_BIN_DIR=$(CURDIR)/target/debug $(WITH_DOCKER) deploy/demo.sh && exit $$status
 
 test-engines: full-packages $(NEXTEST) ## run the engine-sensitive tests on Docker 20.10, 26 and 28 and on Podman 5 (root)
 	$(BUILD_TESTS)

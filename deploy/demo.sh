@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
 # Runs a cluster of three hosts made of namespaces. A sandbox on each host pings the others by name. If Docker is
-# installed, each host also gets an engine of its own, and the demo deploys and updates a stack. Prints each command and
-# its output, and fails if any command does. The hosts exit when this shell closes its pipes to them.
+# installed, each host also gets an engine of its own, and the demo deploys and updates a stack. With buildx, it also
+# builds and serves a site. Prints each command and its output, and fails if any command does. The hosts exit when this shell
+# closes its pipes to them.
 #   SWARM_BIN_DIR=DIR   use the binaries there and build nothing
+#   DEMO_STRICT=1       fail instead of skipping the stack or the site
 set -euo pipefail
 cd "$(dirname "$0")/.."
 hosts=3
@@ -11,12 +13,19 @@ dir=
 cgroup=swarm-demo-$$     # parent of all containers' cgroups
 created=()               # mount points that the demo has created on this machine
 no_stack=                # why the stack is skipped; empty if it is deployed
+no_site=                 # why the site is skipped; empty if it is built
 export SWARM_CONTEXT=default
 export SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir   # the demo never contacts a public CA
-unset SWARM_HOST SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY
+unset SWARM_HOST SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY BUILDX_BUILDER BUILDX_CONFIG BUILDKIT_HOST
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 die() { printf 'demo: %s\n' "$*" >&2; exit 1; }
+
+# skip PART REASON
+skip() {
+  [ -z "${DEMO_STRICT:-}" ] || die "cannot run $1: $2"
+  say "Skipping $1: $2"
+}
 
 close_pipes() {
   local fd
@@ -176,6 +185,24 @@ start_engines() {
   done
 }
 
+# Gives Docker's client a private configuration with the user's buildx, or sets no_site. Builds then use the engine of the host
+# that they run on, and leave their state in the demo's directory.
+find_buildx() {
+  local plugin
+  plugin=$(command -v docker-buildx) || plugin=${DOCKER_CONFIG:-${HOME:-}/.docker}/cli-plugins/docker-buildx
+  export DOCKER_CONFIG=$dir/docker
+  mkdir -p "$DOCKER_CONFIG/cli-plugins"
+  # The client finds a system-wide plugin by itself.
+  [ ! -x "$plugin" ] || ln -s "$(realpath "$plugin")" "$DOCKER_CONFIG/cli-plugins/docker-buildx"
+  if [ -n "$no_stack" ]; then
+    no_site=$no_stack
+  elif ! inside 1 timeout 60 docker buildx version >/dev/null 2>&1; then
+    no_site="Docker's buildx plugin is not installed"
+  elif [[ $(inside 1 timeout 60 docker buildx inspect 2>&1) != *Status:*running* ]]; then
+    no_site="this buildx does not work with $(dockerd --version)"
+  fi
+}
+
 # write_stack GREETING
 write_stack() {
   cat >"$dir/hello.yml" <<END
@@ -213,11 +240,64 @@ show_stack() {
   at 1 swarmctl stack rm hello
 }
 
+# Each host resolves the site's name to its own address, so that nothing asks a name server.
+name_site() {
+  local n
+  for n in $(seq "$hosts"); do
+    printf '127.0.0.1 localhost\n10.99.0.%s site.test\n' "$n" >"$dir/hosts$n"
+    inside "$n" mount --bind "$dir/hosts$n" /etc/hosts
+  done
+}
+
+write_site() {
+  mkdir "$dir/site"
+  cp "$dir/image.tar" "$dir/site/busybox.tar"
+  cat >"$dir/site/Dockerfile" <<'END'
+FROM scratch
+ADD busybox.tar /
+COPY index.html /www/
+CMD ["sh", "-c", "trap exit TERM; httpd -f -p 8000 -h /www & wait"]
+END
+  cat >"$dir/site/compose.yml" <<'END'
+services:
+  web:
+    build: .
+    x-ports: ["site.test:8000/http"]
+    deploy: {replicas: 3}
+END
+}
+
+# deploy_site TEXT: writes the page, deploys it, and requests it from every host.
+deploy_site() {
+  local n
+  echo "$1" >"$dir/site/index.html"
+  at 1 swarmctl stack deploy -c "$dir/site/compose.yml" site
+  for n in $(seq "$hosts"); do
+    at "$n" busybox wget -Y off -qO- http://site.test
+    [ "$answer" = "$1" ] || die "host$n did not respond with \"$1\""
+  done
+}
+
+show_site() {
+  say "A site that host1 builds from a Dockerfile, and that all hosts run without a registry"
+  name_site
+  write_site
+  at 1 cat "$dir/site/Dockerfile"
+  at 1 cat "$dir/site/compose.yml"
+  deploy_site "Built from source"
+
+  say "The page changes, and only its layer is uploaded"
+  deploy_site "Built again"
+  at 1 swarmctl image ls
+  at 1 swarmctl stack rm site
+}
+
 prepare
 begun=$(date +%s)
 make_hosts
 say "Three hosts, a daemon on each"
 start_engines
+find_buildx
 for n in 1 2 3; do start_daemon "$n"; done
 
 say "The first host creates a cluster, the second joins as a worker, the third as a manager"
@@ -244,7 +324,8 @@ done
 at 2 swarmctl sandbox exec box2 -- dig +short box3
 [ -n "$answer" ] || die "dig found no address for box3"
 
-if [ -z "$no_stack" ]; then show_stack; else say "Skipping the stack: $no_stack"; fi
+if [ -z "$no_stack" ]; then show_stack; else skip "the stack" "$no_stack"; fi
+if [ -z "$no_site" ]; then show_site; else skip "the site" "$no_site"; fi
 
 say "The sandboxes and the network are removed, and the second host leaves"
 for n in 1 2 3; do at "$n" swarmctl sandbox rm -f "box$n"; done
