@@ -403,8 +403,7 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         template: "1".into(),
         login: None,
         routes: Vec::new(),
-    }
-}
+    }, images: Default::default() }
 
 fn replicated(replicas: u32) -> ServiceSpec {
     spec("web", ServiceMode::Replicated { replicas })

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use swarm_identity::random;
 use swarm_images::{BlobError, Inflater};
-use swarm_model::{Blob, Digest, MAX_LAYER_BYTES, RequestId, byte_size};
+use swarm_model::{Blob, Digest, MAX_LAYER_BYTES, RequestId, binary_size};
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -23,7 +23,7 @@ pub enum ReceiveError {
     OverLimit,
     #[error(
         "not enough disk space: {} are free, and {} are reserved for the Raft log",
-        byte_size(*.free), byte_size(*.reserve)
+        binary_size(*.free), binary_size(*.reserve)
     )]
     DiskFull { free: u64, reserve: u64 },
     #[error("{0}")]

@@ -5961,6 +5961,9 @@ pub struct BackupSummary {
     pub endpoints: u32,
     #[prost(uint64, tag = "7")]
     pub file_bytes: u64,
+    /// the backup has their records, but not their layers
+    #[prost(uint32, tag = "8")]
+    pub images: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

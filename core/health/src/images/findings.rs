@@ -6,7 +6,7 @@ use crate::{Finding, NodeRef, Severity, name_some};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{ClusterImage, ImageRef, byte_size};
+use swarm_model::{ClusterImage, ImageRef, binary_size};
 
 /// A push ends once a majority has the image. The other managers get this long to copy it.
 const COPY_MS: u64 = 60_000;
@@ -119,7 +119,7 @@ fn nearly_full(storage: &StorageFacts<'_>) -> Option<Finding> {
     if bytes == 0 || bytes.saturating_mul(100) < limit.saturating_mul(NEARLY_FULL_PERCENT) {
         return None;
     }
-    let (used, limit) = (byte_size(bytes), byte_size(limit));
+    let (used, limit) = (binary_size(bytes), binary_size(limit));
     Some(Finding {
         object: stack.unwrap_or_default().into(),
         what: match stack {
