@@ -166,6 +166,7 @@ impl Cluster {
             template: r#"{"ContainerSpec":{"Image":"busybox"}}"#.into(),
             login: None,
             routes: Vec::new(),
+            images: Vec::new(),
         };
         self.apply(Command::CreateService(Box::new(CreateService { id: id(number), spec }))).map(drop)
     }

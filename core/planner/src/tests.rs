@@ -403,7 +403,9 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         template: "1".into(),
         login: None,
         routes: Vec::new(),
-    }, images: Default::default() }
+        images: Vec::new(),
+    }
+}
 
 fn replicated(replicas: u32) -> ServiceSpec {
     spec("web", ServiceMode::Replicated { replicas })

@@ -51,7 +51,11 @@ pub(super) async fn serve(
     let digests = wanted.iter().map(Digest::to_string).collect();
     unless_idle(tx.message(&v1::WantedLayers { digests, is_pending: false })).await?;
     for digest in wanted {
-        blobs.insert(digest, upload.receive(digest, chunks(rx)).await?);
+        // A client that hears nothing sends pings, which time out behind its data on a slow link.
+        blobs.insert(
+            digest,
+            reporting(tx, v1::PushProgress::default, upload.receive(digest, chunks(rx))).await?,
+        );
     }
     let blob = |digest: &Digest| blobs.get(digest).copied().ok_or_else(broken);
     let image = ClusterImage {
