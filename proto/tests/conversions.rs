@@ -212,8 +212,7 @@ prop_compose! {
             ipv6_pool: ipnet::Ipv6Net::new(v6.0, v6.1).unwrap(),
             subnet_prefix, data_path_port, cert_expiry_ms, heartbeat_ms, snapshot_interval, max_snapshots, autolock,
             cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
-            http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() },
-        }
+            http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() }, images: Default::default() }
     }
 }
 fn manager_peer() -> impl Strategy<Value = ManagerPeer> {

@@ -1,6 +1,6 @@
 //! The printed form of the images that the cluster stores.
 
-use super::words::{binary_size, short, some_of};
+use super::words::{binary_size, some_of};
 use super::{Row, View};
 use serde::Serialize;
 use swarm_model::{ImageRef, duration, rfc3339};
@@ -71,7 +71,7 @@ impl Row for ImageRow {
 /// Shortens an image of the cluster to `shop/web@3fa2b1c4d5e6`, which `image rm` accepts. Any other image stays as it is.
 pub fn short_image(image: &str) -> String {
     match image.parse::<ImageRef>() {
-        Ok(reference) => format!("{}@{}", reference.path(), short(&reference.config().hex())),
+        Ok(reference) => reference.short(),
         Err(_) => image.to_owned(),
     }
 }

@@ -50,6 +50,11 @@ impl ImageRef {
         &self.path
     }
 
+    /// As in `shop/web@3fa2b1c4d5e6`, for lists and messages. `image rm` accepts it.
+    pub fn short(&self) -> String {
+        format!("{}@{:.12}", self.path, self.config.hex())
+    }
+
     /// True if the text is this reference, its path, a prefix of its digest, or the path and such a prefix.
     pub fn is_named_by(&self, text: &str) -> bool {
         let text = text.strip_prefix(PREFIX).unwrap_or(text);

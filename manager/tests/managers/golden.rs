@@ -148,6 +148,7 @@ fn creation() -> Command {
             force_rotate: 1,
             is_scheduling_paused: false,
             http: Default::default(),
+            images: Default::default(),
         },
         join_secrets: JoinSecrets { worker: "w".repeat(25), manager: "m".repeat(25) },
         root_ca_cert: "certificate".to_owned(),

@@ -52,10 +52,7 @@ pub struct HoldBlobsRequest {
     pub blobs: ::prost::alloc::vec::Vec<Blob>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldProgress {
-    #[prost(uint64, tag = "1")]
-    pub missing_bytes: u64,
-}
+pub struct HoldProgress {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMissingImagesRequest {
     #[prost(uint64, tag = "1")]
@@ -70,8 +67,8 @@ pub struct ListMissingImagesResponse {
     pub obstacle: ::prost::alloc::string::String,
 }
 /// An operation of `OpenStream`. The client sends one `PushedConfig`, and the manager responds with one `WantedLayers`. For each of those, in
-/// order, the client sends the layer in gzip and then `eof`. The manager sends `PushProgress` every few seconds while the other managers copy
-/// the layers, and ends the stream once the image has a record.
+/// order, the client sends the layer in gzip and then `eof`. The manager sends `PushProgress` every few seconds while it receives the layers and
+/// the other managers copy them, and ends the stream once the image has a record.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushImage {
     /// empty: none; a deployer must name its own

@@ -88,7 +88,7 @@ impl ImageCopies {
 
 /// `image shop/web@0123456789ab`, or `images …`.
 fn name_images(images: &[&ImageRef]) -> String {
-    let short = |image: &&ImageRef| format!("{}@{:.12}", image.path(), image.config().hex());
+    let short = |image: &&ImageRef| image.short();
     let names: Vec<String> = images.iter().map(short).collect();
     let noun = if names.len() == 1 { "image" } else { "images" };
     format!("{noun} {}", name_some(names.iter().map(String::as_str), MAX_NAMED))

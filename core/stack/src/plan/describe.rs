@@ -114,7 +114,7 @@ fn port_list(ports: &[u16]) -> String {
 /// An image of the cluster has no tag, so the start of its digest identifies it.
 fn short_image(image: &str) -> String {
     match image.parse::<ImageRef>() {
-        Ok(reference) => format!("{}@{:.12}", reference.path(), reference.config().hex()),
+        Ok(reference) => reference.short(),
         Err(_) => image::with_tag(image),
     }
 }

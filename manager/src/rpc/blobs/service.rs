@@ -69,10 +69,9 @@ impl Blobs for BlobsService {
     ) -> Result<Response<Self::HoldBlobsStream>, Status> {
         let (permit, request) = self.admit(Method::HoldBlobs, request).await?.split();
         let blobs = request.blobs.into_iter().map(Blob::try_from).collect::<Result<Vec<_>, _>>()?;
-        let held = spawn(&self.ctx, hold_here(self.ctx.clone(), blobs.clone(), permit.node())).shared();
-        let ctx = self.ctx.clone();
+        let held = spawn(&self.ctx, hold_here(self.ctx.clone(), blobs, permit.node())).shared();
         let ticks = IntervalStream::new(interval(KEEP_ALIVE)).take_until(held.clone());
-        Ok(respond(ticks.map(move |_| progress(&ctx, &blobs)), held.boxed()))
+        Ok(respond(ticks.map(|_| v1::HoldProgress {}), held.boxed()))
     }
 
     async fn list_missing_images(
@@ -116,11 +115,6 @@ fn recipient(state: &State, caller: &Caller, digest: Digest) -> Option<Role> {
     }
     let mut blobs = state.images_of_node(&caller.node).flat_map(ClusterImage::blobs);
     blobs.any(|blob| blob.digest == digest).then_some(Role::Worker)
-}
-
-fn progress(ctx: &ManagerContext, blobs: &[Blob]) -> v1::HoldProgress {
-    let missing = blobs.iter().filter(|blob| ctx.blobs.find(blob.digest).is_none());
-    v1::HoldProgress { missing_bytes: missing.map(|blob| blob.stored_size).fold(0, u64::saturating_add) }
 }
 
 /// Sends the messages, and ends the call with the result of `work`.
