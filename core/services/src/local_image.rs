@@ -12,7 +12,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
-use swarm_model::{AssignedTask, ServiceId};
+use swarm_model::{AssignedTask, ImageRef, ServiceId};
 use swarm_spec::{TaskTemplate, image};
 
 /// Forgetting a forced update costs only a longer wait for a registry that is down.
@@ -32,6 +32,11 @@ pub struct LocalImage {
 }
 
 impl LocalImage {
+    /// True if the node has the image only from the managers. An image that was also pulled by digest has no tag to show for that.
+    pub fn has_only_cluster_names(&self) -> bool {
+        !self.tags.is_empty() && self.tags.iter().chain(&self.digests).all(|name| ImageRef::is_meant_by(name))
+    }
+
     /// True if the image is known to have been pulled from the repository of `name`, or pushed there. With containerd's image store, every
     /// image has its own ID as a digest, which proves nothing.
     fn is_in_repository_of(&self, name: &str) -> bool {

@@ -24,6 +24,8 @@ use tokio::sync::{Notify, watch};
 const UNTIL_CHANGED: Duration = Duration::MAX;
 /// The pause after a request to the engine has failed.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause after the managers could not deliver an image.
+const IMAGE_RETRY: Duration = Duration::from_secs(5);
 /// How often a task reports that it is still starting, for example while a large image is pulled.
 const PROGRESS: Duration = Duration::from_secs(60);
 /// After a container has failed, reading its output stops at this many bytes.
@@ -153,6 +155,9 @@ impl Runner {
             Err(StartError::NotYet(reason)) => {
                 tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
                 board.with(task.id, |known| known.history.note_wait(reason, now + RETRY));
+            }
+            Err(StartError::ImageDelayed(reason)) => {
+                board.with(task.id, |known| known.history.note_wait(reason, now + IMAGE_RETRY));
             }
             Err(StartError::MissingData(missing)) => {
                 if board.status(task.id).is_none_or(|status| status.data.missing.is_none()) {

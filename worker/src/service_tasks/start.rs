@@ -6,7 +6,8 @@ use super::{data, host_ports, networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::cluster::task_board::{
-    AttachedContainer, BlobSource, EngineOffer, ImageRequest, LoadError, NeededImages, WaitingClient,
+    AttachedContainer, BlobSource, EngineOffer, ImageRequest, LoadError, NeededImages, Undelivered,
+    WaitingClient,
 };
 use crate::concurrency::turns::in_turn;
 use crate::config::READ_SOCKET;
@@ -37,6 +38,8 @@ pub(super) enum StartError {
     Engine(DockerError),
     /// Something that the task needs is not there yet.
     NotYet(String),
+    /// The managers cannot deliver an image at the moment.
+    ImageDelayed(String),
     MissingData(MissingData),
     /// The start was refused. The text is shown to operators.
     Refused(FailureReason, String),
@@ -168,13 +171,20 @@ async fn fetch_from_cluster(
     let managers = &host.cluster.managers;
     // The session's manager comes first. Sessions prefer the node's own manager, and are spread over the others.
     let source = BlobSource::new(managers.dialer(), managers.routes().into_iter().map(|route| route.addr));
-    let reason = match host.task_board.images.fetch_from_cluster(docker, &reference, source, host).await {
-        Ok(()) => return Ok(()),
-        Err(LoadError::Cluster(reason)) => reason,
-        Err(LoadError::Engine(e)) if e.is_pull_failure() && !e.is_container_race() => e.reason(),
-        Err(LoadError::Engine(e)) => return Err(StartError::Engine(e)),
+    let fetched = host.task_board.images.fetch_from_cluster(docker, &reference, source, host).await;
+    fetched.map_err(|e| load_failure(name, e))
+}
+
+fn load_failure(image: &str, error: LoadError) -> StartError {
+    let reason = match error {
+        LoadError::Cluster(Undelivered::Temporary(reason)) => {
+            return StartError::ImageDelayed(format!("waiting for image {image} ({reason})"));
+        }
+        LoadError::Cluster(Undelivered::Lasting(reason)) => reason,
+        LoadError::Engine(e) if e.is_pull_failure() && !e.is_container_race() => e.reason(),
+        LoadError::Engine(e) => return StartError::Engine(e),
     };
-    Err(StartError::Refused(FailureReason::ImagePull, format!("{NO_IMAGE}: {name} ({reason})")))
+    StartError::Refused(FailureReason::ImagePull, format!("{NO_IMAGE}: {image} ({reason})"))
 }
 
 fn pull_failure(image: &str, error: DockerError, other_registry: Option<OtherRegistry>) -> StartError {
@@ -351,4 +361,11 @@ fn collision_with_an_unfinished_request_is_no_failure_of_the_task() {
         let error = StartError::from(DockerError::Refused { status, message: message.into() });
         assert_eq!(matches!(error, StartError::Refused(..)), is_failure, "{message}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn outage_of_the_managers_is_no_failure_of_the_task() {
+    let error = load_failure("web", Undelivered::Temporary("connection refused".into()).into());
+    assert!(matches!(error, StartError::ImageDelayed(reason) if reason.contains("connection refused")));
 }

@@ -207,3 +207,13 @@ fn untagged_image_is_referenced_by_the_digests_of_own_pulls() {
     let old = LocalImage { id: "old".into(), digests, ..LocalImage::default() };
     assert_eq!(record.references(&old), ["a@sha256:d", "b@sha256:d"]);
 }
+
+#[test]
+fn image_with_another_name_or_none_is_not_only_the_clusters() {
+    let loaded = local("id", &["cluster.invalid/shop/web:1"]);
+    assert!(loaded.has_only_cluster_names());
+    let also_pulled = LocalImage { digests: strings(&["app@sha256:d"]), ..loaded };
+    for image in [also_pulled, local("id", &["cluster.invalid/shop/web:1", "app:1"]), local("id", &[])] {
+        assert!(!image.has_only_cluster_names(), "{image:?}");
+    }
+}

@@ -13,7 +13,7 @@ mod tests;
 mod transfer;
 
 pub(crate) use cleanup::NeededImages;
-pub(crate) use source::BlobSource;
+pub(crate) use source::{BlobSource, Undelivered};
 pub(crate) use transfer::LoadError;
 
 use cleanup::Urgency;
@@ -121,14 +121,14 @@ impl Images {
         if request.is_first_fetch {
             // A removal that has begun before the task was assigned may be about this image.
             drop(self.removal.lock().await);
-        } else if is_being_pulled && inspect(docker, request.name).await?.is_some() {
+        } else if is_being_pulled && inspect_unless_loaded(docker, request.name).await?.is_some() {
             // A restart does not wait for another task's pull.
             return Ok(None);
         }
         let mut last_check = last_check.lock().await;
         let update = ForcedUpdate { service: request.service, counter: request.force_update, image };
         let image_use = self.record.read(|pulled| pulled.image_use(&update, request.is_first_fetch));
-        let pull = Pull { request, local: inspect(docker, request.name).await?, image_use };
+        let pull = Pull { request, local: inspect_unless_loaded(docker, request.name).await?, image_use };
         if let Some(local) = &pull.local {
             // This comes first, because the warning of a forced update also applies to an image that only such an update refreshes.
             if let Some(check) = last_check.as_ref().filter(|check| check.covers(image_use)) {
@@ -197,6 +197,17 @@ async fn inspect(docker: &DockerClient, image: &str) -> Result<Option<LocalImage
         tags: found.repo_tags,
         digests: found.repo_digests,
     }))
+}
+
+/// The engine also finds an image by its ID, or by a prefix of that. A spec must name an image of the cluster by its reference, because
+/// the managers check only references against a deployer's stack. The error prevents a pull, which could move the image's tag.
+async fn inspect_unless_loaded(docker: &DockerClient, name: &str) -> Result<Option<LocalImage>, DockerError> {
+    let local = inspect(docker, name).await?;
+    if local.as_ref().is_some_and(LocalImage::has_only_cluster_names) {
+        let message = "an uploaded image can be used only by its full reference".into();
+        return Err(DockerError::Refused { status: 404, message });
+    }
+    Ok(local)
 }
 
 fn warn_of_copy(image: &str, error: &DockerError) -> String {

@@ -11,7 +11,7 @@ mod volume_locks;
 
 pub(crate) use clients::{AttachedContainer, WaitingClient};
 pub(crate) use containers::ContainerRecord;
-pub(crate) use images::{BlobSource, ImageRequest, LoadError, NeededImages};
+pub(crate) use images::{BlobSource, ImageRequest, LoadError, NeededImages, Undelivered};
 pub(crate) use report::Outdated;
 pub(crate) use volume_locks::VolumeLock;
 

@@ -37,6 +37,9 @@ enum Manager {
     Healthy,
     LacksLayers,
     HasDamagedLayers,
+    Stalls,
+    IsUnavailable,
+    IsOlder,
 }
 
 #[tonic::async_trait]
@@ -48,6 +51,9 @@ impl Blobs for Manager {
         &self,
         _: Request<v1::DescribeImageRequest>,
     ) -> Result<Response<v1::ClusterImage>, Status> {
+        if *self == Self::IsOlder {
+            return Err(Status::unimplemented(""));
+        }
         let image = ClusterImage {
             reference: reference(),
             stack: None,
@@ -68,14 +74,18 @@ impl Blobs for Manager {
         let digest: Digest = request.into_inner().digest.parse().unwrap();
         let content = match (LAYERS.into_iter().find(|layer| blob(layer).digest == digest), self) {
             (None, _) => config(),
-            (Some(layer), Self::Healthy) => layer.to_owned(),
+            (Some(layer), Self::Healthy | Self::Stalls) => layer.to_owned(),
             (Some(layer), Self::HasDamagedLayers) => layer.to_uppercase(),
             (Some(_), Self::LacksLayers) => return Err(Status::not_found("it has no copy")),
+            (Some(_), Self::IsUnavailable) => return Err(Status::unavailable("it is stopping")),
+            (Some(_), Self::IsOlder) => return Err(Status::unimplemented("")),
         };
         let mut gzip = compress(Vec::new());
         gzip.write_all(content.as_bytes()).unwrap();
         let chunks = [Vec::new(), gzip.finish().unwrap()].map(|data| v1::BlobChunk { data: data.into() });
-        Ok(Response::new(stream::iter(chunks).map(Ok).boxed()))
+        let chunks = stream::iter(chunks).map(Ok);
+        let stalls = *self == Self::Stalls && content != config();
+        Ok(Response::new(if stalls { chunks.chain(stream::pending()).boxed() } else { chunks.boxed() }))
     }
 
     async fn hold_blobs(
@@ -111,7 +121,11 @@ async fn fetch(images: &Images, engine: &MockEngine, managers: &[Manager]) -> Re
         let serving = router.serve_with_incoming(TcpIncoming::from(listener));
         servers.push(AbortOnDropHandle::new(tokio::spawn(serving)));
     }
-    let source = BlobSource::new(Arc::new(PlainDial), addresses);
+    let mut source = BlobSource::new(Arc::new(PlainDial), addresses);
+    // Paused time would also expire while a socket is about to deliver.
+    if managers.contains(&Manager::Stalls) {
+        source.silence = Duration::from_millis(300);
+    }
     images.fetch_from_cluster(&engine.client(DEADLINE).await, &reference(), source, &"").await
 }
 
@@ -156,6 +170,33 @@ async fn damaged_layer_never_completes_an_archive() {
     let error = fetch(&images, &engine, &[Manager::HasDamagedLayers]).await.unwrap_err();
     assert!(error.to_string().contains("its copy is damaged"), "{error}");
     assert!(loads(&engine).is_empty());
+}
+
+#[tokio::test]
+async fn failure_is_temporary_if_a_manager_may_still_have_the_image() {
+    for (managers, is_temporary, reason) in [
+        ([Manager::LacksLayers, Manager::Stalls], true, "it sent nothing"),
+        ([Manager::IsUnavailable, Manager::LacksLayers], true, "it is stopping"),
+        ([Manager::IsOlder, Manager::LacksLayers], false, "it runs an older release"),
+        ([Manager::HasDamagedLayers, Manager::LacksLayers], false, "it has no copy"),
+    ] {
+        let (images, _directory) = images_with("");
+        let engine = MockEngine::start(vec![missing(), missing(), done()]);
+        let error = fetch(&images, &engine, &managers).await.unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+        assert_eq!(matches!(error, LoadError::Cluster(Undelivered::Temporary(_))), is_temporary, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn image_that_no_manager_had_is_loaded_once_one_has_it() {
+    let (images, _directory) = images_with("");
+    let engine = MockEngine::start(vec![missing(), missing(), done()]);
+    fetch(&images, &engine, &[Manager::LacksLayers]).await.unwrap_err();
+    // The engine is asked for the tag, its disk and the config's digest.
+    let engine = MockEngine::start([vec![missing(), done(), missing(), done()], proof()].concat());
+    fetch(&images, &engine, &[Manager::IsOlder, Manager::Healthy]).await.unwrap();
+    assert_eq!(loads(&engine), [[true, true]]);
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ impl Images {
             return Ok(());
         }
         let _permit = self.loads.acquire().await;
-        let image = source.describe(reference).await.map_err(LoadError::Cluster)?;
+        let image = source.describe(reference).await?;
         self.make_room(docker, tasks).await;
         let result = self.load_and_prove(docker, &mut source, &image).await;
         let is_out_of_space = matches!(&result, Err(LoadError::Engine(e)) if e.is_out_of_space());

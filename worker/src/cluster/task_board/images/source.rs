@@ -1,5 +1,6 @@
 //! Fetches the record and the blobs of an image from the managers, and turns to the next manager when one fails.
 
+use self::Undelivered::{Lasting, Temporary};
 use crate::cluster::dial::Dial;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
@@ -19,11 +20,34 @@ const MANAGER_SILENCE: Duration = Duration::from_secs(20);
 /// The chunks between the network and the thread that inflates them.
 const QUEUED_CHUNKS: usize = 4;
 
+/// Why one manager, or each of them, has not delivered something.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Undelivered {
+    /// A manager that may have it was unreachable, busy or silent.
+    #[error("{0}")]
+    Temporary(String),
+    /// There is no valid copy.
+    #[error("{0}")]
+    Lasting(String),
+}
+
+impl From<Status> for Undelivered {
+    fn from(status: Status) -> Self {
+        let why = status.message().to_owned();
+        match status.code() {
+            Code::Unimplemented => Self::Lasting("it runs an older release".into()),
+            Code::NotFound | Code::DataLoss | Code::InvalidArgument => Self::Lasting(why),
+            // A broken connection has one of several codes.
+            _ => Self::Temporary(why),
+        }
+    }
+}
+
 pub(super) enum FetchError {
     /// A manager has failed after the sink got a part of the blob. Another attempt does not ask that manager for that blob.
     Interrupted,
     /// The text has the reason of each manager.
-    Unavailable(String),
+    Unavailable(Undelivered),
     SinkClosed,
 }
 
@@ -34,17 +58,24 @@ pub(crate) struct BlobSource {
     addresses: VecDeque<String>,
     connections: BTreeMap<String, Channel>,
     /// Why a manager has not delivered a blob, or the record (`None`).
-    failures: BTreeMap<Option<Digest>, BTreeMap<String, String>>,
+    failures: BTreeMap<Option<Digest>, BTreeMap<String, Undelivered>>,
+    pub(super) silence: Duration,
 }
 
 impl BlobSource {
     pub(crate) fn new(dial: Arc<dyn Dial>, addresses: impl IntoIterator<Item = String>) -> Self {
         let addresses = addresses.into_iter().collect();
-        Self { dial, addresses, connections: BTreeMap::new(), failures: BTreeMap::new() }
+        Self {
+            dial,
+            addresses,
+            connections: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            silence: MANAGER_SILENCE,
+        }
     }
 
     /// The error has the reason of each manager.
-    pub(super) async fn describe(&mut self, reference: &ImageRef) -> Result<ClusterImage, String> {
+    pub(super) async fn describe(&mut self, reference: &ImageRef) -> Result<ClusterImage, Undelivered> {
         loop {
             let addr = self.next_manager(None)?;
             match self.describe_at(&addr, reference).await {
@@ -54,12 +85,16 @@ impl BlobSource {
         }
     }
 
-    async fn describe_at(&mut self, addr: &str, reference: &ImageRef) -> Result<ClusterImage, String> {
+    async fn describe_at(&mut self, addr: &str, reference: &ImageRef) -> Result<ClusterImage, Undelivered> {
         let mut manager = self.connect(addr).await?;
         let request = DescribeImageRequest { reference: reference.to_string() };
-        let described = unless_silent(manager.describe_image(request)).await?.into_inner();
-        let image = ClusterImage::try_from(described).map_err(|e| e.to_string())?;
-        if image.reference == *reference { Ok(image) } else { Err("it described another image".into()) }
+        let described = unless_silent(self.silence, manager.describe_image(request)).await?.into_inner();
+        let image = ClusterImage::try_from(described).map_err(|e| Lasting(e.to_string()))?;
+        if image.reference == *reference {
+            Ok(image)
+        } else {
+            Err(Lasting("it described another image".into()))
+        }
     }
 
     /// Writes the uncompressed blob to the sink, which may block. The bytes are verified only when this returns the sink.
@@ -76,13 +111,13 @@ impl BlobSource {
         };
         let (chunks, queued) = mpsc::channel(QUEUED_CHUNKS);
         let inflating = tokio::task::spawn_blocking(move || inflate(blob, queued, sink));
-        let received = forward(first, rest, chunks).await;
+        let received = forward(first, rest, chunks, self.silence).await;
         let why = match (received, inflating.await) {
             (_, Err(_) | Ok(Err(BlobError::Sink(_)))) => return Err(FetchError::SinkClosed),
             (Err(why), _) => why,
             (Ok(()), Ok(Ok((size, sink)))) if size == blob.size => return Ok(sink),
-            (Ok(()), Ok(Ok((size, _)))) => format!("it sent {size} bytes instead of {}", blob.size),
-            (Ok(()), Ok(Err(e))) => format!("its copy is damaged: {e}"),
+            (Ok(()), Ok(Ok((size, _)))) => Lasting(format!("it sent {size} bytes instead of {}", blob.size)),
+            (Ok(()), Ok(Err(e))) => Lasting(format!("its copy is damaged: {e}")),
         };
         self.note_failure(addr, Some(blob.digest), why);
         Err(FetchError::Interrupted)
@@ -93,40 +128,43 @@ impl BlobSource {
         &mut self,
         addr: &str,
         digest: Digest,
-    ) -> Result<(BlobChunk, Streaming<BlobChunk>), String> {
+    ) -> Result<(BlobChunk, Streaming<BlobChunk>), Undelivered> {
         let mut manager = self.connect(addr).await?;
         let request = FetchBlobRequest { digest: digest.to_string() };
-        let mut chunks = unless_silent(manager.fetch_blob(request)).await?.into_inner();
+        let mut chunks = unless_silent(self.silence, manager.fetch_blob(request)).await?.into_inner();
         loop {
-            let chunk = unless_silent(chunks.message()).await?.ok_or("it sent no data")?;
+            let chunk = unless_silent(self.silence, chunks.message()).await?;
+            let chunk = chunk.ok_or_else(|| Temporary("it sent no data".into()))?;
             if !chunk.data.is_empty() {
                 return Ok((chunk, chunks));
             }
         }
     }
 
-    async fn connect(&mut self, addr: &str) -> Result<BlobsClient<Channel>, String> {
+    async fn connect(&mut self, addr: &str) -> Result<BlobsClient<Channel>, Undelivered> {
         let channel = match self.connections.get(addr).cloned() {
             Some(channel) => channel,
-            None => self.dial.manager(addr).await?,
+            None => self.dial.manager(addr).await.map_err(Temporary)?,
         };
         self.connections.insert(addr.to_owned(), channel.clone());
         Ok(BlobsClient::new(channel))
     }
 
-    fn next_manager(&mut self, wanted: Option<Digest>) -> Result<String, String> {
+    fn next_manager(&mut self, wanted: Option<Digest>) -> Result<String, Undelivered> {
         let failures = self.failures.entry(wanted).or_default();
         if let Some(addr) = self.addresses.iter().find(|addr| !failures.contains_key(*addr)) {
             return Ok(addr.clone());
         }
         if failures.is_empty() {
-            return Err("this node knows no manager".into());
+            return Err(Temporary("this node knows no manager".into()));
         }
         let reasons: Vec<String> = failures.iter().map(|(addr, why)| format!("{addr}: {why}")).collect();
-        Err(format!("no manager delivered it: {}", reasons.join("; ")))
+        let why = format!("no manager delivered it: {}", reasons.join("; "));
+        let is_temporary = failures.values().any(|failure| matches!(failure, Temporary(_)));
+        Err(if is_temporary { Temporary(why) } else { Lasting(why) })
     }
 
-    fn note_failure(&mut self, addr: String, wanted: Option<Digest>, why: String) {
+    fn note_failure(&mut self, addr: String, wanted: Option<Digest>, why: Undelivered) {
         tracing::debug!("cannot fetch a part of an image from the manager at {addr}: {why}");
         self.connections.remove(&addr);
         self.addresses.retain(|other| *other != addr);
@@ -135,13 +173,12 @@ impl BlobSource {
     }
 }
 
-async fn unless_silent<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, String> {
-    match timeout(MANAGER_SILENCE, call).await {
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err("it runs an older release".into()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err(format!("it sent nothing for {MANAGER_SILENCE:?}")),
-    }
+async fn unless_silent<T>(
+    silence: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Undelivered> {
+    let silent = |_| Temporary(format!("it sent nothing for {silence:?}"));
+    Ok(timeout(silence, call).await.map_err(silent)??)
 }
 
 /// Also ends without an error if the receiver has given up.
@@ -149,13 +186,14 @@ async fn forward(
     first: BlobChunk,
     mut rest: Streaming<BlobChunk>,
     chunks: mpsc::Sender<BlobChunk>,
-) -> Result<(), String> {
+    silence: Duration,
+) -> Result<(), Undelivered> {
     let mut next = Some(first);
     while let Some(chunk) = next {
         if chunks.send(chunk).await.is_err() {
             break;
         }
-        next = unless_silent(rest.message()).await?;
+        next = unless_silent(silence, rest.message()).await?;
     }
     Ok(())
 }

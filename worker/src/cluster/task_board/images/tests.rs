@@ -164,3 +164,17 @@ fn new_task_asks_the_registry_again_after_a_restart_has_given_up() {
         );
     }
 }
+
+#[tokio::test]
+async fn loaded_image_is_missing_under_any_name_but_its_reference() {
+    let (images, _directory) = images_with("");
+    let responses = vec![image("sha256:3fa2b1", &["cluster.invalid/shop/web:1"]); 3];
+    let engine = MockEngine::start(responses);
+    let docker = engine.client(DEADLINE).await;
+    let by_id = ImageRequest { name: "3fa2", ..request(0) };
+    assert!(images.fetch(&docker, &by_id, &"").await.unwrap_err().is_pull_failure());
+    let _other_task = images.lock_of(&canonical_image(by_id.name)).lock_owned().await;
+    let restart = ImageRequest { is_first_fetch: false, ..by_id };
+    assert!(images.fetch(&docker, &restart, &"").await.unwrap_err().is_pull_failure());
+    assert!(engine.requests.lock().iter().all(|sent| sent.starts_with("GET ")));
+}
