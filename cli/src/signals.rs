@@ -7,16 +7,29 @@ use tokio::signal::unix::{self, SignalKind};
 
 /// Catches SIGINT, SIGQUIT, SIGTERM and SIGHUP until this program exits.
 pub struct Signals {
-    int: unix::Signal,
-    quit: unix::Signal,
-    term: unix::Signal,
-    hup: unix::Signal,
+    int: Option<unix::Signal>,
+    quit: Option<unix::Signal>,
+    term: Option<unix::Signal>,
+    hup: Option<unix::Signal>,
 }
 
 impl Signals {
     pub fn catch() -> Result<Self, CliError> {
-        let catch = |kind| {
-            unix::signal(kind).map_err(|e| CliError::Failed(format!("cannot install a signal handler: {e}")))
+        Self::catch_except(0)
+    }
+
+    /// Leaves the signals alone that this program inherited as ignored, as under `nohup`. Without /proc, it leaves SIGHUP alone.
+    pub fn catch_unless_ignored() -> Result<Self, CliError> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let ignored = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        Self::catch_except(ignored.unwrap_or(bit(SignalKind::hangup())))
+    }
+
+    fn catch_except(mask: u64) -> Result<Self, CliError> {
+        let catch = |kind: SignalKind| {
+            let caught = (mask & bit(kind) == 0).then(|| unix::signal(kind)).transpose();
+            caught.map_err(|e| CliError::Failed(format!("cannot install a signal handler: {e}")))
         };
         Ok(Self {
             int: catch(SignalKind::interrupt())?,
@@ -29,11 +42,22 @@ impl Signals {
     /// Waits for the next signal.
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
-            _ = self.int.recv() => Signal::SIGINT,
-            _ = self.quit.recv() => Signal::SIGQUIT,
-            _ = self.term.recv() => Signal::SIGTERM,
-            _ = self.hup.recv() => Signal::SIGHUP,
+            _ = receive(self.int.as_mut()) => Signal::SIGINT,
+            _ = receive(self.quit.as_mut()) => Signal::SIGQUIT,
+            _ = receive(self.term.as_mut()) => Signal::SIGTERM,
+            _ = receive(self.hup.as_mut()) => Signal::SIGHUP,
         }
+    }
+}
+
+fn bit(kind: SignalKind) -> u64 {
+    1 << (kind.as_raw_value() - 1)
+}
+
+async fn receive(signal: Option<&mut unix::Signal>) -> Option<()> {
+    match signal {
+        Some(signal) => signal.recv().await,
+        None => std::future::pending().await,
     }
 }
 

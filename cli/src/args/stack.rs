@@ -62,7 +62,7 @@ pub struct DeployArgs {
     /// Also build the services that have both `build` and `image`, and run the result instead of `image`
     #[arg(long, conflicts_with = "no_build")]
     pub build: bool,
-    /// Build nothing; services that were built keep their current images
+    /// Build nothing; services without `image` keep their current images
     #[arg(long)]
     pub no_build: bool,
     /// Validate the stack and print the plan without applying it; images are built but not uploaded

@@ -4,10 +4,11 @@ use crate::daemon::{Daemon, Outcome, finish};
 use crate::data;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use swarm_model::IMAGES_LEVEL;
+use std::time::Duration;
+use swarm_model::{IMAGES_LEVEL, STACK_LABEL};
 use swarm_proto::v1;
 
-/// `$BAKE` is a command that ends the build. The image is for `$PLATFORM`.
+/// `$BAKE` is a command that ends the build. `$REMOVE` ends the removal of tags. The image is for `$ARCHITECTURE`.
 const DOCKER: &str = r#"#!/bin/sh
 echo "$*" >> calls
 case "$1 $2 $3" in
@@ -18,7 +19,9 @@ case "$1 $2 $3" in
     while [ "$1" != --metadata-file ]; do shift; done
     printf '{"app": {"containerimage.config.digest": "sha256:%064d"}}' 1 > "$2"
     eval "$BAKE" ;;
-"image inspect "*) echo "$PLATFORM" ;;
+"image inspect "*) printf '{"Id": "", "Os": "linux", "Architecture": "%s"}' "$ARCHITECTURE" ;;
+"image ls "*) echo swarmctl-build:1000-old-0; echo "swarmctl-build:$(date +%s)000-recent-0" ;;
+"image rm "*) eval "$REMOVE" ;;
 esac
 "#;
 
@@ -33,7 +36,15 @@ fn prepare_cluster(cluster: &mut data::Cluster) {
 
 /// Returns the outcome and the calls of `docker`. Checks that no service was created, and that no temporary file remains.
 async fn deploy(flag: &str, build: &str, variables: &[(&str, &str)]) -> (Outcome, String) {
-    let daemon = Daemon::manager();
+    deploy_to(&Daemon::manager(), flag, build, variables).await
+}
+
+async fn deploy_to(
+    daemon: &Daemon,
+    flag: &str,
+    build: &str,
+    variables: &[(&str, &str)],
+) -> (Outcome, String) {
     daemon.change(prepare_cluster, None);
     let directory = daemon.dir.path();
     fs::write(directory.join("docker"), DOCKER).unwrap();
@@ -44,7 +55,7 @@ async fn deploy(flag: &str, build: &str, variables: &[(&str, &str)]) -> (Outcome
     command
         .env("PATH", format!("{}:/usr/bin:/bin", directory.display()))
         .env("TMPDIR", directory.join("tmp"));
-    command.env("PLATFORM", "linux/amd64").env("BAKE", "true").envs(variables.iter().copied());
+    command.env("ARCHITECTURE", "amd64").env("BAKE", "true").envs(variables.iter().copied());
     let outcome = finish(command).await;
     assert_eq!(daemon.count_asked("CreateService"), 0);
     assert_eq!(fs::read_dir(directory.join("tmp")).unwrap().count(), 0);
@@ -70,14 +81,45 @@ async fn dry_run_builds_and_prints_only_the_plan_without_saving() {
 async fn failed_or_interrupted_build_changes_nothing_and_removes_its_tag() {
     for (build, variable, code, expected) in [
         (".", ("BAKE", "exit 1"), 1, "the build failed"),
-        (".", ("BAKE", "kill -INT $PPID; exec sleep 30"), 130, ""),
-        (".", ("PLATFORM", "linux/arm64"), 1, "is for linux/arm64 instead of linux/amd64"),
+        (".", ("BAKE", "kill -TERM $PPID; exec sleep 30"), 130, ""),
+        (".", ("ARCHITECTURE", "arm64"), 1, "is for linux/arm64 instead of linux/amd64"),
         ("{network: none}", ("BAKE", "true"), 1, "would ignore `network`"),
     ] {
         let (outcome, calls) = deploy("", build, &[variable]).await;
         assert!(outcome.code == code && outcome.err.contains(expected), "{outcome:?}");
         assert!(calls.lines().last().unwrap().starts_with("image rm --no-prune swarmctl-build:"), "{calls}");
+        assert!(calls.contains("1000-old-0") && !calls.contains("recent"), "{calls}");
     }
+}
+
+/// The removal of the tags stands for a slow step between the upload and the rollout.
+#[tokio::test]
+async fn slow_deploy_keeps_its_image_and_stops_if_the_stack_changes() {
+    let daemon = Daemon::manager();
+    daemon.images.lock().unwrap().add(format!("cluster.invalid/site/app@sha256:{:064}", 1));
+    daemon.change(shorten_retention, None);
+    let variables = [("REMOVE", "for _ in $(seq 300); do [ -e changed ] || sleep 0.1; done")];
+    let change = async {
+        while daemon.count_asked("ReuseImage") < 2 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        daemon.change(add_service_to_stack, None);
+        fs::write(daemon.dir.path().join("changed"), "").unwrap();
+    };
+    let change = tokio::time::timeout(Duration::from_secs(30), change);
+    let ((outcome, calls), changed) = tokio::join!(deploy_to(&daemon, "", ".", &variables), change);
+    assert!(changed.is_ok() && outcome.err.contains("changed during the upload"), "{outcome:?}");
+    assert_eq!(calls.matches("image rm").count(), 1, "{calls}");
+}
+
+fn shorten_retention(cluster: &mut data::Cluster) {
+    let settings = cluster.cluster.cluster.as_mut().unwrap().settings.get_or_insert_default();
+    settings.images = Some(v1::ImageSettings { storage_bytes: 1 << 30, retention_ms: 5_000 });
+}
+
+fn add_service_to_stack(cluster: &mut data::Cluster) {
+    let document = serde_json::json!({"Labels": {STACK_LABEL: "site"}}).to_string();
+    cluster.services.push(v1::Service { name: "site_other".into(), document, ..Default::default() });
 }
 
 #[tokio::test]

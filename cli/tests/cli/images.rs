@@ -34,6 +34,10 @@ pub struct Store {
 }
 
 impl Store {
+    pub fn add(&mut self, reference: String) {
+        self.images.insert(reference);
+    }
+
     pub fn has(&self, reference: &str) -> bool {
         self.images.contains(reference)
     }

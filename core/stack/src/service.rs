@@ -21,6 +21,12 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     // `select_builds` reads this key.
     if fields.take("build").is_none() && image.is_empty() {
         findings.error(*at, format!("service \"{key}\" has no image; set `image` or `build`"));
+    } else if image.is_empty() && fields.peek("image").is_some() && scope.build != BuildPolicy::Always {
+        // An unset variable must not turn a deploy from a registry into one of the working directory.
+        findings.error(
+            *at,
+            format!("service \"{key}\" has an empty `image`; set it, remove it, or use `--build`"),
+        );
     }
     if !image.is_empty() && scope.build == BuildPolicy::WithoutImage {
         fields.ignore("build", "the service runs its `image`; use `--build` to build and upload it instead");

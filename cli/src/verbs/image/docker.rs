@@ -60,7 +60,7 @@ impl LocalDocker {
         command
     }
 
-    pub(super) async fn inspect(&self, image: &str) -> Result<InspectedImage, CliError> {
+    pub async fn inspect(&self, image: &str) -> Result<InspectedImage, CliError> {
         let mut json = Vec::new();
         let ran = self.run(&["image", "inspect", "--format", "{{json .}}", "--", image], &mut json).await;
         ran.map_err(|error| error.about(image))?;
@@ -105,7 +105,7 @@ impl RunError {
             }
             Self::Output(e) => CliError::Failed(format!(
                 "cannot write image \"{image}\" to a temporary file in {}: {e}",
-                std::env::temp_dir().display()
+                spool_directory().display()
             ))
             .with_help("set TMPDIR to a directory with room for the whole image"),
         }
@@ -116,9 +116,15 @@ fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
 }
 
+/// Many systems keep /tmp in memory.
+fn spool_directory() -> PathBuf {
+    let on_disk = PathBuf::from("/var/tmp");
+    if std::env::var_os("TMPDIR").is_none() && on_disk.is_dir() { on_disk } else { std::env::temp_dir() }
+}
+
 /// The kernel frees the file when this process exits, even if it is killed.
 fn unlinked_file() -> io::Result<File> {
-    let path = std::env::temp_dir().join(format!("swarmctl-{}", request_id().map_err(io::Error::other)?));
+    let path = spool_directory().join(format!("swarmctl-{}", request_id().map_err(io::Error::other)?));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     std::fs::remove_file(path).map(|()| file)
 }

@@ -1,4 +1,4 @@
-//! An image in the user's Docker. It is exported only when its content is needed, and at most once.
+//! An image in the user's Docker. It is exported only when its content is needed.
 
 use super::docker::{LocalDocker, RunError};
 use crate::error::CliError;
@@ -13,7 +13,7 @@ pub struct LocalImage {
     pub(super) name: String,
     /// An ID, or a name with a tag. For a name alone, `docker save` would export all its tags.
     source: String,
-    /// The config's digest and the platform, as the build has reported them.
+    /// The config's digest and the platform, from the build or from an earlier export.
     known: Option<(Digest, Platform)>,
     archive: Option<Arc<Archive>>,
 }
@@ -39,6 +39,13 @@ impl LocalImage {
         }
         let archive = self.archive().await?;
         Ok((archive.image.config.digest, archive.image.config.platform.clone()))
+    }
+
+    /// Frees the exported file. A later upload exports the image again.
+    pub fn drop_archive(&mut self) {
+        if let Some(archive) = self.archive.take() {
+            self.known = Some((archive.image.config.digest, archive.image.config.platform.clone()));
+        }
     }
 
     pub(super) async fn archive(&mut self) -> Result<Arc<Archive>, CliError> {

@@ -9,7 +9,7 @@ mod upload;
 
 pub use docker::LocalDocker;
 pub use local::LocalImage;
-pub use push::{Destination, push};
+pub use push::{Destination, keep_alive, push};
 
 use crate::args::image::{ImageCommand, ImageLsArgs, ImageRmArgs};
 use crate::args::output::Format;

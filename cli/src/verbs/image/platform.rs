@@ -34,6 +34,16 @@ pub fn choose(
         .platforms
         .first()
         .map(|one| Platform { os: one.os.clone(), architecture: one.architecture.clone() });
+    if eligible.is_empty() {
+        return match (offered, &required) {
+            ([only], _) => Ok(only.clone()),
+            (_, Some(required)) => Ok(name(required)),
+            _ => Err(CliError::Failed(format!(
+                "the nodes of service \"{service}\" report no container engine, so their platform is unknown"
+            ))
+            .with_help("start Docker on them, or set the service's `platform`")),
+        };
+    }
     let allowed =
         eligible.iter().filter(|node| required.as_ref().is_none_or(|required| required.runs_on(node)));
     let fitting: Vec<String> = if offered.is_empty() {
@@ -77,6 +87,7 @@ fn names(platforms: &[Platform]) -> String {
 }
 
 /// Nodes that are down count, so that an outage does not change the choice. If no node satisfies the placement yet, all nodes count.
+/// The list is empty if only nodes without an engine satisfy the constraints.
 fn eligible_platforms(listed: &[v1::Node], placement: &Placement) -> Result<Vec<Platform>, CliError> {
     let mut constraints: Vec<Constraint> =
         placement.constraints.iter().filter_map(|text| text.parse().ok()).collect();
@@ -91,6 +102,8 @@ fn eligible_platforms(listed: &[v1::Node], placement: &Placement) -> Result<Vec<
         |node: &Node| !node.is_drained() && constraints.iter().all(|constraint| constraint.allows(node));
     if nodes.iter().any(is_eligible) {
         nodes.retain(is_eligible);
+    } else if !constraints.is_empty() && listed.iter().filter_map(to_model).any(|node| is_eligible(&node)) {
+        return Ok(Vec::new());
     }
     if nodes.is_empty() {
         return Err(CliError::Failed("no node has a container engine".into())
@@ -160,6 +173,13 @@ mod tests {
         assert_eq!(chosen(&nodes, "node.hostname==aarch64", &[]), "linux/arm64");
         assert_eq!(chosen(&nodes, "", &["linux/amd64/v3", "linux/s390x"]), "linux/amd64/v3");
         assert!(chosen(&nodes, "", &["linux/s390x"]).contains("but its nodes are"));
+    }
+
+    #[test]
+    fn service_on_a_node_without_an_engine_needs_a_platform() {
+        let nodes = [node("x86_64"), v1::Node { engine: None, ..node("aarch64") }];
+        assert!(chosen(&nodes, "node.hostname==aarch64", &[]).contains("platform is unknown"));
+        assert_eq!(chosen(&nodes, "node.hostname==aarch64", &["linux/arm64"]), "linux/arm64");
     }
 
     #[test]

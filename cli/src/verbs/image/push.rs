@@ -9,15 +9,18 @@ use crate::args::image::ImagePushArgs;
 use crate::client::{Client, DEADLINE, call, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::print;
-use crate::verbs::level;
+use std::convert::Infallible;
 use std::time::Duration;
-use swarm_model::{Backoff, IMAGES_LEVEL, ImageRef, Platform};
+use swarm_model::{Backoff, ImageRef, Platform};
 use swarm_proto::v1;
 use tokio::time::{sleep, timeout};
 
 const MAX_ATTEMPTS_WITHOUT_PROGRESS: u32 = 8;
 const FIRST_RETRY_WAIT: Duration = Duration::from_millis(250);
 const MAX_RETRY_WAIT: Duration = Duration::from_secs(4);
+const MIN_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Managers shorten the retention to five minutes when their storage is half full.
+const MAX_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
 pub struct Destination<'a> {
@@ -57,7 +60,8 @@ async fn choose_platform(client: &Client, image: &mut LocalImage, default: Platf
     if is_fit || image.select_platform(&platforms).await? {
         return Ok(());
     }
-    check_runs_somewhere(client, &image.name, &default).await
+    let platform = if default.architecture.is_empty() { image.identify().await?.1 } else { default };
+    check_runs_somewhere(client, &image.name, &platform).await
 }
 
 pub async fn push(
@@ -95,15 +99,26 @@ async fn attempt(
     destination: Destination<'_>,
     progress: &mut Progress,
 ) -> Result<(), CliError> {
-    level::require(client, IMAGES_LEVEL, "storing images").await?;
     let Destination { stack, name, is_kept } = destination;
     if reuse(client, reference, is_kept).await? {
         return Ok(());
     }
-    let (_, platform) = image.identify().await?;
-    check_runs_somewhere(client, reference.path(), &platform).await?;
     let request = v1::PushImage { stack: stack.unwrap_or_default().into(), name: name.into(), is_kept };
     upload(client, request, &image.archive().await?, progress).await
+}
+
+/// Keeps restarting the retention of those images that the cluster has. The next round makes up for a failed request.
+pub async fn keep_alive(client: &Client, references: &[ImageRef]) -> Infallible {
+    loop {
+        let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await.ok();
+        let retention_ms =
+            overview.and_then(|overview| Some(overview.cluster?.settings?.images?.retention_ms));
+        let interval = Duration::from_millis(retention_ms.unwrap_or_default() / 5);
+        sleep(interval.clamp(MIN_KEEP_ALIVE_INTERVAL, MAX_KEEP_ALIVE_INTERVAL)).await;
+        for reference in references {
+            let _ = reuse(client, reference, false).await;
+        }
+    }
 }
 
 /// Returns true if the cluster has the image. Managers that must first copy it can take long; an upload then waits for them.

@@ -193,7 +193,9 @@ fn privileges(build: &Build) -> Vec<String> {
     read.extend(cache_paths(&build.cache_from, "src="));
     let mut allowed: Vec<String> = read.iter().map(|path| format!("fs.read={path}")).collect();
     allowed.extend(cache_paths(&build.cache_to, "dest=").iter().map(|path| format!("fs.write={path}")));
-    allowed.extend(build.ssh.values().any(Option::is_none).then(|| "ssh".to_owned()));
+    // Bake adds the agent by itself for a Git context over SSH.
+    let is_cloned_over_ssh = ["git@", "ssh://"].iter().any(|prefix| build.context.starts_with(prefix));
+    allowed.extend((is_cloned_over_ssh || build.ssh.values().any(Option::is_none)).then(|| "ssh".to_owned()));
     allowed.extend(build.entitlements.iter().cloned());
     allowed
 }

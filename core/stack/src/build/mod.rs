@@ -26,7 +26,7 @@ pub enum ImageSource {
     Named,
     /// The service runs the result of the entry of `Stack::builds` with this key.
     Build(String),
-    /// The service has a build that `--no-build` skips.
+    /// The service has no `image`, and `--no-build` skips its build.
     SkippedBuild,
 }
 

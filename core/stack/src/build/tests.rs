@@ -42,8 +42,25 @@ fn faulty_build_beside_an_image_fails_only_with_the_flag() {
     let plain = load(BuildPolicy::WithoutImage, &["services: {web: {image: a}}"]).unwrap();
     assert_eq!((&stack.services, stack.builds.len()), (&plain.services, 0));
     assert!(stack.notes[0].text.contains("`--build`"));
-    assert_eq!(load(BuildPolicy::Never, &[file]).unwrap().services[0].source, ImageSource::SkippedBuild);
+    assert_eq!(load(BuildPolicy::Never, &[file]).unwrap().services, plain.services);
     assert!(load(BuildPolicy::Always, &[file]).unwrap_err().contains("unknown key surprise"));
+}
+
+#[test]
+fn unset_variable_in_image_builds_only_with_the_flag() {
+    let file = "services: {web: {image: '${UNSET}', build: .}}";
+    for policy in [BuildPolicy::WithoutImage, BuildPolicy::Never] {
+        assert!(load(policy, &[file]).unwrap_err().contains("has an empty `image`"));
+    }
+    assert_eq!(load(BuildPolicy::Always, &[file]).unwrap().builds.len(), 1);
+}
+
+#[test]
+fn git_context_over_ssh_may_use_the_agent() {
+    for context in ["git@git.test:a.git", "ssh://git.test/a.git"] {
+        let (bake, _) = bake(&[&format!("services: {{a: {{build: '{context}'}}}}")]);
+        assert_eq!(Vec::from_iter(bake.allowed()), ["ssh"]);
+    }
 }
 
 #[test]
@@ -112,6 +129,10 @@ fn invalid_builds_are_rejected() {
         ("a: {build: {dockerfile: a, dockerfile_inline: b}}", "either `dockerfile` or"),
         ("a: {build: {secrets: [outside]}}", "cannot read the external secret"),
         ("a: {build: a, image: i}, b: {build: b, image: i}, c: {image: i}", "is ambiguous"),
+        (
+            "a: {build: a, image: i}, b: {image: b, volumes: [{type: image, source: i, target: /i}]}",
+            "mounts image",
+        ),
     ] {
         let file = format!("services: {{{services}}}\nsecrets: {{outside: {{external: true}}}}");
         let error = load(BuildPolicy::Always, &[&file]).unwrap_err();

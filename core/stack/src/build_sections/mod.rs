@@ -9,7 +9,7 @@ use crate::stack::StackService;
 use crate::yaml::{Entry, Value};
 use read::read_build;
 use std::collections::BTreeMap;
-use swarm_spec::image;
+use swarm_spec::{MountType, image};
 
 /// Limits the recursion over builds that use each other's images.
 const MAX_BUILD_DEPTH: usize = 32;
@@ -41,13 +41,15 @@ pub fn select_builds<'s>(
     for service in services.iter_mut() {
         let Some(&entry) = selection.buildable.get(service.key.as_str()) else { continue };
         if !service.image.is_empty() {
-            if policy == BuildPolicy::WithoutImage {
+            if policy != BuildPolicy::Always {
                 continue;
             }
             producers.entry(image::canonical(&service.image)).or_default().push(service.key.clone());
         }
-        service.source = source(&service.key, policy);
-        if policy != BuildPolicy::Never {
+        if policy == BuildPolicy::Never {
+            service.source = ImageSource::SkippedBuild;
+        } else {
+            service.source = ImageSource::Build(service.key.clone());
             selection.read(entry, 0);
         }
     }
@@ -60,13 +62,32 @@ pub fn select_builds<'s>(
             findings
                 .error(service.at, format!("the image of service \"{}\" is ambiguous: {cause}", service.key));
         }
-        service.source = source(first, policy);
+        service.source = ImageSource::Build(first.clone());
+    }
+    for service in services.iter() {
+        reject_mounts_of_builds(service, &producers, findings);
     }
     selection.builds
 }
 
-fn source(key: &str, policy: BuildPolicy) -> ImageSource {
-    if policy == BuildPolicy::Never { ImageSource::SkippedBuild } else { ImageSource::Build(key.to_owned()) }
+/// A build never sets the tag in `image`, so such a mount would get an older image.
+fn reject_mounts_of_builds(
+    service: &StackService,
+    producers: &BTreeMap<String, Vec<String>>,
+    findings: &Findings,
+) {
+    for mount in &service.spec.task.container.mounts {
+        if mount.kind == Some(MountType::Image) && producers.contains_key(&image::canonical(&mount.source)) {
+            let cause = format!(
+                "service \"{}\" mounts image \"{}\", which `--build` replaces only in `image`",
+                service.key, mount.source
+            );
+            findings.error(
+                service.at,
+                format!("{cause}; upload it with `swarmctl image push`, and mount that reference"),
+            );
+        }
+    }
 }
 
 impl<'s> Selection<'s> {

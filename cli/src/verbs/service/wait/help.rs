@@ -1,7 +1,9 @@
 //! Chooses the next step for a service that has failed to converge.
 
 use crate::verbs::service::rollback::has_earlier_container;
+use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::Nodes;
+use swarm_model::ImageRef;
 use swarm_proto::v1::task_status::MissingData;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
 
@@ -20,6 +22,9 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         }
         Some(FailureReason::RegistryLogin) => {
             "if the image is private, run `docker login` for its registry, then deploy or update with `--with-registry-auth`".to_owned()
+        }
+        Some(FailureReason::ImagePull) if spec_of(service).is_ok_and(|spec| ImageRef::is_meant_by(&spec.task.container.image)) => {
+            format!("check the image's copies with `swarmctl image ls`, and the nodes' disk space; {ps} shows each task's error")
         }
         Some(FailureReason::ImagePull) => "check the image's name and tag, and that the nodes can reach its registry and have enough disk space".to_owned(),
         // A container that never started has no logs.

@@ -145,6 +145,16 @@ fn next_step_depends_on_the_failure_and_the_rollout() {
 }
 
 #[test]
+fn next_step_for_an_image_of_the_cluster_names_no_registry() {
+    let mut failed = task(TaskState::Failed, 1);
+    failed.status.as_mut().unwrap().last_attempt =
+        Some(v1::AttemptEnd { failure: v1::FailureReason::ImagePull.into(), ..Default::default() });
+    let image = format!("cluster.invalid/web@sha256:{:064}", 1);
+    let document = serde_json::json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}}).to_string();
+    assert!(next_step(&v1::Service { document, ..service() }, &[failed]).contains("image ls"));
+}
+
+#[test]
 fn rollback_is_suggested_only_if_it_changes_the_container() {
     for has_other_container in [false, true] {
         let update = Some(v1::ServiceUpdate { state: RolloutPhase::Paused.into(), ..Default::default() });

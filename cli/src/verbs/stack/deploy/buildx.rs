@@ -2,7 +2,7 @@
 
 use crate::client::request_id;
 use crate::error::CliError;
-use crate::verbs::image::{LocalDocker, LocalImage, platform};
+use crate::verbs::image::{LocalDocker, LocalImage};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
@@ -10,12 +10,16 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
-use swarm_model::Digest;
+use swarm_model::{Digest, Platform};
 use swarm_stack::Bake;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 /// For every command except the build itself.
 const DEADLINE: Duration = Duration::from_secs(60);
+const REPOSITORY: &str = "swarmctl-build";
+/// An older tag is the leftover of a deploy that was killed.
+const MAX_TAG_AGE_MS: u64 = 24 * 3_600_000;
 const INSTALL_HELP: &str =
     "install the package docker-buildx-plugin or docker-buildx: https://github.com/docker/buildx#installing";
 
@@ -24,6 +28,7 @@ pub struct Buildx {
     bake: Bake,
     /// Holds the definition and the metadata. Both contain build arguments, so only the user may read it.
     directory: PathBuf,
+    cleaned_up: OnceCell<()>,
 }
 
 /// The output of `bake --print`.
@@ -49,7 +54,7 @@ struct Descriptor {
 impl Buildx {
     pub fn new(bake: Bake) -> Result<Self, CliError> {
         let directory = std::env::temp_dir().join(format!("swarmctl-{}", request_id()?));
-        Ok(Self { docker: LocalDocker::find()?, bake, directory })
+        Ok(Self { docker: LocalDocker::find()?, bake, directory, cleaned_up: OnceCell::new() })
     }
 
     /// Builds all images, and returns them by the names of their targets. The caller must call [`Self::clean_up`] in any case.
@@ -81,10 +86,20 @@ impl Buildx {
         Ok(images)
     }
 
-    /// Docker deletes an image only with its last tag, and keeps the build cache. So other deploys and the next build are unaffected.
+    /// Does nothing once a call has finished.
     pub async fn clean_up(&self) {
+        self.cleaned_up.get_or_init(|| self.remove_files_and_tags()).await;
+    }
+
+    /// Docker deletes an image only with its last tag, and keeps the build cache. So other deploys and the next build are unaffected.
+    async fn remove_files_and_tags(&self) {
         let _ = fs::remove_dir_all(&self.directory);
-        let tags = self.bake.tags().values().map(String::as_str);
+        let listed = self
+            .output(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}", REPOSITORY])
+            .await
+            .unwrap_or_default();
+        let leftovers = listed.lines().filter(|tag| is_leftover(tag));
+        let tags: Vec<&str> = self.bake.tags().values().map(String::as_str).chain(leftovers).collect();
         // After a failed build, some tags do not exist. Docker still removes the others.
         self.output(&Vec::from_iter(["image", "rm", "--no-prune"].into_iter().chain(tags))).await;
     }
@@ -120,10 +135,12 @@ impl Buildx {
 
     /// Without its digest or platform, the image is identified through `docker save`.
     async fn image(&self, tag: &str, config: Option<Digest>) -> LocalImage {
-        let inspected =
-            self.output(&["image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", tag]).await;
-        let platform = inspected
-            .map(|text| platform::parse(text.trim()))
+        let platform = self
+            .docker
+            .inspect(tag)
+            .await
+            .ok()
+            .map(|found| Platform { os: found.os, architecture: found.architecture })
             .filter(|platform| !platform.architecture.is_empty());
         LocalImage::new(&self.docker, tag, config.zip(platform))
     }
@@ -135,6 +152,16 @@ impl Buildx {
         let output = timeout(DEADLINE, command.output()).await.ok()?.ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
+}
+
+/// Concurrent deploys can share an engine, so each has its own tags. They begin with the time of the deploy.
+pub fn new_tag_prefix() -> Result<String, CliError> {
+    Ok(format!("{REPOSITORY}:{}-{}", swarm_os::now_ms(), request_id()?))
+}
+
+fn is_leftover(tag: &str) -> bool {
+    let created_ms = tag.split_once(':').and_then(|(_, tag)| tag.split_once('-')?.0.parse::<u64>().ok());
+    created_ms.is_some_and(|created_ms| swarm_os::now_ms().saturating_sub(created_ms) > MAX_TAG_AGE_MS)
 }
 
 /// `None` if the builder reports no digest, as Docker 20.10 does, or if it reports the manifest's in its place.

@@ -59,6 +59,22 @@ pub async fn read(
     Ok(deployed)
 }
 
+/// Fails if the stack's services differ from those in `planned_for`. The plan would undo the change.
+pub async fn check_plan_is_current(
+    client: &Client,
+    stack: &str,
+    planned_for: &Cluster,
+) -> Result<(), CliError> {
+    let current = Cluster::read(client).await?;
+    let before = planned_for.services_of(stack).map(|service| &service.document);
+    if before.eq(current.services_of(stack).map(|service| &service.document)) {
+        return Ok(());
+    }
+    let cause =
+        format!("the services of stack \"{stack}\" changed during the upload, so the plan was not applied");
+    Err(CliError::Failed(cause).with_help("deploy again; the cluster already has the images"))
+}
+
 /// Fails if another command has changed a service during the deploy. The version that converged is then not the one in the files.
 pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliError> {
     let services = services(&Cluster::read(client).await?)?;

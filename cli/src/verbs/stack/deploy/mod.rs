@@ -17,6 +17,7 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
 use crate::stdio::{print, print_error, say};
+use crate::verbs::image::keep_alive;
 use crate::verbs::level;
 use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
@@ -68,7 +69,7 @@ impl Deploy<'_> {
     async fn with_builds(&mut self) -> Result<(), CliError> {
         let (bake, builds) = plan_builds(&self.stack, &self.client.nodes().await?)?;
         let buildx = Buildx::new(bake)?;
-        let mut signals = Signals::catch()?;
+        let mut signals = Signals::catch_unless_ignored()?;
         let result = tokio::select! {
             result = self.build_and_apply(&buildx, &builds) => result,
             _ = signals.next() => Err(CliError::Ended(exit::INTERRUPTED)),
@@ -84,7 +85,7 @@ impl Deploy<'_> {
         self.apply(&cluster, built).await
     }
 
-    async fn apply(&mut self, cluster: &Cluster, mut built: BuiltImages) -> Result<(), CliError> {
+    async fn apply(&mut self, cluster: &Cluster, built: BuiltImages<'_>) -> Result<(), CliError> {
         let deployed = self.read_deployed(cluster).await?;
         let Self { target, args, client, stack, logins } = &*self;
         let plan = plan(&args.stack, stack, &deployed, args.prune).map_err(|conflicts| {
@@ -100,11 +101,20 @@ impl Deploy<'_> {
         let warnings = check::validate(client, &plan, requests(), &stack.sources, &built.planned).await?;
         print_plan(&plan, stack, &deployed, target)?;
         if !args.dry_run {
-            built.upload(client, &args.stack).await?;
-            // This frees the temporary files of `docker save` before the rollout.
-            drop(built);
-            let execution = execute::Execution::new(client, cluster, &plan, requests(), warnings).await?;
-            execution.run(args.detach).await?;
+            let references = built.references.clone();
+            let roll_out = async {
+                built.upload(client, &args.stack).await?;
+                if !references.is_empty() {
+                    deployed::check_plan_is_current(client, &args.stack, cluster).await?;
+                }
+                let execution = execute::Execution::new(client, cluster, &plan, requests(), warnings).await?;
+                execution.run(args.detach).await
+            };
+            // No spec names an image while later ones upload, or while its service waits for a dependency.
+            tokio::select! {
+                result = roll_out => result?,
+                never = keep_alive(client, &references), if !references.is_empty() => match never {},
+            }
         }
         // After a failed deploy, services may still use these objects.
         plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
