@@ -250,14 +250,14 @@ macro_rules! control_rpcs {
                 action: "list images",
                 handler: |call| Ok(cluster_images::list(call.ctx, call.permit.scope()).await),
             }
-            // Its callers may also open the stream `PushImage`. An image runs only once a service names it.
+            // Its callers may also open the stream `PushImage`.
             ReuseImage reuse_image(ReuseImageRequest) -> ReuseImageResponse {
-                roles: Operators, deployer: Scoped, audit: always, freshness: Current,
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
                 action: "push images",
                 handler: |call| cluster_images::reuse(call.ctx, call.permit).await,
             }
             RemoveImage remove_image(RemoveImageRequest) -> RemoveImageResponse {
-                roles: Operators, deployer: Scoped, audit: always, freshness: Current,
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
                 action: "remove images",
                 handler: |call| cluster_images::remove(call.ctx, call.permit, &call.object).await,
             }

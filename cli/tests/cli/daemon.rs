@@ -362,6 +362,7 @@ answers! {
             farewell: swarm_proto::LeaveNotice::NotTold.into(),
             reason: "no manager answered in time; the managers known are: 192.0.2.1:2377".into(),
             containers: vec!["db".into()],
+            warning: String::new(),
         },
         (false, true) => v1::LeaveResponse { farewell: swarm_proto::LeaveNotice::JoinCancelled.into(), ..Default::default() },
         (true, true) => v1::LeaveResponse {
@@ -369,6 +370,7 @@ answers! {
             farewell: swarm_proto::LeaveNotice::NotOurs.into(),
             reason: "node 1 is connected from 192.0.2.7".into(),
             containers: Vec::new(),
+            warning: String::new(),
         },
     });
     rejoin(RejoinRequest) -> RejoinResponse = |_, request| Ok(v1::RejoinResponse {

@@ -72,7 +72,10 @@ impl UploadLedger {
     pub fn hold(&mut self, scope: &StackScope, upload: RequestId, blob: Blob) {
         self.reserved.remove(&upload);
         let new = UploadedBlob { blob, open_uploads: BTreeSet::new(), kept_until_ms: 0 };
-        self.blobs.entry((owner(scope), blob.digest)).or_insert(new).open_uploads.insert(upload);
+        let held = self.blobs.entry((owner(scope), blob.digest)).or_insert(new);
+        // The store may have dropped the earlier, smaller file.
+        held.blob.stored_size = held.blob.stored_size.max(blob.stored_size);
+        held.open_uploads.insert(upload);
     }
 
     /// The upload's blobs count until `kept_until_ms`. Otherwise a deployer could fill the disk by abandoning uploads or removing images.

@@ -79,7 +79,9 @@ impl Local for LocalService {
 
     async fn leave(&self, request: Request<pb::LeaveRequest>) -> RpcResult<pb::LeaveResponse> {
         self.audited(request, async |message: pb::LeaveRequest| {
-            leave::leave(&self.0, message.force).await.map(Response::new)
+            leave::leave(&self.0, message.force)
+                .await
+                .map(|left| Response::new(leave::with_warning(&self.0, left)))
         })
         .await
     }

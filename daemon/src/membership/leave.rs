@@ -41,15 +41,22 @@ pub async fn leave(daemon: &Arc<Daemon>, force: bool) -> Result<LeaveResponse, S
         }
         Phase::Member(running) => {
             check_may_leave(&running, force || was_joining)?;
-            if !was_joining && !running.worker.is_leaving() {
-                check_images_stay(&running).await?;
-            }
+            let may_delete_images =
+                !was_joining && !running.worker.is_leaving() && check_images_stay(&running).await?;
             running.stop.cancel();
             let outcome = leave_as_member(&running).await?;
+            if may_delete_images {
+                daemon.state.remove_images();
+            }
             forget(daemon)?;
             Ok(leave_response(outcome))
         }
     }
+}
+
+/// Tells the operator about images that stay on this host.
+pub fn with_warning(daemon: &Daemon, left: LeaveResponse) -> LeaveResponse {
+    LeaveResponse { warning: daemon.state.kept_images_warning().unwrap_or_default(), ..left }
 }
 
 /// Finishes a `leave` that a restart of the daemon has interrupted. Otherwise the node would stay a member that runs none of its tasks.
@@ -83,13 +90,15 @@ fn check_may_leave(running: &RunningNode, force: bool) -> Result<(), Status> {
     Err(Status::failed_precondition(message))
 }
 
-/// A manager deletes its images when it leaves, and nothing stops a `leave` that has begun. So this check comes first.
-async fn check_images_stay(running: &RunningNode) -> Result<(), Status> {
-    let Some(server) = running.manager_server() else { return Ok(()) };
-    let Some(reason) = server.manager.reason_to_stay().await else { return Ok(()) };
-    Err(Status::failed_precondition(format!(
-        "this manager cannot leave, because {reason}; try again once `swarmctl image ls` shows their copies"
-    )))
+/// Returns true if the other managers have all images. Nothing stops a `leave` that has begun, so this check comes first.
+async fn check_images_stay(running: &RunningNode) -> Result<bool, Status> {
+    let Some(server) = running.manager_server() else { return Ok(false) };
+    server.manager.check_images_before_leave().await.map_err(|reason| {
+        Status::failed_precondition(format!(
+            "this manager cannot leave, because {reason}; try again once `swarmctl image ls` shows their copies, or remove \
+             them with `swarmctl image rm`"
+        ))
+    })
 }
 
 async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> {
@@ -104,11 +113,11 @@ async fn leave_as_member(running: &RunningNode) -> Result<LeaveOutcome, Status> 
 
 fn leave_response(outcome: LeaveOutcome) -> LeaveResponse {
     let LeaveOutcome { sandboxes, containers, leave_notice, reason } = outcome;
-    LeaveResponse { sandboxes, containers, farewell: leave_notice.into(), reason }
+    LeaveResponse { sandboxes, containers, farewell: leave_notice.into(), reason, warning: String::new() }
 }
 
 fn forget(daemon: &Daemon) -> Result<(), Status> {
-    daemon.state.remove_images();
+    daemon.state.log_kept_images();
     daemon
         .state
         .forget()

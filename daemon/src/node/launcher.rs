@@ -121,7 +121,7 @@ impl Launcher {
         }
         if member.role == Role::Worker {
             self.state.remove_raft().context("cannot remove this node's leftover manager files")?;
-            self.state.remove_images_after_demotion();
+            self.state.log_kept_images();
         }
         let credentials = Credentials::new(identity)?;
         let member = self.refresh_membership(member, &credentials).await?;

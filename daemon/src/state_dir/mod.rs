@@ -181,18 +181,28 @@ impl StateDir {
         remove_dir(&discarded)
     }
 
-    /// Removes the files of the cluster's images, because this host is no longer one of its managers. Recovery, a restore and a new
-    /// Raft membership keep them: they may be the only copies. Leftover files only take space, so a failure is just logged.
+    /// Removes the files of images. The caller must know that no cluster needs them. Leftover files only take space, so a failure is
+    /// just logged.
     pub fn remove_images(&self) {
         if let Err(error) = run_blocking(|| remove_dir(&self.path.join("images"))) {
             tracing::warn!(%error, "cannot remove the image directory");
         }
     }
 
-    /// Keeps the images if the cluster continued without this manager, as `remove_raft` keeps the log. A promotion serves them again.
-    pub fn remove_images_after_demotion(&self) {
-        if followed(&self.old_raft()).is_none() {
-            self.remove_images();
+    /// Tells the operator of a former manager about its files of images, if it has any.
+    pub fn kept_images_warning(&self) -> Option<String> {
+        let dir = self.path.join("images");
+        std::fs::read_dir(&dir).ok()?.next()?.ok()?;
+        Some(format!(
+            "keeping {}, which may hold the last copies of images; to use them, make this host a manager of the cluster again or \
+             run `swarmctl restore` here, or else delete the directory",
+            dir.display()
+        ))
+    }
+
+    pub fn log_kept_images(&self) {
+        if let Some(warning) = self.kept_images_warning() {
+            tracing::warn!("{warning}");
         }
     }
 

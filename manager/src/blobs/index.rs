@@ -28,8 +28,8 @@ pub struct Index {
 struct Entry {
     file: BlobFile,
     used: Instant,
-    /// The file of a removed record does not wait for an upload to resume.
-    had_record: bool,
+    /// The file does not wait for an upload to resume: it had a record, or there was no room for its image.
+    is_short_lived: bool,
 }
 
 pub struct Changes {
@@ -50,7 +50,15 @@ impl Index {
 
     /// Returns the blob's file, which is another one if the index already has the blob.
     pub fn add(&mut self, file: BlobFile, now: Instant) -> BlobFile {
-        self.entries.entry(file.blob.digest).or_insert(Entry { file, used: now, had_record: false }).file
+        self.entries.entry(file.blob.digest).or_insert(Entry { file, used: now, is_short_lived: false }).file
+    }
+
+    /// Adds the file, in place of an earlier one of the same blob.
+    pub fn replace(&mut self, file: BlobFile, now: Instant) {
+        self.entries
+            .entry(file.blob.digest)
+            .or_insert(Entry { file, used: now, is_short_lived: false })
+            .file = file;
     }
 
     pub fn remove(&mut self, file: &BlobFile) -> bool {
@@ -79,9 +87,10 @@ impl Index {
         }
     }
 
-    pub fn note_records(&mut self, needs: &Needs) {
+    /// The chosen files expire after [`HOLD`] once they have neither a record nor a lease.
+    pub fn shorten_lives(&mut self, is_chosen: impl Fn(&Digest) -> bool) {
         for (digest, entry) in &mut self.entries {
-            entry.had_record |= needs.recorded.contains(digest);
+            entry.is_short_lived |= is_chosen(digest);
         }
     }
 
@@ -90,13 +99,13 @@ impl Index {
         let is_needed = |digest: Digest| needs.recorded.contains(&digest) || self.pins.contains_key(&digest);
         let mut unused: Vec<&Entry> =
             self.entries.values().filter(|entry| !is_needed(entry.file.blob.digest)).collect();
-        unused.sort_by_key(|entry| (entry.had_record, Reverse(entry.used)));
+        unused.sort_by_key(|entry| (entry.is_short_lived, Reverse(entry.used)));
         let retention = Duration::from_millis(needs.settings.retention_ms);
         let (mut bytes, mut expired) = (0_u64, Vec::new());
         for (newer, entry) in unused.into_iter().enumerate() {
             bytes = bytes.saturating_add(entry.file.blob.stored_size);
             let is_excess = bytes > needs.settings.storage_bytes || newer >= MAX_UNRECORDED_FILES;
-            let lifetime = if entry.had_record || is_excess { HOLD } else { retention.max(HOLD) };
+            let lifetime = if entry.is_short_lived || is_excess { HOLD } else { retention.max(HOLD) };
             if needs.at.saturating_duration_since(entry.used) >= lifetime {
                 expired.push(entry.file);
             }

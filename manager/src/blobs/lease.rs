@@ -40,18 +40,22 @@ impl Lease {
         self.store.find(digest)
     }
 
-    /// Verifies, stores and pins a blob in gzip. If the store already has a copy, that copy stays and is returned.
+    /// Notes that the upload cannot resume, so that its files do not stay for the retention.
+    pub fn abandon(&self) {
+        let pinned = self.pinned.lock();
+        self.store.index.lock().shorten_lives(|digest| pinned.contains(digest));
+    }
+
+    /// Verifies, stores and pins a blob in gzip. If the store already has a copy, the smaller one stays and is returned.
     pub async fn receive(
         &self,
         digest: Digest,
-        max_stored_bytes: u64,
         chunks: impl Stream<Item = Result<Bytes, Status>> + Send,
     ) -> Result<Blob, ReceiveError> {
         self.keep(digest);
         let (sender, receiver) = mpsc::channel(QUEUED_FRAMES);
         let store = self.store.clone();
-        let writer =
-            tokio::task::spawn_blocking(move || write_blob(&store, digest, max_stored_bytes, receiver));
+        let writer = tokio::task::spawn_blocking(move || write_blob(&store, digest, receiver));
         let fed = feed(chunks, sender).await;
         let written = timeout(DISK_DEADLINE, writer).await;
         fed?;

@@ -18,6 +18,7 @@ pub use writer::ReceiveError;
 
 use file_name::{BlobFile, PARTIAL};
 use index::Index;
+use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,8 +30,10 @@ use swarm_raft::FreeSpace;
 use swarm_state::State;
 use tokio::sync::Notify;
 
-/// Blobs leave this much free beyond Raft's reserve, so that the log can grow before `doctor` warns.
-const HEADROOM_BYTES: u64 = 32 << 20;
+/// Blobs leave this part of the file system free beyond Raft's reserve, because the log and the host's tasks need room to grow.
+const HEADROOM_DIVISOR: u64 = 20;
+const MIN_HEADROOM_BYTES: u64 = 32 << 20;
+const MAX_HEADROOM_BYTES: u64 = 2 << 30;
 
 #[derive(Default)]
 pub struct BlobStore {
@@ -74,6 +77,11 @@ impl BlobStore {
         image.blobs().any(|blob| self.find(blob.digest).is_none())
     }
 
+    /// False if the file is missing, or much larger than the size that its record charges to a quota.
+    pub fn has_fitting_copy(&self, blob: &Blob) -> bool {
+        self.find(blob.digest).is_some_and(|stored| !far_exceeds(stored.stored_size, blob.stored_size))
+    }
+
     /// Says why the last catch-up left an image incomplete. May be empty.
     pub fn obstacle(&self) -> String {
         self.obstacle.lock().clone()
@@ -102,7 +110,7 @@ impl BlobStore {
     /// Notes which files have a record, and returns whether any other has expired.
     pub fn review(&self, needs: &Needs) -> bool {
         let mut index = self.index.lock();
-        index.note_records(needs);
+        index.shorten_lives(|digest| needs.recorded.contains(digest));
         !index.expired(needs).is_empty()
     }
 
@@ -124,14 +132,21 @@ impl BlobStore {
         tokio::task::spawn_blocking(move || work(&store)).await.map_err(io::Error::other)?
     }
 
+    /// A full disk also makes the leftovers of interrupted uploads expire early.
     fn ensure_room(&self, bytes: u64) -> Result<(), ReceiveError> {
-        let reserve = self.raft_reserve.load(Ordering::Relaxed).saturating_add(HEADROOM_BYTES);
+        let reserve = self.raft_reserve.load(Ordering::Relaxed).saturating_add(headroom(self.disk_bytes()));
         match self.dir.ancestors().find_map(|dir| self.free_space.bytes_at(dir).ok()) {
             Some(free) if free < reserve.saturating_add(bytes) => {
+                self.index.lock().shorten_lives(|_| true);
                 Err(ReceiveError::DiskFull { free, reserve })
             }
             _ => Ok(()),
         }
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        let system = self.dir.ancestors().find_map(|dir| statvfs(dir).ok());
+        system.map_or(0, |system| system.blocks().saturating_mul(system.fragment_size()))
     }
 
     fn path(&self, file: &BlobFile) -> PathBuf {
@@ -178,6 +193,15 @@ impl BlobStore {
         tracing::warn!(path = %self.path(file).display(), "a file of an image is damaged or was deleted");
         self.losses.notify_one();
     }
+}
+
+fn headroom(disk_bytes: u64) -> u64 {
+    (disk_bytes / HEADROOM_DIVISOR).clamp(MIN_HEADROOM_BYTES, MAX_HEADROOM_BYTES)
+}
+
+/// The margin covers a gzip header, and the worst expansion of a real compressor.
+fn far_exceeds(bytes: u64, expected: u64) -> bool {
+    bytes.saturating_sub(expected) > expected / 8 + 1_024
 }
 
 fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {

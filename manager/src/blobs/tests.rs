@@ -9,10 +9,11 @@ use swarm_model::ImageSettings;
 use tempfile::TempDir;
 use tonic::{Code, Status};
 
+const FREE: u64 = 1 << 40;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn open(dir: &TempDir) -> Arc<BlobStore> {
-    BlobStore::open(dir.path().join("images"), FreeSpace::from_fn(|_| Ok(1 << 30))).await
+    BlobStore::open(dir.path().join("images"), FreeSpace::from_fn(|_| Ok(FREE))).await
 }
 
 fn gzip(content: &[u8]) -> Bytes {
@@ -22,7 +23,7 @@ fn gzip(content: &[u8]) -> Bytes {
 }
 
 async fn put(store: &Arc<BlobStore>, content: &[u8]) -> Result<Blob, ReceiveError> {
-    store.lease().receive(swarm_images::sha256(content), u64::MAX, stream::iter([Ok(gzip(content))])).await
+    store.lease().receive(swarm_images::sha256(content), stream::iter([Ok(gzip(content))])).await
 }
 
 async fn read(store: &Arc<BlobStore>, digest: Digest) -> Result<Vec<u8>, Code> {
@@ -68,14 +69,14 @@ async fn rejected_blob_leaves_no_file() {
     let dir = TempDir::new().unwrap();
     let store = open(&dir).await;
     let (lease, digest) = (store.lease(), swarm_images::sha256(b"layer"));
-    let other = lease.receive(digest, 99, stream::iter([Ok(gzip(b"other"))])).await;
+    let other = lease.receive(digest, stream::iter([Ok(gzip(b"other"))])).await;
     assert!(matches!(other, Err(ReceiveError::Invalid(_))));
-    let large = lease.receive(digest, 3, stream::iter([Ok(gzip(b"layer"))])).await;
-    assert!(matches!(large, Err(ReceiveError::OverLimit)));
-    let broken =
-        lease.receive(digest, 99, stream::iter([Ok(gzip(b"layer")), Err(Status::aborted(""))])).await;
+    let padding = stream::repeat(gzip(b"")).take(100);
+    let padded = lease.receive(digest, stream::iter([gzip(b"layer")]).chain(padding).map(Ok)).await;
+    assert!(matches!(padded, Err(ReceiveError::Padded)));
+    let broken = lease.receive(digest, stream::iter([Ok(gzip(b"layer")), Err(Status::aborted(""))])).await;
     assert!(matches!(broken, Err(ReceiveError::Source(_))));
-    store.set_raft_reserve((1 << 30) - HEADROOM_BYTES - 3);
+    store.set_raft_reserve(FREE - headroom(store.disk_bytes()) - 3);
     assert!(matches!(put(&store, b"layer").await, Err(ReceiveError::DiskFull { .. })));
     assert!(files(&store).is_empty());
 }
@@ -86,7 +87,7 @@ async fn canceled_transfer_leaves_no_file() {
     let store = open(&dir).await;
     let (lease, chunks) = (store.lease(), stream::iter([Ok(gzip(b"layer"))]).chain(stream::pending()));
     tokio::select! {
-        result = lease.receive(swarm_images::sha256(b"layer"), 99, chunks) => panic!("{result:?}"),
+        result = lease.receive(swarm_images::sha256(b"layer"), chunks) => panic!("{result:?}"),
         () = wait_for_files(&store, 1) => {}
     }
     wait_for_files(&store, 0).await;
@@ -146,4 +147,42 @@ async fn unusable_directory_fails_only_the_write() {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("images"), "").unwrap();
     assert!(matches!(put(&open(&dir).await, b"layer").await, Err(ReceiveError::Io(_))));
+}
+
+#[tokio::test]
+async fn smaller_copy_replaces_a_larger_one_and_stays() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir).await;
+    let (lease, content) = (store.lease(), vec![0_u8; 50_000]);
+    let in_pieces = || stream::iter(content.chunks(100).map(|piece| Ok(gzip(piece))).collect::<Vec<_>>());
+    let large = lease.receive(swarm_images::sha256(&content), in_pieces()).await.unwrap();
+    let small = Blob { stored_size: gzip(&content).len() as u64, ..large };
+    assert!(store.has_fitting_copy(&large) && !store.has_fitting_copy(&small));
+    assert_eq!(put(&store, &content).await.unwrap(), small);
+    assert_eq!(lease.receive(small.digest, in_pieces()).await.unwrap(), small);
+    assert_eq!(
+        (read(&store, small.digest).await.unwrap(), files(&store).len()),
+        (gzip(&content).to_vec(), 1)
+    );
+}
+
+#[tokio::test]
+async fn leftovers_expire_early_after_a_rejection_or_a_full_disk() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir).await;
+    let (rejected, interrupted) = (put(&store, b"a").await.unwrap(), put(&store, b"b").await.unwrap());
+    let lease = store.lease();
+    lease.keep(rejected.digest);
+    lease.abandon();
+    drop(lease);
+    store.remove_expired(needs(HOLD, &[])).await.unwrap();
+    assert_eq!(store.digests(), [interrupted.digest]);
+    store.check_room(FREE).await.unwrap_err();
+    store.remove_expired(needs(HOLD, &[])).await.unwrap();
+    assert!(files(&store).is_empty());
+}
+
+#[test]
+fn headroom_grows_with_the_disk_within_bounds() {
+    assert_eq!([200 << 20, 20 << 30, 1 << 40].map(headroom), [32 << 20, 1 << 30, 2 << 30]);
 }

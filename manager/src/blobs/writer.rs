@@ -1,7 +1,7 @@
 //! Verifies a blob while it writes a partial file, and then renames the file. Everything here blocks.
 
 use super::file_name::{BlobFile, PARTIAL};
-use super::{BlobStore, remove};
+use super::{BlobStore, far_exceeds, remove};
 use prost::bytes::Bytes;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -19,10 +19,10 @@ const SYNC_BYTES: usize = 4 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    #[error("it exceeds the size limit")]
-    OverLimit,
+    #[error("its gzip is much larger than its content")]
+    Padded,
     #[error(
-        "not enough disk space: {} are free, and {} are reserved for the Raft log",
+        "not enough disk space: {} are free, and {} must stay free",
         binary_size(*.free), binary_size(*.reserve)
     )]
     DiskFull { free: u64, reserve: u64 },
@@ -45,7 +45,6 @@ struct PartialFile {
 pub fn write_blob(
     store: &BlobStore,
     digest: Digest,
-    max_stored_bytes: u64,
     mut chunks: mpsc::Receiver<Option<Bytes>>,
 ) -> Result<Blob, ReceiveError> {
     store.ensure_room(0)?;
@@ -54,14 +53,14 @@ pub fn write_blob(
     let (mut crc, mut stored_size) = (crc32fast::Hasher::new(), 0_u64);
     while let Some(chunk) = chunks.blocking_recv().ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))? {
         stored_size += chunk.len() as u64;
-        if stored_size > max_stored_bytes {
-            return Err(ReceiveError::OverLimit);
-        }
         inflater.push(&chunk).map_err(ReceiveError::Invalid)?;
         crc.update(&chunk);
         partial.append(store, &chunk)?;
     }
     let size = inflater.finish().map_err(ReceiveError::Invalid)?;
+    if far_exceeds(stored_size, size) {
+        return Err(ReceiveError::Padded);
+    }
     Ok(partial.commit(store, BlobFile { blob: Blob { digest, size, stored_size }, crc: crc.finalize() })?)
 }
 
@@ -89,15 +88,20 @@ impl PartialFile {
         Ok(())
     }
 
+    /// The smaller of two copies stays, so that the file is no larger than any uploader was charged for.
     fn commit(&self, store: &BlobStore, file: BlobFile) -> io::Result<Blob> {
         self.file.sync_all()?;
         let _dir = store.dir_lock.lock();
-        if let Some(stored) = store.find(file.blob.digest) {
-            return Ok(stored);
+        let earlier = store.index.lock().get(file.blob.digest);
+        if let Some(earlier) = earlier.filter(|earlier| earlier.blob.stored_size <= file.blob.stored_size) {
+            return Ok(earlier.blob);
         }
         fs::rename(&self.path, store.path(&file))?;
         File::open(&store.dir)?.sync_all()?;
-        store.index.lock().add(file, Instant::now());
+        store.index.lock().replace(file, Instant::now());
+        if let Some(earlier) = earlier.filter(|earlier| earlier.name() != file.name()) {
+            remove(&store.path(&earlier))?;
+        }
         Ok(file.blob)
     }
 }

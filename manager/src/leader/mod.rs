@@ -284,7 +284,7 @@ async fn check_remaining_quorum(ctx: &ManagerContext, status: &Status, raft_id: 
     }
 }
 
-/// Says which images the others must fetch first. A manager deletes its copies once Raft has removed it.
+/// Says which images the others must fetch first. A manager stops serving its copies once Raft has removed it.
 async fn images_in_the_way(ctx: &ManagerContext, status: &Status, raft_id: u64) -> Option<String> {
     let node: NodeId = status.voters.get(&raft_id)?.node.parse().ok()?;
     image_copies(ctx).await.reason_to_stay(node, status.heard.contains(&raft_id))

@@ -33,7 +33,7 @@ use crate::rpc::blobs::{BlobsService, maintain_blobs};
 use crate::rpc::ca::CaService;
 use crate::rpc::dispatcher::{DispatcherService, SessionServer};
 use crate::rpc::health::watch_cluster;
-use crate::rpc::image_copies::image_copies;
+use crate::rpc::image_copies::check_leave;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
 use crate::rpc::raft_access::RaftAccess;
@@ -181,10 +181,9 @@ impl Manager {
         status.voters.len() == 1 && status.voters.contains_key(&status.id)
     }
 
-    /// Says why this manager must not leave yet: the others lack its images. If most of them are down, waiting would not help.
-    pub async fn reason_to_stay(&self) -> Option<String> {
-        let (copies, me) = (image_copies(&self.ctx).await, self.ctx.me().node);
-        copies.reason_to_stay(me, true).filter(|_| copies.has_majority_without(me))
+    /// Returns true if the other managers have confirmed that this one may delete its images. The error says why it must not leave yet.
+    pub async fn check_images_before_leave(&self) -> Result<bool, String> {
+        check_leave(&self.ctx).await
     }
 
     /// Removes this node from Raft and records that it has left, which releases its endpoints. A leader transfers

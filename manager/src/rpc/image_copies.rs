@@ -1,10 +1,11 @@
 //! Asks the managers which images they lack, for `image ls`, `doctor`, and the departure of a manager.
 
 use crate::rpc::ManagerContext;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_health::Finding;
 use swarm_health::images::{ImageCopies, ImageFacts, ManagerCopies, StorageFacts, image_findings};
-use swarm_model::{ClusterImage, ManagerPeer, Revision, Role, Service};
+use swarm_model::{ClusterImage, ImageRef, ManagerPeer, Revision, Role, Service};
 use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_state::State;
@@ -12,23 +13,54 @@ use tokio::time::timeout;
 
 /// Time for one manager to respond. The leader's round waits for it during a demotion.
 const RESPONSE_DEADLINE: Duration = Duration::from_millis(900);
+const LEAVE_RESPONSE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Asks all voting managers at once. While the cluster has no images, it asks none, and lists each as lacking nothing.
 pub async fn image_copies(ctx: &ManagerContext) -> ImageCopies {
-    let (images, newest, managers) = ctx.replica.read(|state| {
+    image_copies_within(ctx, RESPONSE_DEADLINE).await
+}
+
+/// Returns true if current records show that a majority of the other managers has every image.
+///
+/// Fails while they lack images that this manager has, unless most of them are down: then waiting would not help.
+pub async fn check_leave(ctx: &ManagerContext) -> Result<bool, String> {
+    if ctx.blobs.digests().is_empty() {
+        return Ok(false);
+    }
+    let is_current = ctx.linearizer.barrier().await.is_ok();
+    let (copies, me) = (image_copies_within(ctx, LEAVE_RESPONSE_DEADLINE).await, ctx.me().node);
+    match copies.reason_to_stay(me, true).filter(|_| copies.has_majority_without(me)) {
+        Some(reason) => Err(reason),
+        None => Ok(is_current && copies.are_safe_without(me)),
+    }
+}
+
+async fn image_copies_within(ctx: &ManagerContext, deadline: Duration) -> ImageCopies {
+    let (images, unused, newest, managers) = ctx.replica.read(|state| {
         let images: Vec<_> = state.images().map(|image| image.reference.clone()).collect();
-        (images, state.images().map(|image| image.revision).max(), state.managers())
+        (images, unused_images(state), state.images().map(|image| image.revision).max(), state.managers())
     });
-    let calls = managers.into_iter().map(|peer| copies_of(ctx, peer, newest));
-    ImageCopies { images, managers: futures::future::join_all(calls).await }
+    let calls = managers.into_iter().map(|peer| copies_of(ctx, peer, newest, deadline));
+    ImageCopies { images, unused, managers: futures::future::join_all(calls).await }
+}
+
+fn unused_images(state: &State) -> BTreeSet<ImageRef> {
+    let users = state.image_users();
+    let unused = state.images().filter(|image| !image.is_kept && !users.contains_key(&image.reference));
+    unused.map(|image| image.reference.clone()).collect()
 }
 
 /// `newest`: the revision of the newest image. A manager that has not applied it would not know that it lacks the image.
-async fn copies_of(ctx: &ManagerContext, peer: ManagerPeer, newest: Option<Revision>) -> ManagerCopies {
+async fn copies_of(
+    ctx: &ManagerContext,
+    peer: ManagerPeer,
+    newest: Option<Revision>,
+    deadline: Duration,
+) -> ManagerCopies {
     let response = match newest {
         None => Some(v1::ListMissingImagesResponse::default()),
-        Some(_) if peer.node == ctx.me().node => timeout(RESPONSE_DEADLINE, own_response(ctx)).await.ok(),
-        Some(revision) => timeout(RESPONSE_DEADLINE, ask(ctx, &peer, revision)).await.ok().flatten(),
+        Some(_) if peer.node == ctx.me().node => timeout(deadline, missing_here(ctx)).await.ok(),
+        Some(revision) => timeout(deadline, ask(ctx, &peer, revision)).await.ok().flatten(),
     };
     let record =
         ctx.replica.read(|state| state.node(&peer.node).map(|node| (node.hostname.clone(), node.role)));
@@ -53,7 +85,7 @@ async fn ask(
     Some(client.list_missing_images(v1::ListMissingImagesRequest { revision }).await.ok()?.into_inner())
 }
 
-async fn own_response(ctx: &ManagerContext) -> v1::ListMissingImagesResponse {
+pub async fn missing_here(ctx: &ManagerContext) -> v1::ListMissingImagesResponse {
     ctx.blobs.rescan().await;
     let missing = ctx.replica.read(|state| ctx.blobs.copies_missing(state));
     let references: Vec<String> = missing.iter().map(ToString::to_string).collect();

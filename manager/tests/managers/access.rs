@@ -80,15 +80,13 @@ const DEPLOYER_METHODS: [&str; 30] = [
     "Control/ReuseImage",
     "Control/RemoveImage",
 ];
-const OPERATOR_METHODS: [&str; 9] = [
+const OPERATOR_METHODS: [&str; 7] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
     "Control/UpdateNetwork",
     "Control/RenewCertificate",
-    "Control/ReuseImage",
-    "Control/RemoveImage",
     "Control/ListFiles",
 ];
 

@@ -12754,6 +12754,9 @@ pub struct LeaveResponse {
     /// names of Docker containers that were disconnected from the cluster's networks
     #[prost(string, repeated, tag = "4")]
     pub containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// may be empty
+    #[prost(string, tag = "5")]
+    pub warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RejoinRequest {

@@ -1,8 +1,8 @@
 //! Tests that nodes get their images although managers die, stall, lose files or are replaced.
 
 use super::{
-    ADMIN, DEPLOY, LONG_LIMIT, MB, form_with_engine, join, scale, stop_and_prune, stored_files,
-    wait_for_copies, wait_for_page, wait_until_stored_below, web_project,
+    ADMIN, DEPLOY, LONG_LIMIT, MB, form_with_engine, join, scale, stop_and_prune, stored_bytes, stored_files,
+    wait_for_copies, wait_for_page, web_project,
 };
 use crate::services::container_of;
 use anyhow::{Context, Result, ensure};
@@ -94,7 +94,11 @@ fn only_manager_is_demoted_after_its_successor_has_the_images() {
             ensure!(nodes.iter().all(|node| node.manager.is_empty() == (node.hostname == "h1")), "{nodes:?}");
             Ok(())
         })?;
-        wait_until_stored_below(h1, 1)?;
+        eventually("h1 says that it keeps its images", || {
+            ensure!(h1.log().contains("may hold the last copies of images"), "no warning");
+            Ok(())
+        })?;
+        ensure!(stored_bytes(h1)? > DATA, "{:?}", stored_files(h1)?);
         h1.kill()?;
         let _engine = Engine::start_on(h2, w.dir())?;
         scale(h2, 2)?;

@@ -1,13 +1,15 @@
 //! Restores a backup, which has the records of images but not their layers, and runs the fixes that `doctor` names.
 
 use super::{
-    ADMIN, DEPLOY, MB, form_with_engine, scale, stop_and_prune, wait_for_copies, wait_for_page, web_project,
+    ADMIN, DEPLOY, MB, form_with_engine, scale, stop_and_prune, stored_files, wait_for_copies, wait_for_page,
+    web_project,
 };
 use anyhow::{Result, ensure};
 use swarm_health::commands;
 use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::fix::{Fix, findings, text};
-use swarm_tests::{Host, Setup, eventually, scenario};
+use swarm_tests::project::Project;
+use swarm_tests::{Host, Setup, World, eventually, scenario};
 
 #[test]
 fn doctor_names_images_after_a_restore_and_uploading_fixes_them() {
@@ -19,13 +21,7 @@ fn doctor_names_images_after_a_restore_and_uploading_fixes_them() {
         project.ctl(DEPLOY)?.ok()?;
         project.ctl(&format!("image push --name tool {IMAGE}"))?.ok()?;
         let container = wait_for_page(node, "shop_web", "one")?;
-        project.write("../passphrase", "correct horse battery\n")?;
-        let files = format!(
-            "--passphrase-file {} {}",
-            project.path("../passphrase").display(),
-            w.dir().join("backup").display()
-        );
-        old.ctl(&format!("backup {files}"))?.ok()?;
+        let files = back_up(w, old, &project)?;
         old.kill()?;
 
         new.start()?;
@@ -51,6 +47,38 @@ fn doctor_names_images_after_a_restore_and_uploading_fixes_them() {
         wait_for_page(node, "shop_web", "one")?;
         check_full_storage(new)
     });
+}
+
+#[test]
+fn images_survive_a_forced_leave_and_a_restore_but_not_an_init() {
+    scenario(Setup::hosts(1), |w| {
+        let host = w.host(1);
+        let _engine = form_with_engine(w, &[], host)?;
+        let project = web_project(w, host, MB)?;
+        project.ctl(&format!("image push --name tool {IMAGE}"))?.ok()?;
+        let files = back_up(w, host, &project)?;
+        let left = host.ctl("leave --force")?;
+        ensure!(left.stderr.contains("may hold the last copies of images"), "{}", left.stderr);
+        left.ok()?;
+        host.ctl(&format!("restore {files}"))?.ok()?;
+        wait_for_copies(host, 1)?;
+        host.ctl("leave --force")?.ok()?;
+        host.ctl(&format!("init --advertise-addr {}", host.ip))?.ok()?;
+        ensure!(stored_files(host)?.is_empty(), "the new cluster has inherited images");
+        Ok(())
+    });
+}
+
+/// Returns the arguments of `restore`.
+fn back_up(w: &World, manager: &Host, project: &Project<'_>) -> Result<String> {
+    project.write("../passphrase", "correct horse battery\n")?;
+    let files = format!(
+        "--passphrase-file {} {}",
+        project.path("../passphrase").display(),
+        w.dir().join("backup").display()
+    );
+    manager.ctl(&format!("backup {files}"))?.ok()?;
+    Ok(files)
 }
 
 fn check_full_storage(manager: &Host) -> Result<()> {

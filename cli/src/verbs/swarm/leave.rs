@@ -11,6 +11,9 @@ pub async fn run(target: &Target, args: LeaveArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = v1::LeaveRequest { force: args.force };
     let response = within(LEAVE_DEADLINE, client.local()?.leave(request)).await?.into_inner();
+    if !response.warning.is_empty() {
+        say(&format!("warning: {}", response.warning));
+    }
     if response.farewell() == LeaveNotice::NotTold {
         say(&format!(
             "warning: could not notify the cluster ({}); it lists this node as Down until you remove it with `swarmctl node rm`",

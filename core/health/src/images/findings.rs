@@ -109,7 +109,8 @@ fn waiting_demotion(copies: &ImageCopies, manager: &ManagerCopies) -> Option<Fin
     Some(Finding {
         what: format!("The demotion of {} waits, because {reason}.", manager.hostname),
         breaks: "It stays a voting manager, and these images can be lost with it.".into(),
-        fix: "Keep it running until the other managers have fetched the images.".into(),
+        fix: "Keep it running until the other managers have fetched the images. If they cannot, free their disks, or remove \
+              images with `swarmctl image rm`.".into(),
         ..Finding::on(&node_of(manager), "demotion-waits-for-images", Severity::Risk)
     })
 }

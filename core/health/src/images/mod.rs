@@ -20,6 +20,8 @@ const MAX_NAMED: usize = 5;
 pub struct ImageCopies {
     /// The images that had a record when the managers were asked.
     pub images: Vec<ImageRef>,
+    /// Those of `images` that only await the cleanup. No departure waits for them.
+    pub unused: BTreeSet<ImageRef>,
     pub managers: Vec<ManagerCopies>,
 }
 
@@ -56,15 +58,13 @@ impl ImageCopies {
     /// `is_running`: the caller has other evidence that the manager runs. It then does not count as dead because of one late response.
     pub fn reason_to_stay(&self, node: NodeId, is_running: bool) -> Option<String> {
         let departing = self.managers.iter().find(|manager| manager.node == node)?;
-        let needed = majority(self.remaining(node).count());
         let is_dead = departing.missing.is_none() && !is_running;
         if is_dead || self.remaining(node).next().is_none() {
             return None;
         }
-        let is_scarce =
-            |image: &ImageRef| self.remaining(node).filter(|other| other.has(image)).count() < needed;
+        let needed = self.images.iter().filter(|image| !self.unused.contains(*image));
         let held: Vec<&ImageRef> =
-            self.images.iter().filter(|image| !departing.lacks(image) && is_scarce(image)).collect();
+            needed.filter(|image| !departing.lacks(image) && self.is_scarce(image, node)).collect();
         if held.is_empty() {
             return None;
         }
@@ -79,6 +79,16 @@ impl ImageCopies {
     pub fn has_majority_without(&self, node: NodeId) -> bool {
         let responding = self.remaining(node).filter(|other| other.missing.is_some()).count();
         responding >= majority(self.remaining(node).count())
+    }
+
+    /// True if a majority of the managers that remain without this one has confirmed every image.
+    pub fn are_safe_without(&self, node: NodeId) -> bool {
+        !self.images.iter().any(|image| self.is_scarce(image, node))
+    }
+
+    fn is_scarce(&self, image: &ImageRef, departing: NodeId) -> bool {
+        let copies = self.remaining(departing).filter(|other| other.has(image)).count();
+        copies < majority(self.remaining(departing).count())
     }
 
     fn remaining(&self, departing: NodeId) -> impl Iterator<Item = &ManagerCopies> {

@@ -23,7 +23,11 @@ fn copies(managers: &str) -> ImageCopies {
         missing: (letter != '?').then(|| (letter == 'n').then(reference).into_iter().collect()),
         obstacle: String::new(),
     };
-    ImageCopies { images: vec![reference()], managers: managers.chars().zip(1..).map(manager).collect() }
+    ImageCopies {
+        images: vec![reference()],
+        unused: BTreeSet::new(),
+        managers: managers.chars().zip(1..).map(manager).collect(),
+    }
 }
 
 fn findings(copies: &ImageCopies, bytes: u64, now_ms: u64) -> Vec<Finding> {
@@ -48,6 +52,21 @@ fn manager_stays_until_a_majority_of_the_others_has_its_images() {
     }
     for managers in ["y", "yy", "yyy", "yyyn", "ddy", "nnn", "nyn"] {
         assert_eq!(copies(managers).reason_to_stay(id(1), true), None, "{managers}");
+    }
+}
+
+#[test]
+fn unused_image_delays_no_departure() {
+    let copies = ImageCopies { unused: [reference()].into(), ..copies("yyn") };
+    assert_eq!(copies.reason_to_stay(id(1), true), None);
+}
+
+#[test]
+fn copies_are_safe_only_if_a_majority_of_the_others_confirms_them() {
+    for (managers, is_safe) in
+        [("y", false), ("y?", false), ("yy?", false), ("yd", false), ("yy", true), ("yyy?", true)]
+    {
+        assert_eq!(copies(managers).are_safe_without(id(1)), is_safe, "{managers}");
     }
 }
 

@@ -283,7 +283,8 @@ impl RoleKeeper {
         match renewed.role() {
             Role::Worker => {
                 self.stop_manager(managers).await?;
-                self.daemon.state.remove_images_after_demotion();
+                // A removed manager can no longer ask the others for their copies, so it keeps its own.
+                self.daemon.state.log_kept_images();
                 self.running.replace_identity(&self.daemon.state, renewed.identity)?;
                 tracing::info!("this node is a worker now");
                 Ok(())

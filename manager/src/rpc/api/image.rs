@@ -22,6 +22,10 @@ pub async fn resolve(
     let (permit, v1::ResolveImageRequest { image, registry_login, service }) = permit.split();
     if ImageRef::is_meant_by(&image) {
         let reference = image.parse::<ImageRef>().map_err(|e| Status::invalid_argument(e.to_string()))?;
+        // Another manager may have just recorded the image.
+        if ctx.replica.read(|state| permit.scope().image(state, &reference).is_err()) {
+            ctx.linearizer.barrier().await?;
+        }
         return Ok(ctx.replica.read(|state| from_record(state, permit.scope(), &reference)));
     }
     let login = if registry_login.is_empty() {

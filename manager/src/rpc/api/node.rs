@@ -100,10 +100,10 @@ pub async fn update(
     if update.role.is_some() && !permits_role(permit.caller_role()) {
         return Err(Denied::RoleNotPermitted { caller_role: permit.caller_role() }.into());
     }
-    let mut delay = None;
+    let mut image_warning = None;
     if update.role == Some(Role::Worker) {
         check_demotion(ctx, node).await?;
-        delay = demotion_delay(ctx, node).await;
+        image_warning = demotion_warning(ctx, node).await;
     }
     let command = permit.map(|_| Command::UpdateNode(UpdateNode { node, update, if_revision }));
     match ctx.proposer.propose(command, request).await?.reply {
@@ -117,7 +117,7 @@ pub async fn update(
                     .map(Into::into)
                     .collect(),
                 tasks: u32::try_from(state.live_tasks_on(&node.id)).unwrap_or(u32::MAX),
-                warnings: delay.into_iter().chain(no_edge_node_warning(state, Some(&node))).collect(),
+                warnings: image_warning.into_iter().chain(no_edge_node_warning(state, Some(&node))).collect(),
             }))
         }
         other => Err(unexpected(&other)),
@@ -155,12 +155,18 @@ async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status
     })
 }
 
-/// The warning that the leader will keep this manager in Raft until the others have its images.
-async fn demotion_delay(ctx: &ManagerContext, node: NodeId) -> Option<String> {
-    let reason = image_copies(ctx).await.reason_to_stay(node, false)?;
-    Some(format!(
-        "the node stays a manager for now, because {reason}; keep it running while `swarmctl doctor` reports this"
-    ))
+/// Warns that the node keeps its images, and that the leader may keep it in Raft until the others have them.
+async fn demotion_warning(ctx: &ManagerContext, node: NodeId) -> Option<String> {
+    let copies = image_copies(ctx).await;
+    let kept = "the node keeps `images` in its state directory; delete that once `swarmctl image ls` shows copies on the \
+                remaining managers, or promote the node again to serve them";
+    match copies.reason_to_stay(node, false) {
+        Some(reason) => Some(format!(
+            "the node stays a manager for now, because {reason}; keep it running while `swarmctl doctor` reports this. \
+             Afterward, {kept}"
+        )),
+        None => (!copies.images.is_empty()).then(|| kept.to_owned()),
+    }
 }
 
 pub async fn remove(

@@ -13,11 +13,6 @@ use swarm_proto::v1::blobs_client::BlobsClient;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-/// Pins a blob, and fetches it from any other manager unless it is stored.
-pub async fn fetch_from_peers(ctx: &Arc<ManagerContext>, lease: &Lease, blob: Blob) -> Result<Blob, Status> {
-    Fetcher::new(ctx, None).fetch(lease, blob).await
-}
-
 /// Connects to each manager at most once. It does not ask a manager again that was unreachable or has stalled.
 pub struct Fetcher {
     ctx: Arc<ManagerContext>,
@@ -42,18 +37,27 @@ impl Fetcher {
         }
     }
 
+    /// Pins a blob, and fetches it unless it is stored. A copy that far exceeds `blob.stored_size` stays only if no better one arrives.
+    ///
     /// Fails with `NOT_FOUND` only if every manager has said that it has no sound copy.
-    pub async fn fetch(&mut self, lease: &Lease, blob: Blob) -> Result<Blob, Status> {
+    pub async fn fetch(&mut self, lease: &Lease, blob: Blob) -> Result<(), Status> {
         let download = self.ctx.transfers.downloads.of(blob.digest);
         let _only_download = download.acquire().await.map_err(|_| stopping())?;
-        if let Some(stored) = lease.keep(blob.digest) {
-            return Ok(stored);
+        lease.keep(blob.digest);
+        if self.ctx.blobs.has_fitting_copy(&blob) {
+            return Ok(());
         }
+        let fetched = self.ask_sources(lease, blob).await;
+        if self.ctx.blobs.find(blob.digest).is_some() { Ok(()) } else { fetched }
+    }
+
+    async fn ask_sources(&mut self, lease: &Lease, blob: Blob) -> Result<(), Status> {
         self.ctx.blobs.check_room(blob.stored_size).await.map_err(|error| own_failure(&error))?;
         let mut failures = Vec::new();
         for source in &mut self.sources {
             let failure = match source.download(&self.ctx, lease, blob.digest).await {
-                Ok(stored) => return Ok(stored),
+                Ok(_) if self.ctx.blobs.has_fitting_copy(&blob) => return Ok(()),
+                Ok(_) => continue,
                 Err(ReceiveError::Source(status)) => status,
                 Err(ReceiveError::Invalid(_)) => Status::data_loss("the manager's copy is damaged"),
                 Err(error) => return Err(own_failure(&error)),
@@ -79,8 +83,7 @@ impl Source {
         digest: Digest,
     ) -> Result<Blob, ReceiveError> {
         let chunks = self.request(ctx, digest).await.map_err(ReceiveError::Source)?;
-        // This copy may be compressed less than the one that the record describes, so only the disk limits its size.
-        lease.receive(digest, u64::MAX, try_unfold(chunks, next_chunk)).await
+        lease.receive(digest, try_unfold(chunks, next_chunk)).await
     }
 
     async fn request(

@@ -7,7 +7,7 @@ mod service;
 mod transfers;
 mod upkeep;
 
-pub use fetch::fetch_from_peers;
+pub use fetch::Fetcher;
 pub use hold::replicate;
 pub use service::BlobsService;
 pub use transfers::Transfers;

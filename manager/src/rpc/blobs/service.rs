@@ -4,6 +4,7 @@ use super::hold::hold_here;
 use super::send::Transfer;
 use super::transfers::{KEEP_ALIVE, Running, spawn};
 use crate::access::{ApiListener, Authorized, Caller, Method};
+use crate::rpc::image_copies::missing_here;
 use crate::rpc::{ManagerContext, calling_node};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
@@ -80,11 +81,7 @@ impl Blobs for BlobsService {
     ) -> Result<Response<v1::ListMissingImagesResponse>, Status> {
         let permit = self.admit(Method::ListMissingImages, request).await?;
         self.ctx.linearizer.applied_here(permit.request().revision).await?;
-        self.ctx.blobs.rescan().await;
-        let missing = self.ctx.replica.read(|state| self.ctx.blobs.copies_missing(state));
-        let obstacle = if missing.is_empty() { String::new() } else { self.ctx.blobs.obstacle() };
-        let references = missing.iter().map(ToString::to_string).collect();
-        Ok(Response::new(v1::ListMissingImagesResponse { references, obstacle }))
+        Ok(Response::new(missing_here(&self.ctx).await))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::rpc::ManagerContext;
 use futures::future::join3;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_model::{Backoff, ClusterImage, Digest};
+use swarm_model::{Backoff, ClusterImage, Digest, ImageRef};
 use swarm_state::State;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -47,10 +47,10 @@ async fn catch_up(ctx: &Arc<ManagerContext>) {
     }
 }
 
-/// Tries every incomplete image once, and returns the first error.
+/// Tries every image with a missing or oversized blob once, and returns the first error.
 async fn fetch_missing(ctx: &Arc<ManagerContext>) -> Option<String> {
     let (mut fetcher, mut obstacle) = (Fetcher::new(ctx, None), None);
-    for reference in ctx.replica.read(|state| ctx.blobs.copies_missing(state)) {
+    for reference in ctx.replica.read(|state| images_to_fetch(ctx, state)) {
         let Some(image) = ctx.replica.read(|state| state.image(&reference).cloned()) else { continue };
         if let Err(error) = fetch_image(ctx, &mut fetcher, image).await {
             obstacle.get_or_insert_with(|| error.message().to_owned());
@@ -59,12 +59,17 @@ async fn fetch_missing(ctx: &Arc<ManagerContext>) -> Option<String> {
     obstacle
 }
 
+fn images_to_fetch(ctx: &ManagerContext, state: &State) -> Vec<ImageRef> {
+    let wanted = state.images().filter(|image| !image.blobs().all(|blob| ctx.blobs.has_fitting_copy(blob)));
+    wanted.map(|image| image.reference.clone()).collect()
+}
+
 /// It continues after an error: if each manager lacks another blob, they can still complete the image together.
 async fn fetch_image(ctx: &ManagerContext, fetcher: &mut Fetcher, image: ClusterImage) -> Result<(), Status> {
     let (lease, mut result) = (ctx.blobs.lease(), Ok(()));
     for blob in [vec![image.config], image.layers].concat() {
         let fetched = fetcher.fetch(&lease, blob).await;
-        result = result.and(fetched.map(drop));
+        result = result.and(fetched);
     }
     result
 }

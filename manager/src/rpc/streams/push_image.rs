@@ -19,7 +19,7 @@ use swarm_proto::v1;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// The record waits for several elections, because the upload was expensive.
@@ -33,11 +33,31 @@ pub(super) async fn serve(
     ctx: &Arc<ManagerContext>,
     permit: &Authorized<()>,
     request: v1::PushImage,
-    Stream { tx, rx }: &mut Stream,
+    client: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
     let stack = check_stack(permit.scope(), &request.stack)?;
-    let pending = || v1::WantedLayers { digests: Vec::new(), is_pending: true };
-    let upload = reporting(tx, pending, Upload::begin(ctx, permit.scope())).await?;
+    let upload = reporting(&client.tx, pending, Upload::begin(ctx, permit.scope())).await?;
+    let stored = store_image(ctx, permit, &upload, stack, &request, client).await;
+    match &stored {
+        Ok(()) => upload.finish(),
+        Err(error) if error.code() == Code::ResourceExhausted => upload.reject(),
+        Err(_) => {}
+    }
+    stored.map(|()| v1::StreamEnd::default())
+}
+
+fn pending() -> v1::WantedLayers {
+    v1::WantedLayers { digests: Vec::new(), is_pending: true }
+}
+
+async fn store_image(
+    ctx: &Arc<ManagerContext>,
+    permit: &Authorized<()>,
+    upload: &Upload<'_>,
+    stack: Option<&str>,
+    request: &v1::PushImage,
+    Stream { tx, rx }: &mut Stream,
+) -> Result<(), Status> {
     ctx.linearizer.barrier().await?;
     ctx.replica.read(check_images_level)?;
     let (config, compressed) = receive_config(rx).await?;
@@ -75,8 +95,7 @@ pub(super) async fn serve(
         record_image(ctx, permit.clone().map(|()| image), upload.id, RECORD_ATTEMPTS).await
     };
     reporting(tx, || *latest.borrow(), store).await?;
-    upload.finish();
-    Ok(v1::StreamEnd::default())
+    Ok(())
 }
 
 /// Returns the stack that will own the image.

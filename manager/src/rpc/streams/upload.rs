@@ -3,7 +3,7 @@
 use super::limits::KeyedLimit;
 use crate::blobs::{HOLD, Lease, ReceiveError};
 use crate::rpc::ManagerContext;
-use crate::rpc::blobs::fetch_from_peers;
+use crate::rpc::blobs::Fetcher;
 use futures::stream::{BoxStream, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +66,9 @@ impl<'a> Upload<'a> {
     /// Returns the blobs that the client need not send, and keeps them on this manager.
     pub async fn find_all(&self, digests: &[Digest]) -> BTreeMap<Digest, Blob> {
         let recorded = self.recorded();
-        let mut found = BTreeMap::new();
+        let (mut fetcher, mut found) = (Fetcher::new(self.ctx, None), BTreeMap::new());
         for digest in digests.iter().copied().collect::<BTreeSet<_>>() {
-            if let Some(blob) = self.find(digest, recorded.get(&digest).copied()).await {
+            if let Some(blob) = self.find(&mut fetcher, digest, recorded.get(&digest).copied()).await {
                 self.ledger.lock().hold(self.scope, self.id, blob);
                 found.insert(digest, blob);
             }
@@ -77,11 +77,9 @@ impl<'a> Upload<'a> {
     }
 
     /// A deployer gets only blobs that its stack has recorded or sent. A digest alone must not unlock another stack's layer.
-    async fn find(&self, digest: Digest, recorded: Option<Blob>) -> Option<Blob> {
+    async fn find(&self, fetcher: &mut Fetcher, digest: Digest, recorded: Option<Blob>) -> Option<Blob> {
         if let Some(blob) = recorded {
-            let is_here = self.lease.keep(digest).is_some()
-                || fetch_from_peers(self.ctx, &self.lease, blob).await.is_ok();
-            return is_here.then_some(blob);
+            return fetcher.fetch(&self.lease, blob).await.is_ok().then_some(blob);
         }
         if self.scope.stack().is_none() {
             return self.lease.keep(digest);
@@ -98,7 +96,7 @@ impl<'a> Upload<'a> {
         let recorded = self.recorded().get(&digest).map_or(0, |blob| blob.stored_size);
         let mut arrival = Arrival { received: 0, allowed: recorded, recorded };
         let counted = chunks.map(|chunk| self.count(&mut arrival, chunk?)).boxed();
-        let stored = self.lease.receive(digest, u64::MAX, counted).await.map_err(|e| failure(digest, e))?;
+        let stored = self.lease.receive(digest, counted).await.map_err(|e| failure(digest, e))?;
         // The store may keep an earlier file, whose size would show that another stack has the layer.
         let blob = Blob { stored_size: arrival.received, ..stored };
         self.ledger.lock().hold(self.scope, self.id, blob);
@@ -109,6 +107,12 @@ impl<'a> Upload<'a> {
     pub fn finish(self) {
         let kept_until_ms = if self.scope.stack().is_some() { now_ms() + HOLD_MS } else { 0 };
         self.ledger.lock().end(self.id, kept_until_ms);
+    }
+
+    /// Ends an upload for which there is no room. Its leftovers must not take the room of a smaller image for the whole retention.
+    pub fn reject(self) {
+        self.lease.abandon();
+        self.ledger.lock().end(self.id, now_ms() + HOLD_MS);
     }
 
     fn count(&self, arrival: &mut Arrival, chunk: Bytes) -> Result<Bytes, Status> {
@@ -143,7 +147,8 @@ async fn turn(limit: Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphore
 
 fn no_room(refusal: &Refusal) -> Status {
     Status::resource_exhausted(format!(
-        "{refusal} (unfinished uploads count too, until the image retention ends)"
+        "{refusal} (rejected uploads count too for {} s, and interrupted ones until the image retention ends)",
+        HOLD.as_secs()
     ))
 }
 
@@ -151,8 +156,8 @@ fn failure(digest: Digest, error: ReceiveError) -> Status {
     let text = format!("cannot store {digest}: {error}");
     match error {
         ReceiveError::Source(status) => status,
-        ReceiveError::OverLimit | ReceiveError::DiskFull { .. } => Status::resource_exhausted(text),
-        ReceiveError::Invalid(_) => Status::invalid_argument(text),
+        ReceiveError::DiskFull { .. } => Status::resource_exhausted(text),
+        ReceiveError::Invalid(_) | ReceiveError::Padded => Status::invalid_argument(text),
         ReceiveError::Io(_) => Status::internal(text),
     }
 }
