@@ -35,9 +35,9 @@ pub(super) async fn serve(
     request: v1::PushImage,
     client: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
-    let stack = check_stack(permit.scope(), &request.stack)?;
+    check_stack(permit.scope(), &request.stack)?;
     let upload = reporting(&client.tx, pending, Upload::begin(ctx, permit.scope())).await?;
-    let stored = store_image(ctx, permit, &upload, stack, &request, client).await;
+    let stored = store_image(ctx, permit, &upload, &request, client).await;
     match &stored {
         Ok(()) => upload.finish(),
         Err(error) if error.code() == Code::ResourceExhausted => upload.reject(),
@@ -54,29 +54,14 @@ async fn store_image(
     ctx: &Arc<ManagerContext>,
     permit: &Authorized<()>,
     upload: &Upload<'_>,
-    stack: Option<&str>,
     request: &v1::PushImage,
-    Stream { tx, rx }: &mut Stream,
+    client: &mut Stream,
 ) -> Result<(), Status> {
     ctx.linearizer.barrier().await?;
     ctx.replica.read(check_images_level)?;
-    let (config, compressed) = receive_config(rx).await?;
-    let digests = [&[config.digest][..], &config.layers].concat();
-    let mut blobs = reporting(tx, pending, upload.find_all(&digests)).await;
-    if !blobs.contains_key(&config.digest) {
-        let blob = upload.receive(config.digest, futures::stream::iter([Ok(compressed)]).boxed()).await?;
-        blobs.extend([(blob.digest, blob)]);
-    }
-    let wanted = missing(&config.layers, &blobs);
-    let digests = wanted.iter().map(Digest::to_string).collect();
-    unless_idle(tx.message(&v1::WantedLayers { digests, is_pending: false })).await?;
-    for digest in wanted {
-        // A client that hears nothing sends pings, which time out behind its data on a slow link.
-        blobs.insert(
-            digest,
-            reporting(tx, v1::PushProgress::default, upload.receive(digest, chunks(rx))).await?,
-        );
-    }
+    let (config, compressed) = receive_config(&mut client.rx).await?;
+    let blobs = receive_blobs(upload, &config, compressed, client).await?;
+    let stack = Some(request.stack.as_str()).filter(|stack| !stack.is_empty());
     let blob = |digest: &Digest| blobs.get(digest).copied().ok_or_else(broken);
     let image = ClusterImage {
         reference: ImageRef::new(stack, &request.name, config.digest),
@@ -94,18 +79,41 @@ async fn store_image(
         replicate(ctx, &blobs, |copies| _ = progress.send_replace(copies)).await?;
         record_image(ctx, permit.clone().map(|()| image), upload.id, RECORD_ATTEMPTS).await
     };
-    reporting(tx, || *latest.borrow(), store).await?;
+    reporting(&client.tx, || *latest.borrow(), store).await?;
     Ok(())
 }
 
-/// Returns the stack that will own the image.
-fn check_stack<'a>(scope: &StackScope, stack: &'a str) -> Result<Option<&'a str>, Status> {
+/// Returns all blobs of the image, once this manager has them.
+async fn receive_blobs(
+    upload: &Upload<'_>,
+    config: &ImageConfig,
+    compressed_config: Bytes,
+    Stream { tx, rx }: &mut Stream,
+) -> Result<BTreeMap<Digest, Blob>, Status> {
+    let digests = [&[config.digest][..], &config.layers].concat();
+    let mut blobs = reporting(tx, pending, upload.find_all(&digests)).await;
+    if !blobs.contains_key(&config.digest) {
+        let blob =
+            upload.receive(config.digest, futures::stream::iter([Ok(compressed_config)]).boxed()).await?;
+        blobs.extend([(blob.digest, blob)]);
+    }
+    let wanted = missing(&config.layers, &blobs);
+    let digests = wanted.iter().map(Digest::to_string).collect();
+    unless_idle(tx.message(&v1::WantedLayers { digests, is_pending: false })).await?;
+    for digest in wanted {
+        // A client that hears nothing sends pings, which time out behind its data on a slow link.
+        let blob = reporting(tx, v1::PushProgress::default, upload.receive(digest, chunks(rx))).await?;
+        blobs.insert(digest, blob);
+    }
+    Ok(blobs)
+}
+
+fn check_stack(scope: &StackScope, stack: &str) -> Result<(), Status> {
     match scope.stack() {
         Some(own) if own != stack => Err(Status::permission_denied(format!(
             "a deployer may push images only to its own stack, {own:?}"
         ))),
-        _ if stack.is_empty() => Ok(None),
-        _ if is_dns_label(stack) => Ok(Some(stack)),
+        _ if stack.is_empty() || is_dns_label(stack) => Ok(()),
         _ => Err(Status::invalid_argument(format!(
             "invalid stack name \"{stack:.80}\"; use 1 to 63 letters, digits, '-' or '_'"
         ))),
