@@ -19,7 +19,8 @@ fn cleanup_spares_kept_images_and_the_image_of_a_rollback() {
         let (manager, node, client) = (w.host(1), w.host(2), w.host(3));
         let engine = form_with_engine(w, &["worker"], node)?;
         let _builder = Engine::start_on(client, w.dir())?;
-        manager.ctl("update --image-retention 5s")?.ok()?;
+        // Ended tasks keep their images too.
+        manager.ctl("update --image-retention 5s --task-history-limit 1")?.ok()?;
         let project = web_project(w, client, DATA)?.connect(manager, ADMIN)?;
         let kept = project.ctl(&format!("image push {IMAGE}"))?.ok()?;
         for page in ["one", "two", "three"] {

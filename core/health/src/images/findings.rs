@@ -110,7 +110,7 @@ fn waiting_demotion(copies: &ImageCopies, manager: &ManagerCopies) -> Option<Fin
         what: format!("The demotion of {} waits, because {reason}.", manager.hostname),
         breaks: "It stays a voting manager, and these images can be lost with it.".into(),
         fix: "Keep it running until the other managers have fetched the images. If they cannot, free their disks, or remove \
-              images with `swarmctl image rm`.".into(),
+              pushed images that no service needs.".into(),
         ..Finding::on(&node_of(manager), "demotion-waits-for-images", Severity::Risk)
     })
 }
