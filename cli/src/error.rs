@@ -91,6 +91,21 @@ impl CliError {
         }
     }
 
+    /// Puts `context` before the message. The exit code and the next step stay.
+    pub fn with_context(mut self, context: &str) -> Self {
+        match &mut self {
+            Self::Failed(message)
+            | Self::Usage(message)
+            | Self::NotFound(message)
+            | Self::Unavailable(message)
+            | Self::NotPermitted(message)
+            | Self::RunFailed { message, .. } => *message = format!("{context}: {message}"),
+            Self::WithHelp { error, .. } => **error = Self::clone(error).with_context(context),
+            Self::Ended(_) | Self::Reported(_) => {}
+        }
+        self
+    }
+
     pub fn without_help(self) -> Self {
         match self {
             Self::WithHelp { error, .. } => *error,

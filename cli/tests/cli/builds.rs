@@ -83,6 +83,8 @@ async fn failed_or_interrupted_build_changes_nothing_and_removes_its_tag() {
         (".", ("BAKE", "exit 1"), 1, "the build failed"),
         (".", ("BAKE", "kill -TERM $PPID; exec sleep 30"), 130, ""),
         (".", ("ARCHITECTURE", "arm64"), 1, "is for linux/arm64 instead of linux/amd64"),
+        (".", ("BAKE", "true"), 1, "no service was changed, because the upload for service \"app\" failed"),
+        (".", ("TMPDIR", "/nonexistent"), 1, "set TMPDIR"),
         ("{network: none}", ("BAKE", "true"), 1, "would ignore `network`"),
     ] {
         let (outcome, calls) = deploy("", build, &[variable]).await;
@@ -120,6 +122,14 @@ fn shorten_retention(cluster: &mut data::Cluster) {
 fn add_service_to_stack(cluster: &mut data::Cluster) {
     let document = serde_json::json!({"Labels": {STACK_LABEL: "site"}}).to_string();
     cluster.services.push(v1::Service { name: "site_other".into(), document, ..Default::default() });
+}
+
+#[tokio::test]
+async fn config_shows_the_build() {
+    let daemon = Daemon::manager();
+    fs::write(daemon.dir.path().join("compose.yml"), "services: {app: {build: {args: [A=b]}}}").unwrap();
+    let shown = daemon.run("stack config site").await;
+    assert!(shown.out.contains(r#""A": "b""#), "{shown:?}");
 }
 
 #[tokio::test]

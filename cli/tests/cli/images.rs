@@ -178,7 +178,10 @@ async fn rejected_push_shows_the_reason_and_is_not_repeated() {
     save(&daemon, "image.tar", "amd64", "base large");
     daemon.images.lock().unwrap().failure = Some(Status::resource_exhausted("the disk is full"));
     let pushed = push(&daemon, "web").await;
-    assert!(pushed.code == 1 && pushed.err.ends_with("error: the disk is full\n"), "{pushed:?}");
+    assert!(
+        pushed.code == 1 && pushed.err.ends_with("of new layers (before compression): the disk is full\n"),
+        "{pushed:?}"
+    );
 }
 
 #[tokio::test]
@@ -221,6 +224,18 @@ async fn ls_shows_short_references_copies_and_usage() {
 }
 
 #[tokio::test]
+async fn short_reference_in_a_stack_file_is_expanded_or_rejected() {
+    let daemon = manager();
+    let file = daemon.dir.path().join("compose.yml");
+    fs::write(&file, "services: {app: {image: shop/web@cd}}").unwrap();
+    let unknown = daemon.run("stack deploy -d site").await;
+    assert!(unknown.code == 3 && unknown.err.contains("image ls -q"), "{unknown:?}");
+    fs::write(&file, "services: {app: {image: shop/web@abab}}").unwrap();
+    let known = daemon.run("stack deploy -d site").await;
+    assert!(daemon.asked().concat().contains("cluster.invalid/shop/web@sha256:abab"), "{known:?}");
+}
+
+#[tokio::test]
 async fn image_commands_and_settings_need_an_upgraded_cluster() {
     let old = Daemon::manager();
     for line in [
@@ -233,10 +248,12 @@ async fn image_commands_and_settings_need_an_upgraded_cluster() {
         assert!(old.run(line).await.err.contains("requires feature level"), "{line}");
     }
     let daemon = manager();
-    assert_eq!(daemon.run("update --image-storage 1k --image-retention 1m").await.code, 0);
+    assert_eq!(daemon.run("update --image-storage 20").await.code, 2);
+    assert!(daemon.run("update --image-storage 0").await.err.contains("already use 1MiB"));
+    assert_eq!(daemon.run("update --image-storage 1m --image-retention 1m").await.code, 0);
     let request = daemon.asked().pop().unwrap();
     assert!(
-        request.contains("image_storage_bytes: Some(1024), image_retention_ms: Some(60000)"),
+        request.contains("image_storage_bytes: Some(1048576), image_retention_ms: Some(60000)"),
         "{request}"
     );
 }

@@ -28,7 +28,7 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
             format!("service \"{key}\" has an empty `image`; set it, remove it, or use `--build`"),
         );
     }
-    if !image.is_empty() && scope.build == BuildPolicy::WithoutImage {
+    if !image.is_empty() && scope.build != BuildPolicy::Always {
         fields.ignore("build", "the service runs its `image`; use `--build` to build and upload it instead");
     }
     let name = without_dots(format!("{}_{key}", scope.inputs.stack), *at, findings);

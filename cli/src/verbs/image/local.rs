@@ -24,12 +24,14 @@ pub struct Archive {
 }
 
 impl LocalImage {
-    pub fn new(docker: &LocalDocker, tag: &str, known: Option<(Digest, Platform)>) -> Self {
-        Self { docker: docker.clone(), name: tag.to_owned(), source: tag.to_owned(), known, archive: None }
-    }
-
-    pub(super) fn with_id(docker: &LocalDocker, name: &str, id: &str) -> Self {
-        Self { name: name.to_owned(), ..Self::new(docker, id, None) }
+    pub fn new(docker: &LocalDocker, name: &str, source: &str, known: Option<(Digest, Platform)>) -> Self {
+        Self {
+            docker: docker.clone(),
+            name: name.to_owned(),
+            source: source.to_owned(),
+            known,
+            archive: None,
+        }
     }
 
     /// Returns the config's digest and the platform.

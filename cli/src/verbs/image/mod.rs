@@ -20,7 +20,7 @@ use crate::render::image::{ImageRow, short_image};
 use crate::render::words::binary_size;
 use crate::stdio::{ErrorReport, print, say};
 use crate::verbs::{filter, level};
-use swarm_model::IMAGES_LEVEL;
+use swarm_model::{IMAGES_LEVEL, ImageRef};
 use swarm_proto::v1;
 
 pub async fn dispatch(target: &Target, command: ImageCommand) -> Result<(), CliError> {
@@ -37,11 +37,33 @@ async fn connect(target: &Target) -> Result<Client, CliError> {
     Ok(client)
 }
 
+pub async fn list(client: &Client) -> Result<v1::ListImagesResponse, CliError> {
+    call_allowing_stale(client.control().list_images(allowing_stale(v1::ListImagesRequest {}))).await
+}
+
+/// The full reference, if `image` has the short form that lists show, such as `shop/web@3fa2b1c4d5e6`. Docker rejects that form.
+pub async fn expand_short(client: &Client, image: &str) -> Result<Option<String>, CliError> {
+    if !swarm_spec::image::digest(image)
+        .is_some_and(|digest| digest.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    {
+        return Ok(None);
+    }
+    level::require(client, IMAGES_LEVEL, &format!("the short image reference \"{image}\"")).await?;
+    let references =
+        list(client).await?.images.into_iter().filter_map(|listed| listed.reference.parse::<ImageRef>().ok());
+    let matches: Vec<ImageRef> = references.filter(|reference| reference.is_named_by(image)).collect();
+    let error = match matches.as_slice() {
+        [only] => return Ok(Some(only.to_string())),
+        [] => CliError::NotFound(format!("image \"{image}\" not found in the cluster")),
+        _ => CliError::Failed(format!("image \"{image}\" is ambiguous ({} matches)", matches.len())),
+    };
+    Err(error.with_help("`swarmctl image ls -q` prints the full references"))
+}
+
 async fn ls(target: &Target, args: ImageLsArgs) -> Result<(), CliError> {
     let printer = Printer::<ImageRow>::list(&args.output)?;
     let client = connect(target).await?;
-    let listed =
-        call_allowing_stale(client.control().list_images(allowing_stale(v1::ListImagesRequest {}))).await?;
+    let listed = list(&client).await?;
     let v1::ListImagesResponse { images, managers, silent_managers, used_bytes, limit_bytes, .. } = listed;
     let now_ms = swarm_os::now_ms();
     let rows = images.into_iter().map(|image| ImageRow::new(image, managers, now_ms));

@@ -4,6 +4,7 @@ use super::local::Archive;
 use super::progress::Progress;
 use crate::client::Client;
 use crate::error::CliError;
+use crate::render::words::binary_size;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use swarm_proto::stream::{CHUNK_BYTES, Operation, Stream, StreamReceiver, Stream
 use swarm_proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// The limit of each wait to send or receive one frame. The upload as a whole has no deadline.
 const MAX_IDLE: Duration = Duration::from_secs(120);
@@ -43,13 +44,25 @@ pub async fn upload(
     progress.start(&layers, archive.image.layers.len());
     tokio::select! {
         biased;
-        result = early_end(&mut rx) => return Ok(result?),
+        result = early_end(&mut rx) => return result.map_err(|status| rejected(status, &layers)),
         result = send_layers(&tx, archive, &layers, progress) => result?,
     }
-    while let Some(copies) = unless_idle(rx.message::<v1::PushProgress>()).await? {
+    while let Some(copies) =
+        unless_idle(rx.message::<v1::PushProgress>()).await.map_err(|status| rejected(status, &layers))?
+    {
         progress.note_copies(&copies);
     }
     Ok(())
+}
+
+/// A manager stops reading when its room is used up, so only the client knows the whole need.
+fn rejected(status: Status, missing: &[SavedLayer]) -> CliError {
+    if status.code() != Code::ResourceExhausted || missing.is_empty() {
+        return status.into();
+    }
+    let size = binary_size(missing.iter().map(|layer| layer.extent.size).sum());
+    let form = if missing.iter().all(|layer| layer.is_gzip) { "compressed" } else { "before compression" };
+    CliError::from(status).with_context(&format!("cannot store {size} of new layers ({form})"))
 }
 
 async fn wanted_layers(manager: &mut StreamReceiver, progress: &mut Progress) -> Result<Vec<String>, Status> {

@@ -9,13 +9,14 @@ use crate::args::service::UpdateArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::print_warnings;
+use crate::verbs::image::expand_short;
 use crate::verbs::route::wait::until_routes_work;
 use std::collections::BTreeMap;
 use swarm_model::ImageRef;
 use swarm_proto::v1;
 use swarm_spec::{ServiceSpec, image};
 
-pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
+pub async fn run(target: &Target, mut args: UpdateArgs) -> Result<(), CliError> {
     let changes_env = !args.env.is_empty() || !args.env_rm.is_empty();
     let has_changes = args.image.is_some() || args.replicas.is_some() || args.force || changes_env;
     if !has_changes {
@@ -29,6 +30,11 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     }
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
+    if let Some(image) = &mut args.image
+        && let Some(full) = expand_short(&client, image).await?
+    {
+        *image = full;
+    }
     let mut spec = spec_of(&service)?;
     let old_image = spec.task.container.image.clone();
     change(&mut spec, &args)

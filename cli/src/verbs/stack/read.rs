@@ -4,15 +4,15 @@ use crate::args::stack::{EnvFileFormat, FileArgs, StackConfigArgs};
 use crate::error::CliError;
 use crate::stdio::{print, print_error, say};
 use crate::verbs::input::{is_stdin, read_argument, read_file};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
 use swarm_stack::{
-    BuildPolicy, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack, decode,
-    read_env, read_stack_with,
+    Build, BuildPolicy, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack,
+    decode, read_env, read_stack_with,
 };
 
 /// The default file names and the override file names are both in Compose's order of preference.
@@ -207,13 +207,26 @@ pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let files = stack.files.iter().map(
         |file| json!({ "Kind": file.kind.as_str(), "Name": file.name, "External": file.contents.is_none() }),
     );
-    let shown = json!({
+    let mut shown = json!({
         "Services": stack.services.iter().map(|service| service.spec.to_json()).collect::<Vec<_>>(),
         "Networks": networks.collect::<Vec<_>>(),
         "Files": files.collect::<Vec<_>>(),
     });
+    if !stack.builds.is_empty()
+        && let Some(sections) = shown.as_object_mut()
+    {
+        sections.insert(
+            "Builds".into(),
+            stack.builds.iter().map(|(key, build)| shown_build(key, build)).collect(),
+        );
+    }
     let text = serde_json::to_string_pretty(&shown).map_err(|e| CliError::Failed(e.to_string()))?;
     print(&format!("{}\n", escape_json(&text)))
+}
+
+fn shown_build(service: &str, build: &Build) -> Value {
+    let Build { context, dockerfile, target, args, .. } = build;
+    json!({ "Service": service, "Context": context, "Dockerfile": dockerfile, "Target": target, "Args": args })
 }
 
 #[cfg(test)]

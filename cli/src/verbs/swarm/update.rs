@@ -4,12 +4,20 @@ use super::{http_settings, unlock_key};
 use crate::args::swarm::{SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
+use crate::render::words::binary_size;
 use crate::stdio::{print, print_warnings, say};
-use crate::verbs::level;
+use crate::verbs::{image, level};
 use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange};
 use swarm_proto::v1;
 
+/// A smaller limit, except 0, probably lacks its unit.
+const MIN_IMAGE_STORAGE_BYTES: u64 = 1 << 20;
+
 pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
+    if args.image_storage.is_some_and(|bytes| (1..MIN_IMAGE_STORAGE_BYTES).contains(&bytes)) {
+        return Err(CliError::Usage("`--image-storage` must be 0 or at least 1MiB".into())
+            .with_help("add a unit, as in 20GiB"));
+    }
     let wanted = SettingsChange { http: http_settings::change(&args)?, ..settings_change(&args) };
     // Only a manager knows the pools that the new ones must not overlap, and the port that a new one must differ from.
     let http = HttpSettingsChange { http_port: None, https_port: None, ..wanted.http.clone() };
@@ -76,6 +84,15 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     }
     if wanted.needs_images_level() {
         level::require(client, IMAGES_LEVEL, "changing the settings of images").await?;
+    }
+    if let Some(limit) = wanted.image_storage_bytes
+        && let Ok(listed) = image::list(client).await
+        && limit < listed.used_bytes
+    {
+        let used = binary_size(listed.used_bytes);
+        say(&format!(
+            "warning: images already use {used}, which exceeds the new limit, so uploads of new layers will fail"
+        ));
     }
     let pools: Vec<String> = wanted.added_addr_pools.iter().map(ToString::to_string).collect();
     let request = v1::UpdateClusterRequest {

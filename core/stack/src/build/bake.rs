@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const RECENT_ATTRIBUTES: [&str; 5] = ["entitlements", "extra-hosts", "network", "shm-size", "ulimits"];
 /// Bake builds this group if its command line names no target.
 const GROUP: &str = "default";
+/// Managers reject zstd, in which a base image or the build cache may hold a layer.
+const LOADED: &str = "type=docker,compression=gzip,force-compression=true";
 
 type Attributes = Map<String, Value>;
 
@@ -67,7 +69,7 @@ impl Bake {
         let mut targets = self.targets.clone();
         for (name, target) in &mut targets {
             let tag = self.tags.get(name);
-            let output = if tag.is_some() { "type=docker" } else { "type=cacheonly" };
+            let output = if tag.is_some() { LOADED } else { "type=cacheonly" };
             target.insert("output".to_owned(), json!([output]));
             target.extend(tag.map(|tag| ("tags".to_owned(), json!([tag]))));
         }

@@ -42,7 +42,7 @@ fn faulty_build_beside_an_image_fails_only_with_the_flag() {
     let plain = load(BuildPolicy::WithoutImage, &["services: {web: {image: a}}"]).unwrap();
     assert_eq!((&stack.services, stack.builds.len()), (&plain.services, 0));
     assert!(stack.notes[0].text.contains("`--build`"));
-    assert_eq!(load(BuildPolicy::Never, &[file]).unwrap().services, plain.services);
+    assert_eq!(load(BuildPolicy::Never, &[file]).unwrap(), stack);
     assert!(load(BuildPolicy::Always, &[file]).unwrap_err().contains("unknown key surprise"));
 }
 
@@ -70,6 +70,7 @@ fn identical_builds_and_users_of_their_image_share_a_target() {
          c: {image: 'app:latest'}, default: {build: other}}"]);
     assert_eq!(Vec::from_iter(bake.tags().keys()), ["a", "default_"]);
     assert_eq!(targets["a"]["context"], "/srv");
+    assert_eq!(targets["a"]["output"], json!(["type=docker,compression=gzip,force-compression=true"]));
     let stack =
         load(BuildPolicy::Always, &["services: {a: {build: ., image: app}, c: {image: app}}"]).unwrap();
     assert!(stack.services.iter().all(|service| service.source == ImageSource::Build("a".into())));
@@ -112,6 +113,12 @@ fn build_secrets_reach_neither_the_cluster_nor_the_definition() {
         !bake.definition().contains("hunter2") && bake.environment().any(|(_, value)| value == "hunter2")
     );
     assert_eq!(Vec::from_iter(bake.allowed()), ["fs.read=/keys/f", "fs.read=/srv", "ssh"]);
+}
+
+#[test]
+fn secrets_of_a_skipped_build_are_not_reported_as_unused() {
+    let file = "services: {a: {build: {secrets: [f, {source: g}]}}}\nsecrets: {f: {file: f}, g: {file: g}}";
+    assert!(load(BuildPolicy::Never, &[file]).unwrap().notes.is_empty());
 }
 
 #[test]

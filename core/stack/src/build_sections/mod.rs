@@ -7,7 +7,7 @@ use crate::fields::Findings;
 use crate::scope::Scope;
 use crate::stack::StackService;
 use crate::yaml::{Entry, Value};
-use read::read_build;
+use read::{mark_secrets, read_build};
 use std::collections::BTreeMap;
 use swarm_spec::{MountType, image};
 
@@ -36,6 +36,7 @@ pub fn select_builds<'s>(
     let buildable = entries.filter(has_build).map(|entry| (entry.key.as_str(), entry)).collect();
     let mut selection =
         Selection { buildable, scope, findings, builds: BTreeMap::new(), depths: BTreeMap::new() };
+    selection.buildable.values().for_each(|entry| mark_secrets(&entry.node, scope));
     // The keys of the services that have both `build` and `image`, by image.
     let mut producers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for service in services.iter_mut() {

@@ -27,6 +27,17 @@ pub fn read_build(service: &Node, scope: &Scope<'_>, findings: &Findings) -> Opt
     Some(build)
 }
 
+/// Marks the secrets that the service's `build` names, even if that build is skipped.
+pub fn mark_secrets(service: &Node, scope: &Scope<'_>) {
+    let secrets = service.get("build").and_then(|build| build.get("secrets"));
+    for item in secrets.map(Node::items).unwrap_or_default() {
+        let key = item.get("source").unwrap_or(item).as_text().unwrap_or_default();
+        if let Some(declared) = scope.files.get(&(SecretOrConfigKind::Secret, key.to_owned())) {
+            declared.is_used_by_build.set(true);
+        }
+    }
+}
+
 fn long_form(fields: &Fields<'_>, scope: &Scope<'_>) -> Build {
     let text = |key| fields.text(key).filter(|text| !text.is_empty());
     let list = |key| Vec::from_iter(fields.texts(key).into_iter().filter(|text| !text.is_empty()));
@@ -125,7 +136,6 @@ fn declared_secret(key: &str, scope: &Scope<'_>) -> Result<BuildSecret, String> 
     let Some(declared) = scope.files.get(&(SecretOrConfigKind::Secret, key.to_owned())) else {
         return Err(format!("secret \"{key}\" is not defined; add it under the top-level `secrets` key"));
     };
-    declared.is_used_by_build.set(true);
     match declared.origin() {
         Some(Origin::File(path)) => Ok(BuildSecret::File(absolute(path, scope))),
         Some(Origin::Content(text)) => Ok(BuildSecret::Value(text.clone())),

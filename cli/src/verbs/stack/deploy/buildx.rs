@@ -81,7 +81,7 @@ impl Buildx {
         let metadata = fs::read_to_string(metadata_file).unwrap_or_default();
         let mut images = BTreeMap::new();
         for (target, tag) in self.bake.tags() {
-            images.insert(target.clone(), self.image(tag, config_digest(&metadata, target)).await);
+            images.insert(target.clone(), self.image(target, tag, config_digest(&metadata, target)).await);
         }
         Ok(images)
     }
@@ -109,7 +109,10 @@ impl Buildx {
         let path = self.directory.join("bake.json").display().to_string();
         let created = DirBuilder::new().mode(0o700).create(&self.directory);
         let written = created.and_then(|()| fs::write(&path, self.bake.definition()));
-        written.map_err(|e| CliError::Failed(format!("cannot write {path}: {e}")))?;
+        written.map_err(|e| {
+            CliError::Failed(format!("cannot write {path}: {e}"))
+                .with_help("set TMPDIR to a writable directory")
+        })?;
         Ok(path)
     }
 
@@ -134,7 +137,7 @@ impl Buildx {
     }
 
     /// Without its digest or platform, the image is identified through `docker save`.
-    async fn image(&self, tag: &str, config: Option<Digest>) -> LocalImage {
+    async fn image(&self, target: &str, tag: &str, config: Option<Digest>) -> LocalImage {
         let platform = self
             .docker
             .inspect(tag)
@@ -142,7 +145,7 @@ impl Buildx {
             .ok()
             .map(|found| Platform { os: found.os, architecture: found.architecture })
             .filter(|platform| !platform.architecture.is_empty());
-        LocalImage::new(&self.docker, tag, config.zip(platform))
+        LocalImage::new(&self.docker, target, tag, config.zip(platform))
     }
 
     /// The standard output of `docker`, if it succeeds.

@@ -58,7 +58,8 @@ impl<'b> BuiltImages<'b> {
         let mut built = Self { buildx: Some(buildx), images: buildx.build().await?, ..Self::default() };
         for service in &mut stack.services {
             let Some(build) = builds.get(&service.key) else { continue };
-            let (config, found) = built.identify(&build.target).await?;
+            let (config, found) =
+                built.identify(&build.target).await.map_err(|error| failed_for(&service.key, error))?;
             if !build.platform.runs_on(&found) {
                 let (found, wanted) = (platform::name(&found), platform::name(&build.platform));
                 let cause =
@@ -81,7 +82,8 @@ impl<'b> BuiltImages<'b> {
     pub async fn upload(self, client: &Client, stack: &str) -> Result<(), CliError> {
         for (target, mut image) in self.images {
             for (name, _) in self.uploads.iter().filter(|(_, wanted)| *wanted == target) {
-                push(client, &mut image, Destination { stack: Some(stack), name, is_kept: false }).await?;
+                let destination = Destination { stack: Some(stack), name, is_kept: false };
+                push(client, &mut image, destination).await.map_err(|error| failed_for(name, error))?;
             }
         }
         if let Some(buildx) = self.buildx {
@@ -101,6 +103,11 @@ impl<'b> BuiltImages<'b> {
         }
         Ok(identity)
     }
+}
+
+fn failed_for(service: &str, error: CliError) -> CliError {
+    error
+        .with_context(&format!("no service was changed, because the upload for service \"{service}\" failed"))
 }
 
 /// Gives the services whose builds `--no-build` skips their current images.

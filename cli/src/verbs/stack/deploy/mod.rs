@@ -17,7 +17,7 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
 use crate::stdio::{print, print_error, say};
-use crate::verbs::image::keep_alive;
+use crate::verbs::image::{expand_short, keep_alive};
 use crate::verbs::level;
 use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
@@ -28,7 +28,7 @@ use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
 use requests::Requests;
 use std::collections::BTreeMap;
 use swarm_model::{IMAGES_LEVEL, ImageRef};
-use swarm_spec::image;
+use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed, Plan, plan};
 use swarm_stack::{BuildPolicy, ImageSource, Stack};
 
@@ -51,10 +51,11 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
         _ => BuildPolicy::WithoutImage,
     };
     let mut stack = read(&args.files, &args.stack, target.is_remote(), policy)?;
-    let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;
     check_scope(&client, &args.stack, &stack, &cluster).await?;
+    expand_short_images(&client, &mut stack).await?;
+    let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     keep_current_images(&mut stack, &cluster)?;
     let has_builds = !stack.builds.is_empty();
     if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
@@ -202,6 +203,24 @@ async fn check_scope(client: &Client, name: &str, stack: &Stack, cluster: &Clust
         check::submit_for_audit(client, stack, cluster, external).await;
     }
     Err(error)
+}
+
+async fn expand_short_images(client: &Client, stack: &mut Stack) -> Result<(), CliError> {
+    for service in &mut stack.services {
+        if service.source == ImageSource::Named
+            && let Some(full) = expand_short(client, &service.image).await?
+        {
+            service.set_image(full);
+        }
+        for mount in &mut service.spec.task.container.mounts {
+            if mount.kind == Some(MountType::Image)
+                && let Some(full) = expand_short(client, &mount.source).await?
+            {
+                mount.source = full;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn read_logins(stack: &Stack) -> Result<ServiceLogins, CliError> {
