@@ -250,7 +250,7 @@ macro_rules! control_rpcs {
                 action: "list images",
                 handler: |call| Ok(cluster_images::list(call.ctx, call.permit.scope()).await),
             }
-            // Its callers may also open the stream `PushImage`.
+            // These roles may also open the stream `PushImage`.
             ReuseImage reuse_image(ReuseImageRequest) -> ReuseImageResponse {
                 roles: Admins, deployer: Scoped, audit: always, freshness: Current,
                 action: "push images",

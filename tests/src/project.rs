@@ -1,6 +1,6 @@
 //! A user's source directory, in which `swarmctl` and `docker` run with buildx.
 //!
-//! Its Dockerfile has three layers: BusyBox, the file `data`, and the file `page`, which the image serves on port 80.
+//! The Dockerfile has three layers: BusyBox, the file `data`, and the file `page`, which the image serves on port 80.
 
 use crate::host::{Host, binary};
 use crate::run::{Output, run};

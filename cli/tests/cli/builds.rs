@@ -2,10 +2,11 @@
 
 use crate::daemon::{Daemon, Outcome, finish};
 use crate::data;
+use crate::images::prepare_cluster;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
-use swarm_model::{IMAGES_LEVEL, STACK_LABEL};
+use swarm_model::STACK_LABEL;
 use swarm_proto::v1;
 
 /// `$BAKE` is a command that ends the build. `$REMOVE` ends the removal of tags. The image is for `$ARCHITECTURE`.
@@ -24,15 +25,6 @@ case "$1 $2 $3" in
 "image rm "*) eval "$REMOVE" ;;
 esac
 "#;
-
-fn prepare_cluster(cluster: &mut data::Cluster) {
-    cluster.cluster.cluster.as_mut().unwrap().feature_level = IMAGES_LEVEL;
-    for node in &mut cluster.nodes {
-        node.features = IMAGES_LEVEL;
-        node.engine =
-            Some(v1::Engine { os: "linux".into(), architecture: "x86_64".into(), ..Default::default() });
-    }
-}
 
 /// Returns the outcome and the calls of `docker`. Checks that no service was created, and that no temporary file remains.
 async fn deploy(flag: &str, build: &str, variables: &[(&str, &str)]) -> (Outcome, String) {

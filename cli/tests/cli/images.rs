@@ -119,7 +119,7 @@ fn save(daemon: &Daemon, file: &str, architecture: &str, members: &str) -> Diges
     sha256(config.as_bytes())
 }
 
-fn prepare_cluster(cluster: &mut data::Cluster) {
+pub fn prepare_cluster(cluster: &mut data::Cluster) {
     cluster.cluster.cluster.as_mut().unwrap().feature_level = IMAGES_LEVEL;
     for node in &mut cluster.nodes {
         node.features = IMAGES_LEVEL;

@@ -39,7 +39,7 @@ impl BlobReader {
                 Ok(Some(chunk))
             }
             Ok(_) if self.crc.clone().finalize() == self.stored.crc => Ok(None),
-            // Of all errors, only that of a bad sector says something about the file.
+            // Only EIO, which a bad sector causes, shows that the file is damaged.
             Err(error) if error.raw_os_error() != Some(Errno::EIO as i32) => Err(unreadable(&error)),
             Ok(_) | Err(_) => {
                 self.discard().await;

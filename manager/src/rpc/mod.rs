@@ -14,6 +14,7 @@ pub mod failure;
 pub mod health;
 pub mod image_copies;
 mod image_records;
+mod keyed_limit;
 pub mod membership;
 pub mod node_requests;
 pub mod raft_access;

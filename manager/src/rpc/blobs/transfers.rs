@@ -1,10 +1,8 @@
 //! Holds the queues and deadlines that all transfers of blobs share.
 
 use crate::rpc::ManagerContext;
+use crate::rpc::keyed_limit::KeyedLimit;
 use futures::FutureExt;
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 use swarm_model::{Digest, NodeId};
 use tokio::sync::Semaphore;
@@ -25,8 +23,8 @@ pub struct Transfers {
     pub(super) to_workers: Semaphore,
     /// Managers have their own queue, because a deploy waits for their copies.
     pub(super) to_managers: Semaphore,
-    pub(super) to_node: Semaphores<NodeId, MAX_SENDS_PER_NODE>,
-    pub(super) downloads: Semaphores<Digest, 1>,
+    pub(super) to_node: KeyedLimit<NodeId, MAX_SENDS_PER_NODE>,
+    pub(super) downloads: KeyedLimit<Digest, 1>,
     pub(super) holds: Semaphore,
     pub(super) stop: CancellationToken,
 }
@@ -36,25 +34,11 @@ impl Default for Transfers {
         Self {
             to_workers: Semaphore::new(MAX_SENDS_TO_WORKERS),
             to_managers: Semaphore::new(MAX_SENDS_TO_MANAGERS),
-            to_node: Semaphores(Mutex::default()),
-            downloads: Semaphores(Mutex::default()),
+            to_node: KeyedLimit::default(),
+            downloads: KeyedLimit::default(),
             holds: Semaphore::new(MAX_HOLDS),
             stop: CancellationToken::new(),
         }
-    }
-}
-
-/// Has one semaphore for each key that is in use.
-pub(super) struct Semaphores<K, const PERMITS: usize>(Mutex<BTreeMap<K, Weak<Semaphore>>>);
-
-impl<K: Ord, const PERMITS: usize> Semaphores<K, PERMITS> {
-    pub fn of(&self, key: K) -> Arc<Semaphore> {
-        let mut all = self.0.lock();
-        all.retain(|_, semaphore| semaphore.strong_count() > 0);
-        let semaphore =
-            all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(PERMITS)));
-        all.insert(key, Arc::downgrade(&semaphore));
-        semaphore
     }
 }
 

@@ -1,11 +1,11 @@
 //! Opens a stream to a node: inside the process to this manager's own host, and with a ticket to any other.
 
 use super::budget::{Account, Budget, Holder, Meter, charged};
-use super::limits::KeyedLimit;
 use super::one_off_cleanup::LiveOneOffs;
 use super::tickets::Tickets;
 use super::upload::Uploads;
 use crate::rpc::ManagerContext;
+use crate::rpc::keyed_limit::KeyedLimit;
 use crate::rpc::node_requests::ask;
 use futures::StreamExt;
 use futures::future::BoxFuture;

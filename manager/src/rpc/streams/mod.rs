@@ -7,7 +7,6 @@
 mod admission;
 mod budget;
 mod dial_back;
-mod limits;
 mod one_off;
 mod one_off_cleanup;
 mod operations;

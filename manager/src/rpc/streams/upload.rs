@@ -1,9 +1,9 @@
 //! Puts the blobs of one upload into this manager's store, within the limits that [`UploadLedger`] counts.
 
-use super::limits::KeyedLimit;
 use crate::blobs::{HOLD, Lease, ReceiveError};
 use crate::rpc::ManagerContext;
 use crate::rpc::blobs::Fetcher;
+use crate::rpc::keyed_limit::KeyedLimit;
 use futures::stream::{BoxStream, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

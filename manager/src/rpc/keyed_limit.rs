@@ -1,4 +1,4 @@
-//! Counts open streams by caller or by node.
+//! Limits concurrent work for each key, such as a caller, a node or a blob.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
