@@ -74,7 +74,9 @@ impl ServiceUpdate {
     /// The message without details, and the details. In all releases, what a task has reported follows a colon.
     pub fn split_details(&self) -> (&str, &str) {
         match self.cause {
-            Some(RolloutCause::Requested | RolloutCause::NoSuitableNode) => (&self.message, ""),
+            Some(RolloutCause::Requested | RolloutCause::NoSuitableNode | RolloutCause::HookFailed) => {
+                (&self.message, "")
+            }
             Some(RolloutCause::TaskFailed | RolloutCause::NoProgress) | None => {
                 self.message.split_once(": ").unwrap_or((&self.message, ""))
             }

@@ -4,6 +4,8 @@
 /// below the cluster's level could not read them.
 pub const FEATURE_LEVEL: u32 = 11;
 
+/// The first level with the history of stacks, `pre_start` hooks and canaries.
+pub const RELEASES_LEVEL: u32 = 11;
 /// The first level at which managers store images, and nodes fetch them.
 pub const IMAGES_LEVEL: u32 = 11;
 /// The first level with HTTP routes and their certificates.

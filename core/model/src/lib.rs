@@ -21,6 +21,7 @@ mod endpoint;
 mod engine;
 mod epoch;
 mod esp;
+mod gates;
 mod grants;
 mod http_route;
 mod http_settings;
@@ -51,6 +52,7 @@ mod policy;
 mod port;
 mod read_socket;
 mod reference;
+mod release;
 mod reported_text;
 mod revision;
 mod routes;
@@ -94,6 +96,10 @@ pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PRE
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
+pub use gates::{
+    CANARY_LABEL, Gates, HookFailure, HookRun, HookState, JobOrigin, MAX_HOOK_STEPS, PRE_START_LABEL,
+    STEP_JOB_LABEL, is_derived_job, is_step_job, step_name,
+};
 pub use grants::{Grants, PortRange, is_plain_volume_name};
 pub use http_route::{
     BackendProtocol, HttpRoute, MAX_ROUTES, MAX_ROUTES_PER_SERVICE, ROUTE_KEYS, ROUTE_LABEL_PREFIX,
@@ -112,9 +118,9 @@ pub use level::{
     DATA_PATH_LEVEL, DEPLOYER_LEVEL, DISCOVERY_LEVEL, ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL,
     FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL,
     MACVLAN_LEVEL, NAMES_LEVEL, OUTDATED_LEVEL, POLICY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL,
-    TEXT_LEVEL, VOLUME_MOVES_LEVEL,
+    REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL,
+    TENANT_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -148,6 +154,10 @@ pub use port::{
 };
 pub use read_socket::{SOCKET_LABEL, has_read_socket};
 pub use reference::{Purpose, ShortPrefix};
+pub use release::{
+    MAX_RELEASE_MESSAGE_BYTES, MAX_RELEASES, Release, ReleaseResult, ReleasedFile, ReleasedService,
+    StackHistory,
+};
 pub use revision::Revision;
 pub use routes::{HostRoutes, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};

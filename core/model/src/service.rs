@@ -5,8 +5,9 @@
 //! all managers use the same values even if their releases parse a document differently.
 
 use crate::node::text_enum;
+use crate::task::is_zero;
 use crate::{
-    DnsName, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork, NetworkId,
+    DnsName, Gates, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork, NetworkId,
     PlacementRules, Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId,
     UnknownValue, volume_name,
 };
@@ -73,9 +74,15 @@ pub struct ServiceSpec {
     /// From its labels, sorted by host and path. Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<HttpRoute>,
-    /// The images of the cluster that its template names, for the container and for mounts. Sorted. Since `IMAGES_LEVEL`.
+    /// The images of the cluster that it names for its container, its mounts and its steps. Sorted. Since `IMAGES_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<ImageRef>,
+    /// The number of steps in its label `swarm.pre-start`. This field and the next exist since `RELEASES_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub hook_steps: u32,
+    /// How many slots get a new container before its promotion; 0 if updates do not wait for one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub canaries: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,6 +234,8 @@ pub enum RolloutCause {
     NoSuitableNode,
     /// Tasks of the new version have not come up in time.
     NoProgress,
+    /// A step of the hook has failed. Since `RELEASES_LEVEL`.
+    HookFailed,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -311,6 +320,9 @@ pub struct Service {
     /// The aliases that resolve only within its stack, because another stack has used them. Since `TENANT_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub private_aliases: BTreeSet<(NetworkId, DnsName)>,
+    /// Since `RELEASES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Gates::is_unused")]
+    pub gates: Gates,
 }
 
 impl Service {
@@ -470,6 +482,11 @@ impl ServiceSpec {
         self.host_ports().filter_map(|port| {
             Some(HostBinding { protocol: port.protocol, port: port.published?, ip: port.ip })
         })
+    }
+
+    /// True if a new container has to pass a hook or canaries.
+    pub fn has_gates(&self) -> bool {
+        self.hook_steps > 0 || self.canaries > 0
     }
 
     /// True if a port is bound to one address.

@@ -80,7 +80,7 @@ pub struct Task {
     pub expected_volumes: Vec<String>,
 }
 
-fn is_zero(number: &u32) -> bool {
+pub(crate) fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 

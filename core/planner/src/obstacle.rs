@@ -120,6 +120,8 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
+    /// The `pre_start` steps have not succeeded, or the canaries are not promoted, and the slot has no other version to run.
+    Gate,
 }
 
 /// Whether waiting can help a task that cannot be placed. The best prospect among all nodes counts.

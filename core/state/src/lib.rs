@@ -40,7 +40,9 @@ pub use apply::apply;
 pub use apply::capacity::check_service_size;
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
+pub use entry::gates::{AdvanceHook, HookChange, Promote};
 pub use entry::jobs::{ChangeRun, RunChange};
+pub use entry::releases::{ChangeHistory, HistoryChange, NewRelease, ReleasePart};
 pub use entry::root::RotateRoot;
 pub use entry::secrets_and_configs::{CreateFile, UpdateFile};
 pub use entry::services::{

@@ -58,4 +58,6 @@ pub enum Reply {
     Volumes(Vec<String>),
     /// The ID of the run that was started.
     Run(Revision),
+    /// The number of the release that has begun.
+    Release(u32),
 }

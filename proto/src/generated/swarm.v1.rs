@@ -4899,6 +4899,299 @@ impl PolicyVerdict {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Release {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(uint64, tag = "2")]
+    pub started_ms: u64,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    /// the release to which it has rolled back; 0: it is a deploy
+    #[prost(uint32, tag = "5")]
+    pub restores: u32,
+    /// the lines of its plan, without secrets and values of environment variables
+    #[prost(string, repeated, tag = "6")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "ReleaseState", tag = "7")]
+    pub state: i32,
+    /// with FAILED
+    #[prost(string, tag = "8")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub stack: ::prost::alloc::string::String,
+}
+/// A deploy calls this before its first change, and sends the number with the changes of services.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginReleaseRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub restores: u32,
+    #[prost(string, repeated, tag = "4")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// by name: those that it will create or update
+    #[prost(string, repeated, tag = "5")]
+    pub changed_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the others that it waits for
+    #[prost(string, repeated, tag = "6")]
+    pub kept_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those that it will prune
+    #[prost(string, repeated, tag = "7")]
+    pub removed_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginReleaseResponse {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+}
+/// The managers see most failures themselves. A client reports the others, such as a rejected change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailReleaseRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailReleaseResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveReleaseRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveReleaseResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReleasesRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListReleasesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub releases: ::prost::alloc::vec::Vec<Release>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetReleaseRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+    #[prost(string, optional, tag = "3")]
+    pub page: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Only the first page has `release`, `files` and `networks`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetReleaseResponse {
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<Release>,
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ReleasedService>,
+    #[prost(message, repeated, tag = "3")]
+    pub files: ::prost::alloc::vec::Vec<ReleasedFile>,
+    #[prost(message, repeated, tag = "4")]
+    pub networks: ::prost::alloc::vec::Vec<ReleasedNetwork>,
+    #[prost(string, tag = "5")]
+    pub next_page: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleasedService {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// ServiceSpec, as in `Service`; networks by the ids of `networks`
+    #[prost(string, tag = "2")]
+    pub document: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_redacted: bool,
+    /// its pre_start steps have never succeeded
+    #[prost(bool, tag = "4")]
+    pub awaits_hook: bool,
+}
+/// A secret or config of the stack. Its data stays on the managers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleasedFile {
+    /// as the documents of the services have it
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// of its data
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(bool, tag = "3")]
+    pub is_config: bool,
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    /// SecretSpec or ConfigSpec, without data
+    #[prost(string, tag = "5")]
+    pub document: ::prost::alloc::string::String,
+    /// the cluster has one with this name and this data
+    #[prost(bool, tag = "6")]
+    pub is_current: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleasedNetwork {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<NetworkSpec>,
+}
+/// Stands for the data that a secret or config of the same name had in a release.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleasedData {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleasePart {
+    /// the release of the service's stack that records this change; 0: none
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// the spec has run before, so no hook runs and there are no canaries
+    #[prost(bool, tag = "2")]
+    pub is_rollback: bool,
+}
+/// Present if the service has steps or canaries, or has had a hook.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Gates {
+    /// no task of the current version may start yet
+    #[prost(bool, tag = "1")]
+    pub awaits_hook: bool,
+    /// the last one that has begun; absent if it was superseded
+    #[prost(message, optional, tag = "2")]
+    pub hook: ::core::option::Option<Hook>,
+    /// only canaries may run the current version
+    #[prost(bool, tag = "3")]
+    pub awaits_promotion: bool,
+    /// the canaries are stable, and the rollout waits; 0: it does not
+    #[prost(uint64, tag = "4")]
+    pub promotable_since_ms: u64,
+    /// the running tasks of the current version, with `awaits_promotion`
+    #[prost(uint32, tag = "5")]
+    pub canaries: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hook {
+    /// it belongs to the current version
+    #[prost(bool, tag = "1")]
+    pub is_current: bool,
+    /// the revision at which it began
+    #[prost(uint64, tag = "2")]
+    pub started: u64,
+    #[prost(uint64, tag = "3")]
+    pub started_ms: u64,
+    #[prost(uint32, tag = "4")]
+    pub steps: u32,
+    /// ids of the services that run the steps so far. Lists omit them, but requests can name them
+    #[prost(string, repeated, tag = "5")]
+    pub jobs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "HookState", tag = "6")]
+    pub state: i32,
+    /// with FAILED
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+    /// the last log lines; empty for viewers
+    #[prost(string, tag = "8")]
+    pub details: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteServiceRequest {
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    /// as in `Service`. The request is rejected if the service has another one
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteServiceResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReleaseState {
+    Unspecified = 0,
+    Deploying = 1,
+    AwaitingPromotion = 2,
+    Succeeded = 3,
+    Failed = 4,
+    /// a later change came before it had a result
+    Superseded = 5,
+}
+impl ReleaseState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RELEASE_STATE_UNSPECIFIED",
+            Self::Deploying => "RELEASE_STATE_DEPLOYING",
+            Self::AwaitingPromotion => "RELEASE_STATE_AWAITING_PROMOTION",
+            Self::Succeeded => "RELEASE_STATE_SUCCEEDED",
+            Self::Failed => "RELEASE_STATE_FAILED",
+            Self::Superseded => "RELEASE_STATE_SUPERSEDED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RELEASE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RELEASE_STATE_DEPLOYING" => Some(Self::Deploying),
+            "RELEASE_STATE_AWAITING_PROMOTION" => Some(Self::AwaitingPromotion),
+            "RELEASE_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "RELEASE_STATE_FAILED" => Some(Self::Failed),
+            "RELEASE_STATE_SUPERSEDED" => Some(Self::Superseded),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum HookState {
+    Unspecified = 0,
+    Running = 1,
+    Succeeded = 2,
+    Failed = 3,
+}
+impl HookState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "HOOK_STATE_UNSPECIFIED",
+            Self::Running => "HOOK_STATE_RUNNING",
+            Self::Succeeded => "HOOK_STATE_SUCCEEDED",
+            Self::Failed => "HOOK_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HOOK_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "HOOK_STATE_RUNNING" => Some(Self::Running),
+            "HOOK_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "HOOK_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExamineRequest {
     #[prost(string, repeated, tag = "1")]
     pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -5305,6 +5598,9 @@ pub struct CreateServiceRequest {
     /// the other services of the deployment, which a policy may name before they exist
     #[prost(string, repeated, tag = "20")]
     pub deployed_with: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// needs feature level 11
+    #[prost(message, optional, tag = "21")]
+    pub release: ::core::option::Option<ReleasePart>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateServiceResponse {
@@ -5340,6 +5636,9 @@ pub struct UpdateServiceRequest {
     /// the other services of the deployment, which a policy may name before they exist
     #[prost(string, repeated, tag = "20")]
     pub deployed_with: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// needs feature level 11
+    #[prost(message, optional, tag = "21")]
+    pub release: ::core::option::Option<ReleasePart>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateServiceResponse {
@@ -5510,6 +5809,8 @@ pub struct Service {
     /// of its HTTP routes
     #[prost(string, repeated, tag = "26")]
     pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "27")]
+    pub gates: ::core::option::Option<Gates>,
     /// only if the request names the service; absent: none, a viewer asks, or an older release
     #[prost(message, optional, tag = "30")]
     pub rollback: ::core::option::Option<RollbackTarget>,
@@ -5753,6 +6054,9 @@ pub struct CreateFileRequest {
     pub document: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "3")]
     pub data: ::prost::alloc::vec::Vec<u8>,
+    /// instead of `data`; needs feature level 11
+    #[prost(message, optional, tag = "4")]
+    pub released_data: ::core::option::Option<ReleasedData>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -5780,6 +6084,9 @@ pub struct UpdateFileRequest {
     /// ids of services that keep the old data until they are redeployed; needs feature level 10
     #[prost(string, repeated, tag = "6")]
     pub deferred_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// instead of `data`; needs feature level 11
+    #[prost(message, optional, tag = "7")]
+    pub released_data: ::core::option::Option<ReleasedData>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -6083,6 +6390,7 @@ pub enum RolloutCause {
     TaskFailed = 2,
     NoSuitableNode = 3,
     NoProgress = 4,
+    HookFailed = 5,
 }
 impl RolloutCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6096,6 +6404,7 @@ impl RolloutCause {
             Self::TaskFailed => "ROLLOUT_CAUSE_TASK_FAILED",
             Self::NoSuitableNode => "ROLLOUT_CAUSE_NO_SUITABLE_NODE",
             Self::NoProgress => "ROLLOUT_CAUSE_NO_PROGRESS",
+            Self::HookFailed => "ROLLOUT_CAUSE_HOOK_FAILED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6106,6 +6415,7 @@ impl RolloutCause {
             "ROLLOUT_CAUSE_TASK_FAILED" => Some(Self::TaskFailed),
             "ROLLOUT_CAUSE_NO_SUITABLE_NODE" => Some(Self::NoSuitableNode),
             "ROLLOUT_CAUSE_NO_PROGRESS" => Some(Self::NoProgress),
+            "ROLLOUT_CAUSE_HOOK_FAILED" => Some(Self::HookFailed),
             _ => None,
         }
     }
@@ -7175,6 +7485,152 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "RemoveImage"));
             self.inner.unary(req, path, codec).await
         }
+        /// The history of a stack.
+        pub async fn begin_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/BeginRelease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "BeginRelease"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn fail_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FailReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FailReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/FailRelease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "FailRelease"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn remove_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RemoveRelease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RemoveRelease"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_releases(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListReleasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReleasesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ListReleases",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ListReleases"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/GetRelease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "GetRelease"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets an update continue after its canaries.
+        pub async fn promote_service(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteServiceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/PromoteService",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "PromoteService"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Secrets and configs of services.
         pub async fn create_file(
             &mut self,
@@ -7911,6 +8367,50 @@ pub mod control_server {
             request: tonic::Request<super::RemoveImageRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RemoveImageResponse>,
+            tonic::Status,
+        >;
+        /// The history of a stack.
+        async fn begin_release(
+            &self,
+            request: tonic::Request<super::BeginReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginReleaseResponse>,
+            tonic::Status,
+        >;
+        async fn fail_release(
+            &self,
+            request: tonic::Request<super::FailReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FailReleaseResponse>,
+            tonic::Status,
+        >;
+        async fn remove_release(
+            &self,
+            request: tonic::Request<super::RemoveReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveReleaseResponse>,
+            tonic::Status,
+        >;
+        async fn list_releases(
+            &self,
+            request: tonic::Request<super::ListReleasesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReleasesResponse>,
+            tonic::Status,
+        >;
+        async fn get_release(
+            &self,
+            request: tonic::Request<super::GetReleaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetReleaseResponse>,
+            tonic::Status,
+        >;
+        /// Lets an update continue after its canaries.
+        async fn promote_service(
+            &self,
+            request: tonic::Request<super::PromoteServiceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteServiceResponse>,
             tonic::Status,
         >;
         /// Secrets and configs of services.
@@ -9777,6 +10277,276 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/BeginRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginReleaseSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::BeginReleaseRequest>
+                    for BeginReleaseSvc<T> {
+                        type Response = super::BeginReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::begin_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/FailRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct FailReleaseSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::FailReleaseRequest>
+                    for FailReleaseSvc<T> {
+                        type Response = super::FailReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FailReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::fail_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FailReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RemoveRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveReleaseSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RemoveReleaseRequest>
+                    for RemoveReleaseSvc<T> {
+                        type Response = super::RemoveReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::remove_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ListReleases" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListReleasesSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ListReleasesRequest>
+                    for ListReleasesSvc<T> {
+                        type Response = super::ListReleasesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListReleasesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::list_releases(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListReleasesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/GetRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetReleaseSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::GetReleaseRequest>
+                    for GetReleaseSvc<T> {
+                        type Response = super::GetReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::get_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/PromoteService" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteServiceSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::PromoteServiceRequest>
+                    for PromoteServiceSvc<T> {
+                        type Response = super::PromoteServiceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteServiceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::promote_service(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteServiceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

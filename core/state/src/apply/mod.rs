@@ -11,9 +11,11 @@ mod closing_networks;
 mod cluster;
 mod endpoint;
 mod eviction;
+mod gates;
 mod global_volume;
 mod growth;
 mod hand_over;
+mod hook;
 mod images;
 mod job;
 mod key_generations;
@@ -29,6 +31,7 @@ mod quota;
 mod readiness;
 mod rebalance;
 mod recovery;
+mod releases;
 mod role;
 mod rollout;
 mod routes;
@@ -167,6 +170,9 @@ impl Step<'_> {
             Command::SetAcmeAccount(account) => Ok(certificates::set_account(self, account.as_ref())),
             Command::AddImage(image) => images::add(self, image),
             Command::RemoveImage { reference, if_revision } => images::remove(self, reference, *if_revision),
+            Command::ChangeHistory(change) => releases::change_history(self, change),
+            Command::AdvanceHook(advance) => hook::advance(self, advance),
+            Command::Promote(promote) => gates::promote(self, promote),
         }
     }
 

@@ -8,7 +8,9 @@
 //! managers have reported that they know it.
 
 pub mod access;
+pub mod gates;
 pub mod jobs;
+pub mod releases;
 pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
@@ -26,7 +28,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
 use ipnet::{IpNet, Ipv4Net};
+use gates::{AdvanceHook, Promote};
 use jobs::ChangeRun;
+use releases::ChangeHistory;
 use root::RotateRoot;
 use secrets_and_configs::{CreateFile, UpdateFile};
 use serde::{Deserialize, Serialize};
@@ -236,6 +240,12 @@ pub enum Command {
         /// From the leader's cleanup: does nothing if the record has another revision.
         if_revision: Option<Revision>,
     },
+    /// This command and the next two exist since `RELEASES_LEVEL`.
+    ChangeHistory(Box<ChangeHistory>),
+    /// → `Done`.
+    AdvanceHook(AdvanceHook),
+    /// → `Done`.
+    Promote(Promote),
 }
 
 /// A container engine asks for an endpoint before it says which container, and so which labels, the endpoint is for.

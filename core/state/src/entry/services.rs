@@ -1,5 +1,6 @@
 //! The commands of services and tasks. The rules are in `apply`.
 
+use super::releases::ReleasePart;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,6 +13,9 @@ use swarm_model::{
 pub struct CreateService {
     pub id: ServiceId,
     pub spec: ServiceSpec,
+    /// Since `RELEASES_LEVEL`.
+    #[serde(default, skip_serializing_if = "ReleasePart::is_none")]
+    pub release: ReleasePart,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,9 +28,12 @@ pub struct UpdateService {
     /// `apply` reads no JSON. Ignored below `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub same_container: Vec<Revision>,
-    /// The service also gets the current data of its secrets and configs, and slots that have given up try again.
+    /// The service also gets the current data of its secrets and configs, and a failed hook and slots that have given up try again.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_redeploy: bool,
+    /// Since `RELEASES_LEVEL`.
+    #[serde(default, skip_serializing_if = "ReleasePart::is_none")]
+    pub release: ReleasePart,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +70,8 @@ pub enum Verdict {
     RollBack(String),
     /// The service has no replicas, so its rollout is over although the version has not run. Since `SLOTS_LEVEL`.
     Untested,
+    /// The rollout stays open until an operator promotes the version. Since `RELEASES_LEVEL`.
+    CanariesStable,
 }
 
 /// A task to be placed on a node.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
+    REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
     SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
@@ -77,6 +77,9 @@ pub enum Verb {
     SetAcmeAccount,
     AddImage,
     RemoveImage,
+    ChangeHistory,
+    AdvanceHook,
+    Promote,
 }
 
 impl Command {
@@ -85,6 +88,13 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
+            Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
+            Self::JudgeVersion(judge) if judge.verdict == Verdict::CanariesStable => RELEASES_LEVEL,
+            Self::CreateService(create) if create.spec.has_gates() || !create.release.is_none() => RELEASES_LEVEL,
+            Self::UpdateService(update) if !update.release.is_none() => RELEASES_LEVEL,
+            Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.has_gates()) => {
+                RELEASES_LEVEL
+            }
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
             Self::UpdateSettings(change) if change.needs_images_level() => IMAGES_LEVEL,
             Self::CreateService(create) if !create.spec.images.is_empty() => IMAGES_LEVEL,
@@ -280,6 +290,9 @@ impl Command {
             Self::SetAcmeAccount(_) => Verb::SetAcmeAccount,
             Self::AddImage(_) => Verb::AddImage,
             Self::RemoveImage { .. } => Verb::RemoveImage,
+            Self::ChangeHistory(_) => Verb::ChangeHistory,
+            Self::AdvanceHook(_) => Verb::AdvanceHook,
+            Self::Promote(_) => Verb::Promote,
         }
     }
 }
