@@ -1,6 +1,6 @@
 //! The two gates that a new container of a service may have to pass: its `pre_start` hook, and the promotion of its canaries.
 
-use crate::{DnsName, Labels, NodeId, OneOff, Revision, Service, ServiceId};
+use crate::{DnsName, Labels, NodeId, OneOff, Revision, ServiceId};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -17,7 +17,7 @@ pub const STEP_JOB_LABEL: &str = "swarm.step-of";
 /// Each step keeps a job, which counts as a service.
 pub const MAX_HOOK_STEPS: usize = 10;
 
-/// Containers are named as by [`Service::container_of`]. One stays in its set after the service has moved on, so that no slot and no
+/// Containers are named as by [`crate::Service::container_of`]. One stays in its set after the service has moved on, so that no slot and no
 /// rollback returns to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gates {
@@ -71,42 +71,6 @@ impl Gates {
     /// True if any slot may run the container.
     pub fn has_passed(&self, container: Revision) -> bool {
         !self.awaiting_hook.contains(&container) && !self.awaiting_promotion.contains(&container)
-    }
-}
-
-impl Service {
-    /// True while no task of the current version may start.
-    pub fn awaits_hook(&self) -> bool {
-        self.gates.awaiting_hook.contains(&self.container())
-    }
-
-    /// True while only canaries may run the current version.
-    pub fn awaits_promotion(&self) -> bool {
-        self.gates.awaiting_promotion.contains(&self.container())
-    }
-
-    /// The hook of the current container. `None` before its first step.
-    pub fn current_hook(&self) -> Option<&HookRun> {
-        let hook = self.gates.hook.as_ref();
-        hook.filter(|hook| hook.container == self.container() && hook.state != HookState::Superseded)
-    }
-
-    /// Why the hook of the current container has failed.
-    pub fn hook_failure(&self) -> Option<&HookFailure> {
-        match &self.current_hook()?.state {
-            HookState::Failed(failure) => Some(failure),
-            _ => None,
-        }
-    }
-
-    /// The jobs of its last hook.
-    pub fn step_jobs(&self) -> &[ServiceId] {
-        self.gates.hook.as_ref().map_or(&[], |hook| &hook.jobs)
-    }
-
-    /// Since when the rollout has been waiting for an operator to promote the canaries.
-    pub fn promotable_since_ms(&self) -> Option<u64> {
-        self.gates.canaries_stable_ms.filter(|_| self.awaits_promotion() && self.is_in_update())
     }
 }
 

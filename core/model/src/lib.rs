@@ -60,6 +60,7 @@ mod same_text;
 mod secrets;
 mod secrets_and_configs;
 mod service;
+mod service_gates;
 mod settings_change;
 mod silence;
 mod site_certificate;
@@ -189,3 +190,8 @@ pub use time::rfc3339;
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};
 pub use volume_move::{MovePhase, OutdatedCopy, VolumeMove};
+
+/// For `skip_serializing_if`.
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}

@@ -1,6 +1,7 @@
 //! Tasks: each is one placement of a service's container on a node. The node restarts the container without asking a manager. A task that
 //! moves to another node, or needs another container, is replaced by another task.
 
+use crate::is_zero;
 use crate::node::text_enum;
 use crate::reported_text::one_line;
 use crate::{
@@ -78,10 +79,6 @@ pub struct Task {
     /// Those of `volumes` that have had data on its node. Since `DATA_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected_volumes: Vec<String>,
-}
-
-pub(crate) fn is_zero(number: &u32) -> bool {
-    *number == 0
 }
 
 impl Task {

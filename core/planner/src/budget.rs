@@ -14,11 +14,10 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// `has_failed`: the new version has failed in this slot, and the rollout continues anyway.
-    pub fn of(tasks: &SlotTasks<'_>, has_failed: bool, pace: &mut Pace<'_>) -> Self {
+    /// `accepts_failure`: the rollout continues even if the slot's task fails.
+    pub fn of(tasks: &SlotTasks<'_>, accepts_failure: bool, pace: &mut Pace<'_>) -> Self {
         let Some(new) = tasks.current else { return Self::without_new_task(tasks) };
-        if has_failed && has_been_tried(new) && tasks.stopping.is_empty() {
-            // The rollout has accepted this failure, so the slot does not hold up the others.
+        if accepts_failure && has_been_tried(new) && tasks.stopping.is_empty() {
             return Self::Idle;
         }
         match tasks.old {

@@ -139,6 +139,12 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.recount(node, |candidates| candidates.loads.place(spec, node.id));
     }
 
+    /// True if the node of a held task has the ports and resources for it and for all its other tasks.
+    pub fn has_room_for(&mut self, spec: &ServiceSpec, held: &Task) -> bool {
+        let node = self.view.state.node(&held.node);
+        node.is_some_and(|node| self.loads.shortage(spec, node, &[held]).is_none())
+    }
+
     /// Treats these nodes like those with failures. Call this before the first choice.
     pub fn avoid(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.failing.extend(nodes);

@@ -121,7 +121,7 @@ fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
     let slot = 1;
     let mut volumes = job.volumes_of(job.version, slot);
     volumes.retain(|name| state.volume_for(job, slot, name).is_some_and(|volume| volume.node == node.id));
-    (!volumes.is_empty()).then(|| DrainSlot {
+    (!volumes.is_empty() && state.step_owner(job).is_none()).then(|| DrainSlot {
         service: job.id,
         service_name: job.spec.name.clone(),
         slot,

@@ -5,11 +5,13 @@
 //!
 //! One plan reads in this order:
 //!
-//! 1. `slots`: which slots the service should have. `surplus` empties the others. `slot_version`: which version each should have.
+//! 1. `slots`: which slots the service should have. `surplus` empties the others. `slot_version`: which version each should have, within the
+//!    limits of `gate`.
 //! 2. `classify`: sorts the tasks of each slot into named sets, after `adopt` has found those that a new version keeps.
-//! 3. `replace`: the next step for each slot. Updates, drains and failing nodes all take this path, within one `budget`. `choose`
-//!    picks the nodes. `drain_order` stops the tasks that get none.
-//! 4. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
+//! 3. `pass` visits the slots, and `replace` decides the next step for each. Updates, drains and failing nodes all take this path, within
+//!    one `budget`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
+//! 4. `hook`: whether a `pre_start` step begins or has ended.
+//! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images.
@@ -28,12 +30,16 @@ mod commands;
 mod counts;
 mod drain;
 mod drain_order;
+mod gate;
+mod hook;
 mod image_cleanup;
 mod load;
 mod lost;
 mod move_result;
 mod obstacle;
 mod pace;
+mod pass;
+mod place;
 mod rebalance;
 mod replace;
 mod rollout;
@@ -44,6 +50,7 @@ mod slots;
 mod status;
 mod steps;
 mod surplus;
+mod target;
 mod timers;
 mod unstable;
 mod volume_move;
@@ -62,8 +69,8 @@ pub use image_cleanup::ImageCleanup;
 pub use lost::is_task_lost;
 pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
+use pass::Pass;
 pub use rebalance::{TaskMove, Unmovable, rebalance};
-use replace::Pass;
 pub use runs::{job_result, next_run_ms};
 use slots::ServiceView;
 use swarm_model::Service;
@@ -91,16 +98,20 @@ pub fn plan(
     timers.observe(&view, now);
     let mut steps = Pass::run(&view, timers, random);
     let judgment = rollout::judge(&view, &steps, timers);
+    let hook =
+        hook::plan(&view, steps.prepared_for_hook.filter(|_| judgment.verdict.is_none()), timers, random);
     let last_stops = DrainOrder::new(state, now.wall_ms).stop(&steps.unreplaced);
     steps.changes.extend(last_stops.changes);
     let lost_in_ms = view.lost_in_ms(&steps.waiting);
+    let mut commands = commands::from_decisions(&view, steps.changes, judgment.verdict);
+    commands.extend(hook.command);
     Plan {
-        due_in_ms: [steps.due_in_ms, judgment.due_in_ms, last_stops.due_in_ms, lost_in_ms]
+        due_in_ms: [steps.due_in_ms, hook.due_in_ms, judgment.due_in_ms, last_stops.due_in_ms, lost_in_ms]
             .into_iter()
             .flatten()
             .min(),
         is_waiting: !steps.waiting.is_empty() || last_stops.is_waiting,
-        commands: commands::from_decisions(&view, steps.changes, judgment.verdict),
+        commands,
     }
 }
 

@@ -6,8 +6,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, IMAGES_LEVEL, Node, NodeState,
-    POLICY_LEVEL, READ_SOCKET_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, ServiceSpec, SlotId, Task, TaskId,
-    has_read_socket, is_one_off, needs_policy_level,
+    POLICY_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, Service, ServiceSpec,
+    SlotId, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
 };
 use swarm_state::State;
 
@@ -36,6 +36,7 @@ pub enum Obstacle {
     NoNetworkLabels,
     NoRoutes,
     NoClusterImages,
+    NoHooks,
     /// The engine lacks this config-only network.
     NoConfigNetwork(String),
     /// The node already has the maximum number of the service's tasks.
@@ -59,6 +60,13 @@ pub struct Waiting {
     pub reason: String,
     pub unsuitable: UnsuitableNodes,
     pub since_ms: u64,
+}
+
+impl Waiting {
+    /// Without a slot and a task.
+    pub(crate) fn new(Blocked { cause, prospect, reason, unsuitable }: Blocked, since_ms: u64) -> Self {
+        Self { slot: None, task: None, cause, prospect, reason, unsuitable, since_ms }
+    }
 }
 
 /// How many nodes cannot run a task, by the kinds of reasons that Docker's scheduler has. All are 0 if the task waits for something else.
@@ -91,6 +99,7 @@ impl UnsuitableNodes {
                 | Obstacle::NoNetworkLabels
                 | Obstacle::NoRoutes
                 | Obstacle::NoClusterImages
+                | Obstacle::NoHooks
                 | Obstacle::NoConfigNetwork(_)
                 | Obstacle::OutdatedCopy(_) => &mut nodes.constraints,
                 Obstacle::Platform => &mut nodes.platform,
@@ -151,6 +160,15 @@ impl Blocked {
         Self { cause, prospect, reason: reason.into(), unsuitable: UnsuitableNodes::default() }
     }
 
+    pub fn by_gate(service: &Service) -> Self {
+        let reason = match service.hook_failure() {
+            Some(failure) => &failure.error,
+            None if service.awaits_hook() => "waiting for the pre_start steps",
+            None => "waiting for promotion of the canaries",
+        };
+        Self::new(WaitCause::Gate, Prospect::Soon, reason)
+    }
+
     /// As in `no suitable node (h1 is drained; h2, h3 already have 2 tasks of the service)`. Scripts look for the first words.
     pub fn by_nodes(obstacles: &[(&str, Obstacle)]) -> Self {
         let prospect = obstacles.iter().map(|(_, obstacle)| obstacle.prospect()).min();
@@ -186,6 +204,7 @@ impl Blocked {
                         | Obstacle::NoNetworkLabels
                         | Obstacle::NoRoutes
                         | Obstacle::NoClusterImages
+                        | Obstacle::NoHooks
                 ) =>
             {
                 "; upgrade swarmd there"
@@ -234,6 +253,7 @@ impl Obstacle {
             | Self::NoOneOffs
             | Self::NoRoutes
             | Self::NoClusterImages
+            | Self::NoHooks
             | Self::NoConfigNetwork(_)
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
@@ -270,6 +290,7 @@ impl Obstacle {
             Self::NoOneOffs => has("a swarmd that is too old for one-off containers"),
             Self::NoRoutes => has("a swarmd that is too old for HTTP routes"),
             Self::NoClusterImages => has("a swarmd that is too old to fetch images from the managers"),
+            Self::NoHooks => has("a swarmd that is too old for pre_start steps"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -328,6 +349,9 @@ pub fn mismatch(state: &State, spec: &ServiceSpec, node: &Node) -> Option<Obstac
     }
     if node.features < IMAGES_LEVEL && !spec.images.is_empty() {
         return Some(Obstacle::NoClusterImages);
+    }
+    if node.features < RELEASES_LEVEL && spec.hook_steps > 0 {
+        return Some(Obstacle::NoHooks);
     }
     let engine = node.engine.as_ref()?;
     if spec.has_host_rights && engine.refuses_host_rights {

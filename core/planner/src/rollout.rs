@@ -1,6 +1,7 @@
 //! Evaluates the current version of a service: it completes a rollout, pauses it or rolls it back, and marks a version as stable.
 
 use crate::counts::finished_slots;
+use crate::gate::is_step_running;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
@@ -59,6 +60,7 @@ impl<'s> Tally<'s> {
                     tally.blocked = tally.blocked.or(Some(blocked));
                 }
                 SlotStatus::Skipped(blocked) => tally.skipped = tally.skipped.or(Some(blocked)),
+                SlotStatus::HeldBack => {}
             }
         }
         tally
@@ -69,13 +71,19 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
     let (service, tally) = (view.service, Tally::of(&steps.statuses));
     if !service.is_in_update() {
         timers.reset_stall();
-        let is_stable = !service.is_good && has_succeeded(view, &tally);
+        let is_stable = !service.is_good && !service.is_gated() && has_succeeded(view, &tally);
         return if is_stable { Verdict::Good.into() } else { Judgment::default() };
+    }
+    if let Some(failure) = service.hook_failure() {
+        return fail(view, RolloutCause::HookFailed, format!("an error: {}", failure.error));
     }
     let rules = service.update_rules();
     let accepted_failures = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
     if tally.failed > accepted_failures && rules.on_failure != FailureAction::Continue {
         return fail(view, RolloutCause::TaskFailed, first_failure(view));
+    }
+    if service.is_gated() {
+        return judge_at_gate(view, steps, &tally, timers);
     }
     match tally {
         Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
@@ -85,6 +93,30 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
         Tally { open: 0, skipped: None, .. } if view.state.has_slots() => Verdict::Untested.into(),
         Tally { open: 0, skipped: None, .. } => Verdict::Accepted.into(),
         _ => judge_progress(view, steps, &tally, timers),
+    }
+}
+
+/// The tally has only the slots that may have the version already.
+fn judge_at_gate(
+    view: &ServiceView<'_>,
+    steps: &Steps<'_>,
+    tally: &Tally<'_>,
+    timers: &mut Timers,
+) -> Judgment {
+    let service = view.service;
+    let is_settled = tally.open == 0 && (tally.stable > 0 || tally.skipped.is_none());
+    // Without replicas, the hook runs when the service is scaled up.
+    let awaits_hook = service.awaits_hook() && !view.wanted.is_empty();
+    match tally {
+        Tally { open: 0, stable: 0, failed: 1.., .. } if !is_step_running(view) => {
+            fail(view, RolloutCause::TaskFailed, first_failure(view))
+        }
+        _ if awaits_hook || !is_settled => judge_progress(view, steps, tally, timers),
+        _ if !service.awaits_promotion() => Verdict::Untested.into(),
+        _ => {
+            timers.reset_stall();
+            service.promotable_since_ms().map_or(Verdict::CanariesStable.into(), |_| Judgment::default())
+        }
     }
 }
 
@@ -121,8 +153,11 @@ fn judge_progress(
         && blocked
             .is_some_and(|blocked| matches!(blocked.prospect, Prospect::Soon | Prospect::NodeUnavailable));
     let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
-    let is_waiting =
-        awaits_nodes || awaits_other_service || view.is_any_stopping() || steps.due_in_ms.is_some();
+    let is_waiting = awaits_nodes
+        || awaits_other_service
+        || is_step_running(view)
+        || view.is_any_stopping()
+        || steps.due_in_ms.is_some();
     let is_stalled = !is_waiting;
     let progress =
         Progress { service: view.service.revision, open_slots: tally.open, last_report: tally.last_report };
@@ -173,7 +208,8 @@ fn first_failure(view: &ServiceView<'_>) -> String {
 fn why_not_running<'s>(view: &ServiceView<'s>, steps: &'s Steps<'_>) -> &'s str {
     let new_tasks =
         view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == view.service.version);
+    let waiting = steps.waiting.iter().filter(|waiting| waiting.cause != WaitCause::Gate);
     let mut reasons =
-        steps.waiting.iter().map(|waiting| &waiting.reason).chain(new_tasks.map(|task| &task.status.message));
+        waiting.map(|waiting| &waiting.reason).chain(new_tasks.map(|task| &task.status.message));
     reasons.find(|reason| !reason.is_empty()).map_or("its tasks do not run", String::as_str)
 }

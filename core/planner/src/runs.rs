@@ -2,7 +2,7 @@
 
 use crate::commands::{self, Plan};
 use crate::counts::finished_slots;
-use crate::replace::Pass;
+use crate::pass::Pass;
 use crate::slots::{ServiceView, SlotView};
 use crate::timers::{Now, Timers};
 use alloc::vec;

@@ -1,10 +1,73 @@
-//! Decides which version a slot should have. That is the service's current one, unless a rollout is paused or a volume is moving.
+//! Decides which version a slot should have. That is the service's current one, unless a gate holds the slot back, a rollout is paused or
+//! a volume is moving.
 
+use crate::gate;
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
-use swarm_model::{Revision, Service, UpdatePhase};
+use alloc::collections::BTreeSet;
+use core::cell::OnceCell;
+use swarm_model::{Revision, Service, SlotId, UpdatePhase};
 
-pub fn wanted(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Revision {
+pub struct SlotVersions<'v, 'a> {
+    view: &'v ServiceView<'a>,
+    canaries: BTreeSet<SlotId>,
+    hook_slot: Option<SlotId>,
+    /// The versions that slots have. Collected when a slot is first held back.
+    in_slots: OnceCell<BTreeSet<Revision>>,
+}
+
+impl<'v, 'a> SlotVersions<'v, 'a> {
+    pub fn of(view: &'v ServiceView<'a>) -> Self {
+        let versions =
+            Self { view, canaries: gate::canaries(view), hook_slot: None, in_slots: OnceCell::new() };
+        let can_get_task = |slot: &SlotView<'a>| {
+            versions.held_back(slot).is_some_and(|version| slot.result(view.service, version).is_none())
+        };
+        Self { hook_slot: gate::hook_slot(view, can_get_task), ..versions }
+    }
+
+    /// `None` if the slot may not have the current version, and there is no other.
+    pub fn wanted(&self, slot: &SlotView<'a>) -> Option<Revision> {
+        let version = without_gates(self.view, slot);
+        if self.admits(slot, version) { Some(version) } else { self.held_back(slot) }
+    }
+
+    /// The version with which a slot recovers while the wanted one has no node.
+    pub fn fallback(&self, slot: &SlotView<'a>) -> Option<Revision> {
+        before_update(self.view, slot).filter(|version| self.admits(slot, *version))
+    }
+
+    /// The rule of both gates (O11, O12). `apply` checks it again.
+    fn admits(&self, slot: &SlotView<'_>, version: Revision) -> bool {
+        let (service, container) = (self.view.service, self.view.service.container_of(version));
+        if service.gates.awaiting_hook.contains(&container) {
+            version == service.version && self.hook_slot == Some(slot.id)
+        } else {
+            !service.gates.awaiting_promotion.contains(&container) || self.canaries.contains(&slot.id)
+        }
+    }
+
+    /// The slot's own version, else the stable one, else the latest one that other slots run.
+    fn held_back(&self, slot: &SlotView<'a>) -> Option<Revision> {
+        let (view, service) = (self.view, self.view.service);
+        let node = slot.id.node().and_then(|node| view.state.node(&node));
+        let suits_node = |version: &Revision| {
+            node.zip(service.spec_of(*version))
+                .is_none_or(|(node, spec)| mismatch(view.state, spec, node).is_none())
+        };
+        let in_slots = self.in_slots.get_or_init(|| {
+            view.wanted.iter().filter_map(|slot| Some(slot.record.as_ref()?.version)).collect()
+        });
+        let in_slots = in_slots.iter().rev().copied().filter(|version| can_start(view, *version));
+        let others = stable(view).into_iter().chain(in_slots).chain([service.version]);
+        earlier(view, slot)
+            .into_iter()
+            .chain(others.filter(suits_node))
+            .find(|version| self.admits(slot, *version))
+    }
+}
+
+fn without_gates(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Revision {
     let (service, earlier) = (view.service, earlier(view, slot));
     if let Some(version) = earlier.and_then(|earlier| during_move(view, slot, earlier)) {
         return version;
@@ -13,8 +76,8 @@ pub fn wanted(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Revision {
     if service.is_paused() { kept().unwrap_or(service.version) } else { service.version }
 }
 
-/// The version with which a slot recovers while the current one has no node. In a rollback, the earlier version is the bad one.
-pub fn fallback(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Option<Revision> {
+/// `None` in a rollback, where the earlier version is the bad one.
+fn before_update(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Option<Revision> {
     let service = view.service;
     // A move that is aborted or returns leaves a slot with the placement rules that only its target met.
     let has_volumes = slot.record.is_some() && !service.spec.local_volumes.is_empty();

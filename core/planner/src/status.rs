@@ -16,6 +16,8 @@ pub enum SlotStatus {
     Blocked(Blocked),
     /// It has no usable node, and catches up later.
     Skipped(Blocked),
+    /// It may get the version only after the hook, or after promotion.
+    HeldBack,
 }
 
 impl SlotStatus {

@@ -14,5 +14,7 @@ pub struct Steps<'a> {
     pub waiting: Vec<Waiting>,
     /// One for each slot that counts for the rollout.
     pub statuses: Vec<SlotStatus>,
+    /// The held task on whose node the next step of the hook may run.
+    pub prepared_for_hook: Option<&'a Task>,
     pub due_in_ms: Option<u64>,
 }

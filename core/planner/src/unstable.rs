@@ -1,11 +1,12 @@
 //! Keeps a drain or a rebalance from stopping a working task while earlier replacements have not proved that they work.
 //!
-//! A replacement has no mark, so every slot counts whose task is new or down. During a rollout, the budget does this instead.
+//! A replacement has no mark, so every slot counts whose task is new or down. During a rollout, the budget does this instead,
+//! except for the slots that a gate holds back.
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::pace::Pace;
+use crate::pace::{Pace, has_been_tried};
 use crate::slots::{ServiceView, SlotView};
 use alloc::format;
 use alloc::vec::Vec;
@@ -22,7 +23,7 @@ struct UnstableSlot {
 
 impl UnstableSlots {
     pub fn of(view: &ServiceView<'_>, pace: &mut Pace<'_>) -> Self {
-        let slots = view.wanted.iter().filter(|_| !view.service.is_in_update());
+        let slots = view.wanted.iter().filter(|_| !view.service.is_in_update() || view.service.is_gated());
         Self(slots.filter_map(|slot| UnstableSlot::of(view, slot, pace)).collect())
     }
 
@@ -60,7 +61,11 @@ impl UnstableSlot {
             }
             [task] if has_to_leave(task) => None,
             // The budget counts a task that is still starting.
-            [task] if !task.is_held && pace.is_settled(task) && !pace.has_run_for_monitor(task) => {
+            [task]
+                if !task.is_held
+                    && (has_been_tried(task) || pace.is_settled(task))
+                    && !pace.has_run_for_monitor(task) =>
+            {
                 Some(Self { is_running: task.is_running(), id })
             }
             _ => None,

@@ -3,7 +3,7 @@
 use crate::choose::{Candidates, Request};
 use crate::load::Loads;
 use crate::obstacle::{Prospect, Waiting};
-use crate::replace::Pass;
+use crate::pass::Pass;
 use crate::runs::next_run_ms;
 use crate::slots::ServiceView;
 use crate::timers::{Now, Timers};

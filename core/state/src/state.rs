@@ -271,14 +271,22 @@ impl State {
         let needs_container = |version: &Revision| {
             *version == current || is_used(version) || rollback_versions.contains(&Some(*version))
         };
+        let known = [current].into_iter().chain(service.earlier.keys().copied().filter(is_used));
+        let known = known.chain(rollback_versions.into_iter().flatten());
+        let is_known =
+            |container: &Revision| known.clone().any(|version| service.container_of(version) == *container);
+        let gated = service.gates.awaiting_hook.union(&service.gates.awaiting_promotion);
+        let forgotten: Vec<Revision> = gated.copied().filter(|container| !is_known(container)).collect();
         // Checked first, because `make_mut` copies a service that a snapshot shares.
         let is_all_needed =
             service.earlier.keys().all(is_used) && service.containers.keys().all(needs_container);
-        if !is_all_needed {
+        if !is_all_needed || !forgotten.is_empty() {
             let service = Arc::make_mut(service);
             let before = size::of_versions(service);
             service.earlier.retain(|version, _| is_used(version));
             service.containers.retain(|version, _| needs_container(version));
+            service.gates.awaiting_hook.retain(|container| !forgotten.contains(container));
+            service.gates.awaiting_promotion.retain(|container| !forgotten.contains(container));
             self.indices.spec_bytes -= before - size::of_versions(service);
         }
     }

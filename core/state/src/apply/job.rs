@@ -1,13 +1,14 @@
 //! Rules for the runs of jobs. Runs do not change a service's revision, so they never conflict with a client's update.
 
 use super::service::existing;
-use super::{Step, task, version};
+use super::{Step, hook, task, version};
 use crate::{ChangeRun, Refusal, Reply, RunChange};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    JobRun, JobRuns, Revision, RunEnd, RunFailure, RunResult, Service, SlotResult, Task, TaskId, TaskState,
+    JobRun, JobRuns, Revision, RunEnd, RunFailure, RunResult, Service, ServiceId, SlotResult, Task, TaskId,
+    TaskState,
 };
 
 /// Several are kept, so that a client still finds the result of its run after the next one has started.
@@ -18,6 +19,9 @@ pub fn change_run(step: &mut Step<'_>, command: &ChangeRun) -> Result<Reply, Ref
     let name = service.spec.name.clone();
     if !service.spec.mode.is_job() {
         return Err(Refusal::Invalid(format!("service \"{name}\" is not a job")));
+    }
+    if matches!(command.change, RunChange::Start | RunChange::Stop) {
+        hook::check_changeable(step.state, &service)?;
     }
     let open = service.runs.open().map(|run| run.id);
     match command.change {
@@ -60,6 +64,22 @@ fn start(step: &Step<'_>, service: &mut Service, due_ms: Option<u64>) -> Result<
         service.is_good = false;
     }
     Ok(())
+}
+
+/// Starts the run of a step's job, which has just been created.
+pub fn open_only_run(step: &mut Step<'_>, job: ServiceId) {
+    let Some(mut job) = step.state.service(&job).cloned() else { return };
+    open_run(step, &mut job.runs, job.version, None);
+    step.state.put_service(job, &mut step.events);
+}
+
+/// Does nothing unless the job has an open run.
+pub fn stop_run(step: &mut Step<'_>, job: ServiceId) {
+    let Some(mut job) = step.state.service(&job).filter(|job| job.runs.open().is_some()).cloned() else {
+        return;
+    };
+    end(step, &mut job, RunResult::Stopped);
+    step.state.put_service(job, &mut step.events);
 }
 
 fn open_run(step: &Step<'_>, runs: &mut JobRuns, version: Revision, due_ms: Option<u64>) {
@@ -140,6 +160,12 @@ pub fn is_out_of_attempts(service: &Service, task: &Task) -> bool {
 /// Stops a task of the open run whose slot has given up, and records the failure. Call this after the slot has been updated.
 pub fn note_report(step: &mut Step<'_>, task: &Task) {
     let Some(service) = step.state.service(&task.service) else { return };
+    let was_interrupted =
+        !task.wanted && task.status.state.is_final() && task.status.state != TaskState::Complete;
+    if was_interrupted && !task.is_held && step.state.step_owner(service).is_some() {
+        // The step may have done part of its work, so it gets no second task.
+        return stop_run(step, task.service);
+    }
     if !task.wanted || service.runs.open().is_none_or(|run| run.version != task.version) {
         return;
     }

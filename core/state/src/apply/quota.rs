@@ -39,7 +39,7 @@ struct Scale {
 }
 
 const DEMANDS: [(&str, usize, Demand); 5] = [
-    ("services", MAX_SERVICES, |_, _| 1),
+    ("services", MAX_SERVICES, |spec, _| with_step_jobs(spec)),
     ("HTTP routes", MAX_ROUTES, |spec, _| spec.routes.len()),
     ("replicas", MAX_TASKS, |_, scale| scale.tasks),
     ("replicas and job completions", MAX_SLOTS, |_, scale| scale.slots),
@@ -49,7 +49,7 @@ const DEMANDS: [(&str, usize, Demand); 5] = [
 /// `before` is the stored record of the service; `None` for a new one.
 pub fn check_service(step: &Step<'_>, service: &Service, before: Option<&Service>) -> Result<(), Refusal> {
     check_tasks(step, service, before)?;
-    let added = size::of_versions(service).saturating_sub(before.map_or(0, size::of_versions));
+    let added = spec_bytes(service).saturating_sub(before.map_or(0, spec_bytes));
     Quota::of(step).map_or(Ok(()), |quota| quota.check_spec_bytes(added))
 }
 
@@ -148,7 +148,7 @@ impl<'s> Quota<'s> {
     }
 
     fn check_spec_bytes(&self, added: usize) -> Result<(), Refusal> {
-        let usage = self.state.services().map(|service| (&service.stack, size::of_versions(service)));
+        let usage = self.state.services().map(|service| (&service.stack, spec_bytes(service)));
         self.check("bytes of service specs", MAX_SPEC_BYTES, added, usage)
     }
 
@@ -179,6 +179,9 @@ impl<'s> Quota<'s> {
 
     /// An automatic rollback is never rejected, so its target counts for as long as it can happen.
     fn amount(&self, service: &Service, nodes: usize, demand: Demand) -> usize {
+        if self.state.step_owner(service).is_some() {
+            return 0;
+        }
         let may_roll_back = service.spec.update.on_failure == FailureAction::Rollback
             && (!service.is_good || service.is_paused() || service.is_in_update());
         let of_spec = |spec: &ServiceSpec| demand(spec, self.scale(service, spec, nodes));
@@ -203,6 +206,15 @@ impl<'s> Quota<'s> {
         };
         Scale { tasks, slots }
     }
+}
+
+/// The leader creates the jobs of steps without a quota, so their service is charged for them in advance.
+fn with_step_jobs(spec: &ServiceSpec) -> usize {
+    1 + spec.hook_steps as usize
+}
+
+fn spec_bytes(service: &Service) -> usize {
+    size::of_versions(service).saturating_mul(with_step_jobs(&service.spec))
 }
 
 /// The service's ports in the range from which the cluster chooses.

@@ -1,8 +1,8 @@
 //! Records how a rollout ends: it completes, pauses, or turns into a rollback.
 
-use super::Step;
 use super::service::existing;
 use super::version::{put, roll_back};
+use super::{Step, gates};
 use crate::limits::MAX_OBJECT_BYTES;
 use crate::size;
 use crate::{JudgeVersion, Refusal, Reply, State, Verdict};
@@ -29,6 +29,7 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
             complete(step, Service { is_good: false, ..(*before).clone() }, failures)
         }
         Verdict::Untested => complete(step, (*before).clone(), Failures::None),
+        Verdict::CanariesStable => return Ok(gates::note_canaries_stable(step, &before)),
         Verdict::Pause(reason) => pause(step, &before, reason, cause),
         Verdict::RollBack(reason) => {
             let message = format!("update rolled back due to {reason}");

@@ -2,8 +2,8 @@
 
 use super::port_modes::PortCheck;
 use super::{
-    Step, capacity, images, job, name_owners, ownership, ports, quota, routes, secrets_and_configs, slot,
-    task,
+    Step, capacity, hook, images, job, name_owners, ownership, ports, quota, routes, secrets_and_configs,
+    slot, task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::{needs_ingress, publishes_on_ingress};
@@ -14,14 +14,24 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Discovery, HostPort, JobRuns, MAX_PORTS, Network, PortRange, Publication, PublishMode, PublishedPort,
-    Service, ServiceId, ServiceMode, ServicePort, ServiceSpec, check_new_name,
+    Discovery, Gates, HostPort, JobRuns, MAX_PORTS, Network, PortRange, Publication, PublishMode,
+    PublishedPort, SecretOrConfigRef, Service, ServiceId, ServiceMode, ServicePort, ServiceSpec,
+    check_new_name,
 };
 
 const CHOSEN_PORTS: core::ops::RangeInclusive<u16> = PortRange::CHOSEN.first..=PortRange::CHOSEN.last;
 
 pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refusal> {
-    let CreateService { id, spec } = create;
+    create_with_files(step, create, &[])
+}
+
+/// The service gets the versions in `files` of these secrets and configs, and the latest ones of others.
+pub fn create_with_files(
+    step: &mut Step<'_>,
+    create: &CreateService,
+    files: &[SecretOrConfigRef],
+) -> Result<Reply, Refusal> {
+    let CreateService { id, spec, release } = create;
     if step.state.tables.services.contains_key(id) || step.state.tasks_of(id).next().is_some() {
         return Err(Refusal::ServiceExists(*id));
     }
@@ -32,8 +42,10 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
     }
     check_new_name(spec.name.as_str()).map_err(|e| Refusal::Invalid(e.to_string()))?;
-    let spec =
-        ServiceSpec { files: secrets_and_configs::choose_versions(step, &spec.files, &[])?, ..spec.clone() };
+    let spec = ServiceSpec {
+        files: secrets_and_configs::choose_versions(step, &spec.files, files)?,
+        ..spec.clone()
+    };
     capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
     let mut service = Service {
@@ -54,7 +66,11 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
         runs: JobRuns::default(),
         had_deployer: false,
         private_aliases: BTreeSet::new(),
+        gates: Gates::default(),
     };
+    if service.spec.hook_steps > 0 && !release.is_rollback {
+        service.gates.awaiting_hook.insert(service.container());
+    }
     routes::check_service(step.state, &service)?;
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;
@@ -64,15 +80,21 @@ pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refu
     Ok(Reply::Service { service: *id, revision: step.index })
 }
 
-/// The service's tasks have to stop. Their records stay until their nodes report that they have ended.
 pub fn remove(step: &mut Step<'_>, id: ServiceId) -> Result<Reply, Refusal> {
-    existing(step, id)?;
+    let service = existing(step, id)?;
+    hook::check_removable(step.state, &service)?;
+    hook::remove_jobs(step, &service);
+    remove_record(step, id);
+    Ok(Reply::Done)
+}
+
+/// The service's tasks have to stop. Their records stay until their nodes report that they have ended.
+pub fn remove_record(step: &mut Step<'_>, id: ServiceId) {
     step.state.remove_service(id, &mut step.events);
     slot::remove_all(step, id);
     let tasks: Vec<_> = step.state.tasks_of(&id).map(|task| task.id).collect();
     tasks.into_iter().for_each(|task| task::end_with_service(step, task));
     secrets_and_configs::forget_unused_versions(step);
-    Ok(Reply::Done)
 }
 
 pub fn existing(step: &Step<'_>, id: ServiceId) -> Result<Arc<Service>, Refusal> {

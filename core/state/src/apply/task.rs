@@ -1,7 +1,7 @@
 //! Carries out the leader's decisions about tasks, and rejects those that are outdated or would put a volume at risk.
 
 use super::service::existing;
-use super::{Step, job, node, rebalance, slot, task_endpoints, version, volume};
+use super::{Step, gates, job, node, rebalance, slot, task_endpoints, version, volume};
 use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
@@ -128,6 +128,7 @@ fn place_one(
             return Err(Refusal::Limit { what: "slots".into(), limit: MAX_SLOTS });
         }
         note_resources(service, &mut task);
+        gates::check_start(step.state, service, &task)?;
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;
         volume::note_expected(step, &mut task);
@@ -200,6 +201,7 @@ fn release(
     };
     let spec = spec_for(service, &new, task.is_held).ok_or(Refusal::TaskOutdated(id))?;
     check_node(step, node)?;
+    gates::check_start(step.state, service, &task)?;
     inherit_runs(step, service, &mut task)?;
     volume::check(step, service, &task)?;
     volume::note_expected(step, &mut task);

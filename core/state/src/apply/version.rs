@@ -1,8 +1,9 @@
 //! Rules for the versions of a service: which changes of its spec start a rollout, and how it is rolled back.
 
+use super::gates::{self, Intent};
 use super::service::{check_spec, choose_ports, existing};
 use super::{
-    Step, capacity, job, name_owners, ownership, quota, rebalance, routes, secrets_and_configs, slot,
+    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, routes, secrets_and_configs, slot,
 };
 use crate::{Event, NameChange, Refusal, Reply, ServiceChange, UpdateService};
 use alloc::format;
@@ -13,10 +14,11 @@ use swarm_model::{
     ServiceId, ServiceSpec, ServiceUpdate, UpdatePhase, is_one_off,
 };
 
-const IN_PROGRESS: &str = "update in progress";
+pub const IN_PROGRESS: &str = "update in progress";
 
 pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refusal> {
     let before = existing(step, update.service)?;
+    hook::check_changeable(step.state, &before)?;
     if let Some(expected) = update.if_revision.filter(|expected| !before.is_unchanged_since(*expected)) {
         let name = before.spec.name.clone();
         return Err(Refusal::ServiceChanged { name, expected, found: before.revision });
@@ -78,6 +80,7 @@ fn change_to(
     if keeps_pause {
         service.update.clone_from(&before.update);
     }
+    gates::follow_spec(step.state, before, &mut service, intent_of(update));
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
@@ -88,6 +91,14 @@ fn change_to(
     }
     put(step, before, service);
     Ok(())
+}
+
+fn intent_of(update: &UpdateService) -> Intent {
+    match (update.release.is_rollback, update.is_redeploy) {
+        (true, _) => Intent::Rollback,
+        (false, true) => Intent::Redeploy,
+        (false, false) => Intent::Change,
+    }
 }
 
 /// The document has the replica count too. Its other parts have fields of their own.
@@ -203,6 +214,7 @@ pub fn roll_back(
     let EarlierVersion { version, spec } = target.cloned().ok_or_else(|| {
         Refusal::Invalid(format!("service {} does not have a previous spec", before.spec.name))
     })?;
+    gates::check_rollback(before, version)?;
     secrets_and_configs::check_versions(step, &spec)?;
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
@@ -239,7 +251,9 @@ pub fn put(step: &mut Step<'_>, before: &Service, mut service: Service) {
     if is_new_rollout || (has_changed && !service.is_scheduled()) {
         slot::forgive_failures(step, &service, is_new_rollout);
     }
+    gates::end_waits(before, &mut service, is_new_rollout);
     name_owners::put_service(step, Some(before), service);
+    hook::follow_service(step, before);
     forget_unused(step, id);
 }
 
@@ -249,7 +263,7 @@ pub fn forget_unused(step: &mut Step<'_>, service: ServiceId) {
     secrets_and_configs::forget_unused_versions(step);
 }
 
-/// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones and one-off jobs.
+/// Updates every service that uses another version of this secret or config to `version`, except the `deferred` ones and derived jobs.
 pub fn update_services_using(
     step: &mut Step<'_>,
     file: SecretOrConfigId,
@@ -261,7 +275,9 @@ pub fn update_services_using(
     // A new version would stop the command of `service run`, and nothing would run it again.
     let has_one_offs = step.state.feature_level() >= STREAMS_LEVEL;
     let keeps_version = |service: &Service| {
-        deferred.contains(&service.id) || (has_one_offs && is_one_off(&service.spec.labels))
+        deferred.contains(&service.id)
+            || (has_one_offs && is_one_off(&service.spec.labels))
+            || step.state.step_owner(service).is_some()
     };
     let services: Vec<Service> = services.filter(|service| !keeps_version(service)).cloned().collect();
     for before in services {
@@ -270,7 +286,8 @@ pub fn update_services_using(
         };
         let files = before.spec.files.iter().map(renew).collect();
         let spec = Arc::new(ServiceSpec { files, ..(*before.spec).clone() });
-        let service = with_spec(step, &before, spec, &[])?;
+        let mut service = with_spec(step, &before, spec, &[])?;
+        gates::follow_spec(step.state, &before, &mut service, Intent::Change);
         put(step, &before, service);
     }
     Ok(())

@@ -100,7 +100,7 @@ fn gets_own_record(step: &Step<'_>, service: &Service, task: &Task, name: &str) 
         service.spec.mode.is_job() && home.is_some_and(|home| home.service != service.spec.name);
     let has_room =
         step.state.room_for_volumes() > 0 || step.state.tables.volumes.contains_key(&key(task, name));
-    !is_global(task) && !is_borrowed && has_room
+    !is_global(task) && !is_borrowed && has_room && step.state.step_owner(service).is_none()
 }
 
 /// Reserves the node of a new task for its volumes, so that other tasks with these volumes join it there.

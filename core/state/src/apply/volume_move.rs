@@ -3,7 +3,7 @@
 //! Only `MoveStep::Switch` changes which copy is current, and no task starts on either copy before the move has ended. So a move can be
 //! aborted at any step.
 
-use super::{Step, global_volume, node, ownership, slot, task};
+use super::{Step, global_volume, hook, node, ownership, slot, task};
 use crate::limits::{MAX_MESSAGE_BYTES, MAX_RECORDED_MOVES, MAX_VOLUME_NAME_BYTES};
 use crate::{AdvanceMove, BeginMove, Event, MoveStep, NoteImport, Refusal, Reply, VolumeConflict, size};
 use alloc::collections::BTreeSet;
@@ -21,6 +21,7 @@ pub fn begin(step: &mut Step<'_>, begin: &BeginMove) -> Result<Reply, Refusal> {
     node::active_node(step, begin.from)?;
     node::active_node(step, begin.to)?;
     step.state.check_move(begin)?;
+    begin.volumes.iter().try_for_each(|name| hook::check_volume_has_no_step(step.state, begin.from, name))?;
     let moves = &mut step.state.tables.volume_moves;
     if moves.len() >= MAX_RECORDED_MOVES {
         let oldest = moves.values().filter(|record| !record.is_active()).min_by_key(|record| record.revision);

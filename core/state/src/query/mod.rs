@@ -2,6 +2,7 @@
 
 pub mod address_usage;
 mod hand_overs;
+mod hooks;
 pub mod images;
 mod room;
 pub mod root;

@@ -71,7 +71,9 @@ impl State {
         let mut mounts = Vec::new();
         let has_records =
             |service: &&Service| !service.spec.local_volumes.is_empty() && !service.spec.mode.is_global();
-        for service in self.services().filter(has_records) {
+        for service in
+            self.services().filter(has_records).filter(|service| self.step_owner(service).is_none())
+        {
             // A job, and a service that has not had a task, use the records of others.
             let recorded = self.recorded_volumes(&service.spec.name, 1).map(|volume| volume.slot);
             for slot in recorded.chain([1]).collect::<BTreeSet<u32>>() {

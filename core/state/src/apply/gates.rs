@@ -1,0 +1,149 @@
+//! Rules for the gates of a service: which containers have to pass them, and which tasks may start meanwhile.
+
+use super::Step;
+use super::service::existing;
+use super::version::IN_PROGRESS;
+use crate::{Promote, Refusal, Reply, State};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use swarm_model::{HookState, Revision, Service, SlotId, Task};
+
+const AWAITS_PROMOTION: &str = "waiting for promotion of the canaries";
+
+/// Why a service gets a spec.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Intent {
+    Change,
+    /// A failed hook runs again.
+    Redeploy,
+    /// The stack returns to a release whose specs have run before.
+    Rollback,
+}
+
+/// Closes the gates for a new container. Call this for a service that is about to be stored with a new spec.
+pub fn follow_spec(state: &State, before: &Service, service: &mut Service, intent: Intent) {
+    let container = service.container();
+    let is_new = intent != Intent::Rollback && !is_in_use(state, before, container);
+    let is_retry = intent != Intent::Change && service.hook_failure().is_some();
+    let has_stable_task = || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
+    let Service { spec, gates, .. } = service;
+    if spec.hook_steps == 0 || intent == Intent::Rollback {
+        gates.awaiting_hook.remove(&container);
+    } else if is_new {
+        gates.awaiting_hook.insert(container);
+    }
+    if spec.canaries == 0 || intent == Intent::Rollback || (is_new && !has_stable_task()) {
+        gates.awaiting_promotion.remove(&container);
+    } else if is_new {
+        gates.awaiting_promotion.insert(container);
+    }
+    if let Some(hook) = gates.hook.as_mut().filter(|_| is_new || is_retry) {
+        hook.state = HookState::Superseded;
+    }
+}
+
+/// True for the current container, the stable one of an unfinished rollout, and those that slots still run.
+fn is_in_use(state: &State, service: &Service, container: Revision) -> bool {
+    let started = state.tasks_of(&service.id).filter(|task| task.is_live() && !task.is_held);
+    let mut versions =
+        [service.version].into_iter().chain(service.stable_version()).chain(started.map(|task| task.version));
+    versions.any(|version| service.container_of(version) == container)
+}
+
+/// Canaries protect such a task. Without one, they would only keep the service down.
+fn is_stable_server(service: &Service, task: &Task) -> bool {
+    task.is_live()
+        && (task.is_running() || task.was_good)
+        && service.gates.has_passed(service.container_of(task.version))
+}
+
+/// Ends the waits that a change has made pointless. Call this for every service that is about to be stored with a change.
+pub fn end_waits(before: &Service, service: &mut Service, is_new_rollout: bool) {
+    let pending = service.awaits_hook().then(|| service.container());
+    if let Some(hook) = &mut service.gates.hook
+        && hook.state == HookState::Running
+        && Some(hook.container) != pending
+    {
+        hook.state = HookState::Superseded;
+    }
+    if is_new_rollout || !service.awaits_promotion() || service.spec.canaries != before.spec.canaries {
+        set_canaries_stable(service, None);
+    }
+}
+
+/// Keeps the status message, which Docker's clients show, in step with the wait.
+pub fn set_canaries_stable(service: &mut Service, since_ms: Option<u64>) {
+    service.gates.canaries_stable_ms = since_ms;
+    let (from, to) =
+        if since_ms.is_some() { (IN_PROGRESS, AWAITS_PROMOTION) } else { (AWAITS_PROMOTION, IN_PROGRESS) };
+    if let Some(update) = service.update.as_mut().filter(|update| update.message == from) {
+        update.message = to.into();
+    }
+}
+
+/// The wait does not change the service's revision, so it never conflicts with a client's update.
+pub fn note_canaries_stable(step: &mut Step<'_>, before: &Service) -> Reply {
+    if before.awaits_promotion() && before.is_in_update() && before.promotable_since_ms().is_none() {
+        let mut service = before.clone();
+        set_canaries_stable(&mut service, Some(step.wall_ms));
+        step.state.put_service(service, &mut step.events);
+    }
+    Reply::Done
+}
+
+pub fn promote(step: &mut Step<'_>, promote: &Promote) -> Result<Reply, Refusal> {
+    let mut service = Service::clone(&*existing(step, promote.service)?);
+    if let Some(obstacle) = obstacle_to_promotion(&service, promote.version) {
+        return Err(Refusal::Invalid(format!(
+            "cannot promote service \"{}\": {obstacle}",
+            service.spec.name
+        )));
+    }
+    let container = service.container();
+    service.gates.awaiting_promotion.remove(&container);
+    set_canaries_stable(&mut service, None);
+    step.state.put_service(service, &mut step.events);
+    Ok(Reply::Done)
+}
+
+fn obstacle_to_promotion(service: &Service, version: Revision) -> Option<&'static str> {
+    if service.version != version {
+        Some("it has another version by now")
+    } else if !service.awaits_promotion() {
+        Some("no canaries are waiting")
+    } else if service.is_paused() {
+        Some("its update has failed; deploy it again, or roll it back")
+    } else {
+        service.promotable_since_ms().is_none().then_some("its canaries are not stable yet")
+    }
+}
+
+/// A rollback runs no hook and has no canaries, so it cannot lead to a container that still needs them.
+pub fn check_rollback(service: &Service, target: Revision) -> Result<(), Refusal> {
+    let (gates, container) = (&service.gates, service.container_of(target));
+    let reason = match gates.awaiting_hook.contains(&container) {
+        _ if gates.has_passed(container) => return Ok(()),
+        true => "its pre_start steps have not succeeded",
+        false => "its canaries were not promoted",
+    };
+    let name = &service.spec.name;
+    Err(Refusal::Invalid(format!(
+        "service \"{name}\" cannot return to its previous spec, because {reason}; deploy that spec instead"
+    )))
+}
+
+/// Rejects a task that would start in violation of O11 or O12. The planner follows the same rule in `slot_version`.
+pub fn check_start(state: &State, service: &Service, task: &Task) -> Result<(), Refusal> {
+    let container = service.container_of(task.version);
+    if task.is_held || service.gates.has_passed(container) {
+        return Ok(());
+    }
+    let canaries = state.tasks_of(&service.id).filter(|other| service.is_canary(other));
+    let slots: BTreeSet<SlotId> = canaries.map(Task::slot_id).collect();
+    let has_room = slots.contains(&task.slot_id()) || slots.len() < service.spec.canaries as usize;
+    if has_room && !service.gates.awaiting_hook.contains(&container) {
+        Ok(())
+    } else {
+        Err(Refusal::TaskOutdated(task.id))
+    }
+}
