@@ -156,8 +156,8 @@ pub use port::{
 pub use read_socket::{SOCKET_LABEL, has_read_socket};
 pub use reference::{Purpose, ShortPrefix};
 pub use release::{
-    MAX_RELEASE_MESSAGE_BYTES, MAX_RELEASES, Release, ReleaseResult, ReleasedFile, ReleasedService,
-    StackHistory,
+    AwaitedService, MAX_RELEASE_MESSAGE_BYTES, MAX_RELEASES, Release, ReleaseResult, ReleasedFile,
+    ReleasedService, StackHistory,
 };
 pub use revision::Revision;
 pub use routes::{HostRoutes, destinations_in_use};

@@ -3,10 +3,10 @@
 //! A release has everything that a rollback needs, because the stack's services, secrets and networks may be gone by then.
 
 use crate::{
-    DnsName, NetworkId, NetworkSpec, Revision, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind,
-    ServiceId, ServiceSpec,
+    DnsName, ImageRef, NetworkId, NetworkSpec, Revision, SecretOrConfigData, SecretOrConfigId,
+    SecretOrConfigKind, ServiceId, ServiceSpec,
 };
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,6 +25,8 @@ pub struct StackHistory {
     pub releases: Vec<Arc<Release>>,
     /// Each version of the stack's own secrets and configs that a release needs, once.
     pub files: Vec<ReleasedFile>,
+    /// Its estimated size, which counts against the cluster's limit.
+    pub bytes: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,21 @@ pub struct Release {
     pub networks: BTreeMap<NetworkId, NetworkSpec>,
     /// Set once it is final.
     pub result: Option<ReleaseResult>,
+    /// The services that decide its result, until it has one. `None` for a service that the deploy has yet to change.
+    pub awaited: BTreeMap<DnsName, Option<AwaitedService>>,
+    /// True if it did not fit into the history. It then has no services and networks, and no rollback may return to it.
+    pub is_too_large: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedService {
+    pub id: ServiceId,
+    /// See [`crate::Service::container_of`].
+    pub container: Revision,
+    /// A rollback that began before this revision does not fail the release.
+    pub since: Revision,
+    /// This stays set, because scaling removes the status of a completed rollout.
+    pub was_stable: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +69,14 @@ pub struct ReleasedService {
     pub id: ServiceId,
     /// Without a registry login.
     pub spec: Arc<ServiceSpec>,
+    /// See [`crate::Service::container_of`].
+    pub container: Revision,
+    /// The IDs and versions of the stack's own secrets and configs that it mounts, or that its routes use as certificates.
+    pub files: Vec<(SecretOrConfigId, Revision)>,
+    /// True if this release has created or updated it.
+    pub is_changed: bool,
+    /// True if its `pre_start` steps have never succeeded.
+    pub awaits_hook: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,4 +97,56 @@ pub enum ReleaseResult {
     Failed(String),
     /// A later change came before it had a result.
     Superseded,
+}
+
+impl StackHistory {
+    pub fn release(&self, number: u32) -> Option<&Release> {
+        self.releases.iter().map(|release| &**release).find(|release| release.number == number)
+    }
+
+    /// The secrets and configs of a release, sorted by kind and name. If its services use several versions of one, the newest counts.
+    pub fn files_of<'h>(&'h self, release: &Release) -> impl Iterator<Item = &'h ReleasedFile> + use<'h> {
+        let used = release.file_versions();
+        let mut files: Vec<_> = self.files.iter().filter(|file| used.contains(&file.key())).collect();
+        files.sort_by_key(|file| file.version);
+        let newest: BTreeMap<_, _> = files.into_iter().map(|file| ((file.kind, &file.name), file)).collect();
+        newest.into_values()
+    }
+
+    pub fn file(&self, number: u32, kind: SecretOrConfigKind, name: &str) -> Option<&ReleasedFile> {
+        self.files_of(self.release(number)?).find(|file| file.kind == kind && file.name == name)
+    }
+
+    /// True if a release has no result yet.
+    pub fn is_open(&self) -> bool {
+        self.releases.iter().any(|release| release.result.is_none())
+    }
+}
+
+impl Release {
+    /// The images of the cluster that its services name. May repeat an image.
+    pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
+        self.services.values().flat_map(|service| &service.spec.images)
+    }
+
+    pub fn file_versions(&self) -> BTreeSet<(SecretOrConfigId, Revision)> {
+        self.services.values().flat_map(|service| service.files.iter().copied()).collect()
+    }
+
+    /// True if the deploy has yet to create or update a service.
+    pub fn awaits_change(&self) -> bool {
+        self.awaited.values().any(Option::is_none)
+    }
+
+    /// Sets the result, unless it has one.
+    pub fn end(&mut self, result: ReleaseResult) {
+        self.result.get_or_insert(result);
+        self.awaited.clear();
+    }
+}
+
+impl ReleasedFile {
+    pub fn key(&self) -> (SecretOrConfigId, Revision) {
+        (self.id, self.version)
+    }
 }

@@ -413,6 +413,13 @@ pub enum Refusal {
         binary_size(*room)
     )]
     ImageStorageFull { stack: Option<String>, needed: u64, room: u64 },
+    #[error("stack \"{stack}\" has no release {number}; `swarmctl stack history {stack}` lists its releases")]
+    ReleaseNotFound { stack: String, number: u32 },
+    #[error(
+        "image {image} is needed for a rollback to release {number} of stack \"{stack}\"; remove that release with \
+         `swarmctl stack history --remove {number} {stack}`"
+    )]
+    ImageOfRelease { image: String, stack: String, number: u32 },
 }
 
 fn describe_storage(stack: Option<&str>) -> String {
@@ -480,6 +487,7 @@ impl Refusal {
             | Self::FileGone(_)
             | Self::CertificateNotFound(_)
             | Self::ImageNotFound(_)
+            | Self::ReleaseNotFound { .. }
             | Self::UserNotFound(_) => Kind::NotFound,
             Self::Ambiguous { .. } | Self::AmbiguousNode { .. } | Self::AmbiguousImage { .. } => {
                 Kind::Ambiguous
@@ -569,6 +577,7 @@ impl Refusal {
             | Self::VolumeNodeIsMember(_)
             | Self::Volume(_)
             | Self::ImageInUse { .. }
+            | Self::ImageOfRelease { .. }
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
             | Self::TooManyReplicas { .. }

@@ -52,12 +52,18 @@ impl State {
         self.cluster().map(|cluster| cluster.settings.images).unwrap_or_default()
     }
 
-    /// The services that need each image, for their tasks or for a rollback. An unused image has no entry.
+    /// The services that need each image, for their tasks or for a rollback. An image that only releases need has an empty list,
+    /// and an unused image has no entry.
     pub fn image_users(&self) -> BTreeMap<&ImageRef, Vec<&Service>> {
         let mut users: BTreeMap<&ImageRef, Vec<&Service>> = BTreeMap::new();
         for service in self.services() {
             for reference in service.images() {
                 users.entry(reference).or_default().push(service);
+            }
+        }
+        for release in self.histories().flat_map(|history| &history.releases) {
+            for reference in release.images() {
+                users.entry(reference).or_default();
             }
         }
         users

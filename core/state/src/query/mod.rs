@@ -4,6 +4,7 @@ pub mod address_usage;
 mod hand_overs;
 mod hooks;
 pub mod images;
+mod releases;
 mod room;
 pub mod root;
 pub mod secrets_and_configs;

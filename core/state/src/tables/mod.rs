@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     AcmeAccount, Cluster, ClusterImage, DnsName, Endpoint, EndpointId, ImageRef, IssuedToken, Network,
     NetworkId, Node, NodeId, OutdatedCopy, RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, Task, TaskId, TokenId, User, UserId,
+    ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User, UserId,
     Volume, VolumeMove,
 };
 
@@ -83,6 +83,9 @@ pub struct Tables {
     /// Since `IMAGES_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<ImageRef, Arc<ClusterImage>>,
+    /// Since `RELEASES_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub histories: BTreeMap<Arc<str>, Arc<StackHistory>>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
     ClusterImage, EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
     RequestId, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SiteCertificate, SiteName, Slot, SlotId,
-    Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
+    StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
 };
 
 /// A row that contains its key.
@@ -66,6 +66,12 @@ impl Row for ClusterImage {
     type Key = ImageRef;
     fn key(&self) -> ImageRef {
         self.reference.clone()
+    }
+}
+impl Row for StackHistory {
+    type Key = Arc<str>;
+    fn key(&self) -> Arc<str> {
+        Arc::clone(&self.stack)
     }
 }
 impl Row for Task {
