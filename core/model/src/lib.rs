@@ -180,7 +180,7 @@ pub use site_certificate::{
 pub use site_name::{SiteName, SiteNameError};
 pub use size::binary_size;
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
-pub use stack::{STACK_LABEL, StackService, short_name, stack_name};
+pub use stack::{MAX_STACK_NAME, STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{
     AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The label that Docker's clients put on every object of a stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// In bytes. No client deploys a longer name, because it begins the names of the services.
-const MAX_STACK_NAME: usize = 63;
+pub const MAX_STACK_NAME: usize = 63;
 
 /// The stack that a service with these labels belongs to.
 pub fn stack_name(labels: &Labels) -> Option<&str> {

@@ -2,8 +2,8 @@
 
 use crate::State;
 use crate::limits::{
-    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_IMAGES, MAX_NETWORKS, MAX_NODES, MAX_SECRETS_AND_CONFIGS,
-    MAX_SERVICES, MAX_SLOTS, MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
+    MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST, MAX_HISTORIES, MAX_IMAGES, MAX_NETWORKS, MAX_NODES,
+    MAX_SECRETS_AND_CONFIGS, MAX_SERVICES, MAX_SLOTS, MAX_TASKS, MAX_TOKENS, MAX_USERS, MAX_VOLUMES,
 };
 use crate::pool::{KeptAddress, Leases, Retirement, UNTIL_RELEASED, is_reserved};
 use alloc::collections::BTreeSet;
@@ -11,7 +11,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::net::IpAddr;
-use swarm_model::{DnsName, Endpoint, IssuedToken, Network, NodeState, Subnet, VirtualAddress, overlaps};
+use swarm_model::{
+    DnsName, Endpoint, IssuedToken, Network, NodeState, StackHistory, Subnet, VirtualAddress, overlaps,
+};
 
 type Problems = Vec<String>;
 
@@ -38,6 +40,7 @@ impl State {
         self.check_tasks(&mut problems);
         self.check_slots(&mut problems);
         self.check_files(&mut problems);
+        self.histories().for_each(|history| self.check_history(history, &mut problems));
         self.networks().for_each(|network| self.check_leases(network, &mut problems));
         problems.extend(self.tables.requests.problems().map(String::from));
         if problems.is_empty() { Ok(()) } else { Err(problems) }
@@ -58,6 +61,7 @@ impl State {
             ("volumes of global services", tables.global_volumes.len(), MAX_VOLUMES),
             ("secrets and configs", tables.files.len(), MAX_SECRETS_AND_CONFIGS),
             ("images", tables.images.len(), MAX_IMAGES),
+            ("histories of stacks", tables.histories.len(), MAX_HISTORIES),
         ];
         for (what, count, limit) in counts.into_iter().filter(|(_, count, limit)| count > limit) {
             problems.push(format!("{count} {what}, more than {limit}"));
@@ -270,6 +274,21 @@ impl State {
                     ));
                 }
             }
+        }
+    }
+
+    /// The releases are in order, and have their images, secrets and configs. The history has no other secrets or configs.
+    fn check_history(&self, history: &StackHistory, problems: &mut Problems) {
+        let StackHistory { stack, releases, files, .. } = history;
+        if !releases.is_sorted_by(|one, next| one.number < next.number) {
+            problems.push(format!("the releases of stack {stack} are out of order"));
+        }
+        let needed: BTreeSet<_> = releases.iter().flat_map(|release| release.file_versions()).collect();
+        if needed != files.iter().map(|file| file.key()).collect::<BTreeSet<_>>() {
+            problems.push(format!("the history of stack {stack} has other secrets or configs than it needs"));
+        }
+        if releases.iter().flat_map(|release| release.images()).any(|image| self.image(image).is_none()) {
+            problems.push(format!("a release of stack {stack} needs an image that is gone"));
         }
     }
 

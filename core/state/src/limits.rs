@@ -46,6 +46,13 @@ pub const MAX_SECRETS_AND_CONFIGS: usize = 2_000;
 pub const MAX_FILE_BYTES: usize = 20 * 1024 * 1024;
 /// Images that the managers store.
 pub const MAX_IMAGES: usize = 2_000;
+/// Histories of stacks. This is more than `MAX_SERVICES`, so a stack without services can always make room for a new one.
+pub const MAX_HISTORIES: usize = MAX_SERVICES + 100;
+/// Size of the histories of all stacks. Each can fill this, divided by `STACK_QUOTA_DIVISOR`. The latest release of a stack always keeps
+/// its texts and its result.
+pub const MAX_HISTORY_BYTES: usize = 128 * 1024 * 1024;
+/// Size of the lines that describe the changes of one release.
+pub const MAX_CHANGES_BYTES: usize = 16 * 1024;
 /// A deployer can fill each limit of the cluster, divided by this, with its stack.
 pub const STACK_QUOTA_DIVISOR: usize = 4;
 /// Deployers leave each limit of the cluster, divided by this, to admins.

@@ -416,6 +416,10 @@ pub enum Refusal {
     #[error("stack \"{stack}\" has no release {number}; `swarmctl stack history {stack}` lists its releases")]
     ReleaseNotFound { stack: String, number: u32 },
     #[error(
+        "release {number} of stack \"{stack}\" was too large for the history; choose another one with `--to`, or deploy its files again"
+    )]
+    ReleaseTooLarge { stack: String, number: u32 },
+    #[error(
         "image {image} is needed for a rollback to release {number} of stack \"{stack}\"; remove that release with \
          `swarmctl stack history --remove {number} {stack}`"
     )]
@@ -578,6 +582,7 @@ impl Refusal {
             | Self::Volume(_)
             | Self::ImageInUse { .. }
             | Self::ImageOfRelease { .. }
+            | Self::ReleaseTooLarge { .. }
             | Self::NetworkPredefined(_) => Kind::Precondition,
             Self::Limit { .. }
             | Self::TooManyReplicas { .. }

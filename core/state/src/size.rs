@@ -7,8 +7,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::fmt::Display;
 use swarm_model::{
-    Callers, DnsName, EarlierVersion, Engine, IpamConfig, NetworkLabels, NetworkSpec, PolicyRule, Service,
-    ServiceSpec,
+    Callers, DnsName, EarlierVersion, Engine, IpamConfig, NetworkLabels, NetworkSpec, PolicyRule, Release,
+    ReleasedFile, Service, ServiceSpec,
 };
 
 /// Ids, numbers and field names of one object, with their encoding.
@@ -107,6 +107,23 @@ pub fn of_versions(service: &Service) -> usize {
         |kept: &Option<EarlierVersion>| kept.as_ref().map_or(0, |kept| of_service(&kept.spec)).max(current);
     let earlier: usize = service.earlier.values().map(|spec| of_service(spec)).sum();
     current + for_rollback(&service.previous) + for_rollback(&service.last_changed) + earlier
+}
+
+pub fn of_line(line: &str) -> usize {
+    line.len() + FRAME
+}
+
+/// The size of a release without its secrets and configs.
+pub fn of_release(release: &Release) -> usize {
+    let changes: usize = release.changes.iter().map(|line| of_line(line)).sum();
+    let services: usize = release.services.values().map(|service| FIXED + of_service(&service.spec)).sum();
+    let networks: usize = release.networks.values().map(of_network).sum();
+    // The user, the message and the result are bounded.
+    MAX_OBJECT_BYTES + changes + services + networks + FIXED * release.awaited.len()
+}
+
+pub fn of_released_file(file: &ReleasedFile) -> usize {
+    FIXED + file.document.len() + file.data.0.len()
 }
 
 pub fn of_node(hostname: &str, labels: &BTreeMap<String, String>) -> usize {

@@ -37,9 +37,16 @@ pub fn remove(
     if if_revision.is_some() && if_revision != revision {
         return Ok(Reply::Done);
     }
-    if let Some(users) = step.state.image_users().get(reference) {
+    if let Some(users) = step.state.image_users().get(reference).filter(|users| !users.is_empty()) {
         let services = users.iter().map(|service| service.spec.name.clone()).collect();
         return Err(Refusal::ImageInUse { image: reference.to_string(), services });
+    }
+    if let Some((stack, release)) = step.state.releases_using(reference).next() {
+        if step.deployer.as_ref().is_some_and(|grants| grants.stack != stack) {
+            return Err(Refusal::InUse(format!("image {reference}")));
+        }
+        let (image, stack, number) = (reference.to_string(), stack.into(), release.number);
+        return Err(Refusal::ImageOfRelease { image, stack, number });
     }
     step.state.tables.images.remove(reference).ok_or_else(|| not_found(reference))?;
     step.events.push(Event::ImagesChanged);

@@ -72,6 +72,7 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     let mut step = Step { state, index, wall_ms: entry.now_ms, deployer: None, events: Vec::new() };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
+    releases::follow(&mut step, &entry.command, &reply);
     let mut events = step.events;
     state.refresh_edge(&mut events);
     // The leader repeats an outdated check, and proposes the command again with the same request ID.

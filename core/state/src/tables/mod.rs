@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     AcmeAccount, Cluster, ClusterImage, DnsName, Endpoint, EndpointId, ImageRef, IssuedToken, Network,
     NetworkId, Node, NodeId, OutdatedCopy, RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User, UserId,
-    Volume, VolumeMove,
+    ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User,
+    UserId, Volume, VolumeMove,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.

@@ -10,12 +10,12 @@ use alloc::string::ToString;
 use alloc::vec;
 use swarm_model::*;
 
-fn reference(stack: u64, config: u8) -> ImageRef {
+pub fn reference(stack: u64, config: u8) -> ImageRef {
     ImageRef::new(Some(&format!("stack{stack}")), "web", Digest([config; 32]))
 }
 
 /// Each layer takes as many bytes as its number says, and the config none.
-fn image(stack: u64, config: u8, layers: &[u8]) -> ClusterImage {
+pub fn image(stack: u64, config: u8, layers: &[u8]) -> ClusterImage {
     let blob = |n: u8, stored_size| Blob { digest: Digest([n; 32]), size: 0, stored_size };
     ClusterImage {
         reference: reference(stack, config),
@@ -29,20 +29,20 @@ fn image(stack: u64, config: u8, layers: &[u8]) -> ClusterImage {
     }
 }
 
-fn add(image: ClusterImage) -> Command {
+pub fn add(image: ClusterImage) -> Command {
     Command::AddImage(Box::new(image))
 }
 
-fn remove(config: u8, if_revision: Option<Revision>) -> Command {
+pub fn remove(config: u8, if_revision: Option<Revision>) -> Command {
     Command::RemoveImage { reference: reference(0, config), if_revision }
 }
 
-fn running(config: u8) -> ServiceSpec {
+pub fn running(config: u8) -> ServiceSpec {
     let template = format!("{{\"image\":{config}}}").into();
     ServiceSpec { images: vec![reference(0, config)], template, ..in_stack(0, 1, 1) }
 }
 
-fn set_storage(log: &mut Log, bytes: u64) {
+pub fn set_storage(log: &mut Log, bytes: u64) {
     let change = SettingsChange { image_storage_bytes: Some(bytes), ..SettingsChange::default() };
     log.ask(Command::UpdateSettings(change));
 }

@@ -26,6 +26,7 @@ mod ports;
 mod properties;
 mod quota;
 mod readiness;
+mod releases;
 mod roles;
 mod routes;
 mod secrets_and_configs;

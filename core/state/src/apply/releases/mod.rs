@@ -1,0 +1,146 @@
+//! Rules for the history of a stack. A deploy begins a release and tags its changes; the result follows from the state of the services.
+
+mod record;
+mod result;
+mod trim;
+
+use super::Step;
+use crate::limits::MAX_SERVICES;
+use crate::{ChangeHistory, Command, Event, HistoryChange, NewRelease, Refusal, Reply, State, size};
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use swarm_model::{MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, ReleaseResult, ServiceId, StackHistory};
+
+pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal> {
+    let stack = command.stack.as_str();
+    let stored = step.state.history(stack).cloned();
+    match &command.change {
+        HistoryChange::Begin(new) => return begin(step, stack, new),
+        HistoryChange::Fail { number, reason } => {
+            // The release may have been removed while its deploy ran.
+            let Some(mut history) = stored else { return Ok(Reply::Done) };
+            for release in history.releases.iter_mut().filter(|release| release.number == *number) {
+                Arc::make_mut(release).end(ReleaseResult::Failed(record::plain_line(reason)));
+            }
+            store(step.state, history);
+        }
+        HistoryChange::Remove { number } => {
+            let found = stored.filter(|history| history.release(*number).is_some());
+            let mut history =
+                found.ok_or_else(|| Refusal::ReleaseNotFound { stack: stack.into(), number: *number })?;
+            history.releases.retain(|release| release.number != *number);
+            store(step.state, history);
+        }
+    }
+    trim::drop_removed_stacks(step.state);
+    Ok(Reply::Done)
+}
+
+fn begin(step: &mut Step<'_>, stack: &str, new: &NewRelease) -> Result<Reply, Refusal> {
+    if stack.is_empty() {
+        return Err(Refusal::Invalid("a release needs the name of its stack".into()));
+    }
+    size::check_text("the name of the stack", stack, MAX_STACK_NAME)?;
+    size::check_text("the message", &new.message, MAX_RELEASE_MESSAGE_BYTES)?;
+    if new.changed.len() + new.kept.len() > MAX_SERVICES {
+        return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
+    }
+    let mut history = step.state.history(stack).cloned().unwrap_or_else(|| StackHistory {
+        stack: stack.into(),
+        last_number: 0,
+        releases: Vec::new(),
+        files: Vec::new(),
+        bytes: 0,
+    });
+    for release in history.releases.iter_mut().filter(|release| release.result.is_none()) {
+        result::give_way(step.state, Arc::make_mut(release), new);
+    }
+    let number = record::add_release(step, &mut history, new);
+    trim::make_room_for_stack(step.state, stack);
+    store(step.state, history);
+    Ok(Reply::Release(number))
+}
+
+/// Updates the histories that an applied command concerns.
+pub fn follow(step: &mut Step<'_>, command: &Command, reply: &Reply) {
+    if step.state.tables.histories.is_empty() {
+        return;
+    }
+    if let (Some(number), Reply::Service { service, .. }) = (release_of(command), reply)
+        && let Some(history) = record::with_change(step, *service, number)
+    {
+        store(step.state, history);
+    }
+    let state = &*step.state;
+    let mut stacks: BTreeSet<Arc<str>> =
+        step.events.iter().flat_map(|event| stacks_of(state, event)).collect();
+    // The image storage may have shrunk.
+    if matches!(command, Command::UpdateSettings(_)) && step.events.contains(&Event::ImagesChanged) {
+        stacks.extend(state.tables.histories.keys().cloned());
+    }
+    for stack in stacks {
+        if let Some(history) = step.state.history(&stack).cloned() {
+            store(step.state, history);
+        }
+    }
+    if step.events.iter().any(|event| is_removal(step.state, event)) {
+        trim::drop_removed_stacks(step.state);
+    }
+}
+
+/// Derives the results and enforces the limits before it stores the history.
+fn store(state: &mut State, mut history: StackHistory) {
+    history.releases.iter_mut().for_each(|release| result::review(state, release));
+    trim::trim(state, &mut history);
+    state.tables.histories.insert(Arc::clone(&history.stack), Arc::new(history));
+}
+
+fn release_of(command: &Command) -> Option<u32> {
+    match command {
+        Command::Confined(confined) => release_of(&confined.command),
+        Command::CreateService(create) => create.release.number,
+        Command::UpdateService(update) => update.release.number,
+        _ => None,
+    }
+}
+
+/// The stacks whose history the event may affect. A removed object no longer names its stack.
+fn stacks_of(state: &State, event: &Event) -> Vec<Arc<str>> {
+    let matching = |is_affected: &dyn Fn(&StackHistory) -> bool| -> Vec<Arc<str>> {
+        state
+            .histories()
+            .filter(|history| is_affected(history))
+            .map(|history| Arc::clone(&history.stack))
+            .collect()
+    };
+    let is_open = |stack: &Arc<str>| state.history(stack).is_some_and(StackHistory::is_open);
+    match event {
+        Event::ServiceChanged(id) => match state.service(id) {
+            Some(service) => service.stack.iter().cloned().collect(),
+            None => matching(&|history| history.is_open() || has_service(history, *id)),
+        },
+        // The slot of a task that has ended may have given up.
+        Event::TaskChanged { task, .. } => match state.task(task) {
+            Some(task) if task.status.state.is_final() => {
+                task.stack.clone().filter(is_open).into_iter().collect()
+            }
+            Some(_) => Vec::new(),
+            None => matching(&StackHistory::is_open),
+        },
+        _ => Vec::new(),
+    }
+}
+
+fn has_service(history: &StackHistory, id: ServiceId) -> bool {
+    history.releases.iter().flat_map(|release| release.services.values()).any(|service| service.id == id)
+}
+
+fn is_removal(state: &State, event: &Event) -> bool {
+    match event {
+        Event::ServiceChanged(id) => state.service(id).is_none(),
+        Event::FileChanged(id) => state.file(id).is_none(),
+        Event::NetworkClosingChanged(_) | Event::NetworkRemoved { .. } => true,
+        _ => false,
+    }
+}
