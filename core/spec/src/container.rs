@@ -125,6 +125,19 @@ impl ContainerSpec {
         });
         entries.collect()
     }
+
+    /// Adds or replaces variables. An empty `user` or `dir` changes nothing.
+    pub fn override_environment(&mut self, env: Vec<String>, user: String, dir: String) {
+        for variable in env {
+            self.env.retain(|other| other.split('=').next() != variable.split('=').next());
+            self.env.push(variable);
+        }
+        for (field, given) in [(&mut self.user, user), (&mut self.dir, dir)] {
+            if !given.is_empty() {
+                *field = given;
+            }
+        }
+    }
 }
 
 /// The canonical name of a capability: `CAP_NET_ADMIN` for `net_admin`.

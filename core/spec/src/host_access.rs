@@ -8,6 +8,7 @@ use crate::container::{
     Ulimit, capability_name,
 };
 use crate::field::Field;
+use crate::gates::HookStep;
 use crate::mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 use crate::privileges::{AppArmor, AppArmorMode, Privileges, Seccomp, SeccompMode};
 use crate::resources::{Amounts, Resources};
@@ -144,6 +145,15 @@ impl TaskTemplate {
         self.collect_unparsed("", &mut unparsed);
         unparsed.iter().for_each(|(path, _)| found.add(Kind::UnknownField, path));
         found.0
+    }
+}
+
+impl HookStep {
+    /// The access that the step adds to that of its service's task template.
+    pub fn host_access(&self) -> Option<HostAccess> {
+        let Self { privileged, command: _, image: _, user: _, working_dir: _, environment: _, timeout_ms: _ } =
+            self;
+        privileged.then(|| HostAccess { kind: Kind::Privileged, field: "pre_start[].privileged".into() })
     }
 }
 

@@ -11,6 +11,7 @@ mod data;
 mod defaults;
 mod field;
 mod file_document;
+mod gates;
 mod host_access;
 pub mod image;
 mod mount;
@@ -31,6 +32,7 @@ pub use container::{
 pub use data::{DataKind, DataMount};
 pub use field::{Field, Style, Unparsed};
 pub use file_document::SecretOrConfigDocument;
+pub use gates::{HookError, HookStep, StepDocument, canaries, check_canaries, hook_label, hook_steps};
 pub use host_access::{HostAccess, HostAccessKind};
 pub use mount::{BindOptions, Driver, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 pub use object::ParseError;
