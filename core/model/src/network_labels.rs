@@ -2,7 +2,7 @@
 
 use crate::typed::yes_or_no;
 use crate::{
-    ALLOW_FROM_LABEL, DnsName, LabelError, Labels, OneOff, POLICY_MODE_LABEL, Policy, Service, stack_name,
+    ALLOW_FROM_LABEL, DnsName, JobOrigin, LabelError, Labels, POLICY_MODE_LABEL, Policy, Service, stack_name,
 };
 use alloc::format;
 use alloc::string::String;
@@ -63,11 +63,12 @@ impl NetworkLabels {
         }
     }
 
-    /// The stack comes from the service's record, because a label could claim any stack. A one-off container counts as a task of the service
-    /// that it is derived from.
+    /// The stack comes from the service's record, because a label could claim any stack. The container of a one-off job or a step counts as a
+    /// task of the service that it is derived from.
     pub fn of_service(service: &Service) -> Self {
         let labels = &*service.spec.labels;
-        let name = OneOff::of(labels).map_or_else(|| service.spec.name.clone(), |origin| origin.service_name);
+        let name =
+            JobOrigin::of(labels).map_or_else(|| service.spec.name.clone(), |origin| origin.service_name);
         Self { service: Some(name), stack: service.stack.clone(), ..Self::of_container(labels) }
     }
 

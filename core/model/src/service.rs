@@ -489,6 +489,12 @@ impl ServiceSpec {
         self.hook_steps > 0 || self.canaries > 0
     }
 
+    /// True if `labels` has the same hook and canaries as this spec, in which they have no effect.
+    pub fn has_ignored_gate_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        let is_same = |key: &str| self.labels.get(key) == labels.get(key);
+        !self.has_gates() && is_same(crate::PRE_START_LABEL) && is_same(crate::CANARY_LABEL)
+    }
+
     /// True if a port is bound to one address.
     pub fn has_bound_ports(&self) -> bool {
         self.ports.iter().any(|port| port.ip.is_some())

@@ -56,7 +56,12 @@ impl Volume {
 /// they are. `None` if each task gets a new volume.
 ///
 /// `apply` depends on the result, so it must never change.
-pub fn volume_name(source: &str, service: &DnsName, id: ServiceId, slot: u32) -> Option<String> {
+pub fn volume_name(
+    source: &str,
+    service: &DnsName,
+    id: ServiceId,
+    slot: impl core::fmt::Display,
+) -> Option<String> {
     let (mut name, mut rest) = (String::new(), source);
     while let Some((before, begun)) = rest.split_once("{{") {
         let Some((expression, after)) = begun.split_once("}}") else { break };

@@ -9,9 +9,11 @@ use alloc::vec::Vec;
 use swarm_model::{
     DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, has_read_socket,
 };
-use swarm_spec::{Field, MountType, ServiceSpec, Style, TaskTemplate, capability_name, image};
+use swarm_spec::{
+    Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image,
+};
 
-/// True if the tasks of both specs have the same container, with the same networks, ports, secrets and configs.
+/// True if the tasks of both specs have the same container, with the same networks, ports, secrets, configs and `pre_start` steps.
 ///
 /// The contents of secrets and configs (`SecretOrConfigRef::version`) do not count, because only the replicated state knows the current ones.
 pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
@@ -21,6 +23,7 @@ pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
         && ports(a) == ports(b)
         && a.route_ports() == b.route_ports()
         && files(a) == files(b)
+        && steps(a) == steps(b)
         && is_same_template(a, b)
 }
 
@@ -61,6 +64,18 @@ fn files(spec: &StoredSpec) -> BTreeMap<&str, SecretOrConfigRef> {
     let without_contents =
         |used: &SecretOrConfigRef| SecretOrConfigRef { version: 0, is_template: false, ..used.clone() };
     spec.files.iter().map(|used| (used.target.as_str(), without_contents(used))).collect()
+}
+
+fn steps(spec: &StoredSpec) -> Vec<HookStep> {
+    let mut steps = hook_steps(&spec.labels).unwrap_or_default();
+    for step in &mut steps {
+        step.timeout_ms = Some(step.timeout_or_default_ms());
+        step.environment.sort_by_cached_key(|entry| entry.split('=').next().map(String::from));
+        if !step.image.is_empty() {
+            step.image = image::canonical(&step.image);
+        }
+    }
+    steps
 }
 
 #[derive(PartialEq)]

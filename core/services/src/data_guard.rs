@@ -6,7 +6,7 @@ use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{AssignedTask, MissingData, ServiceId, is_one_off, volume_name};
+use swarm_model::{AssignedTask, MissingData, ServiceId, is_derived_job, volume_name};
 use swarm_spec::{DataKind, Mount};
 
 /// The volumes and paths that a node remembers. Those that were seen least recently make room.
@@ -110,7 +110,7 @@ impl SeenData {
     /// Call this when the task has a container and the path exists. Returns true if that is new.
     pub fn note_bind(&mut self, task: &AssignedTask, bind: &GuardedBind) -> bool {
         // No later task mounts these paths.
-        if is_one_off(&task.service_labels) || bind.path.contains(task.id.as_str()) {
+        if is_derived_job(&task.service_labels) || bind.path.contains(task.id.as_str()) {
             return false;
         }
         let entry = Seen::Bind(task.service, bind.path.clone());

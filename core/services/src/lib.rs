@@ -9,6 +9,7 @@ extern crate alloc;
 mod compare;
 mod container;
 mod data_guard;
+mod derived_job;
 mod document;
 mod engine_errors;
 mod engine_run;
@@ -27,6 +28,7 @@ mod redact;
 mod restart;
 mod schedule;
 mod secrets_and_configs;
+mod step_job;
 mod stored_data;
 #[cfg(test)]
 mod testing;
@@ -64,10 +66,11 @@ pub use ownership::{
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
+pub use step_job::{StepPlace, step_job};
 pub use stored_data::{data_left_behind, moves_stop_first};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
-    DataMount, RestartCondition, RestartPolicy, TaskTemplate, is_built_in_network, name_in,
+    DataMount, RestartCondition, RestartPolicy, TaskTemplate, check_canaries, is_built_in_network, name_in,
 };
 pub use unprivileged::describe_host_access;
 pub use work::{

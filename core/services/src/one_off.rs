@@ -1,27 +1,16 @@
 //! Derives the temporary job of `swarmctl service run` from a service.
-//!
-//! The job has nothing that attracts the service's traffic: no ports, no routes, no aliases, and none of the labels that reverse proxies read.
 
 use crate::container::ContainerRequest;
-use crate::document::{DocumentError, FoundNetwork, parse_stored, read_service};
-use crate::placeholders::INHERITED_LABEL_PREFIX;
+use crate::derived_job::{job_document, stored_job};
+use crate::document::DocumentError;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use swarm_model::{
-    ALLOW_FROM_LABEL, Discovery, Labels, ONE_OFF_LABEL, OneOff, POLICY_MODE_LABEL, SOCKET_LABEL, STACK_LABEL,
-    ServiceId, ServiceMode, ServiceSpec as StoredSpec, volume_name,
-};
-use swarm_spec::{
-    ContainerSpec, Driver, Healthcheck, Mount, MountType, RestartCondition, RestartPolicy, ServiceSpec,
-    is_built_in_network,
-};
-
-/// Leaves room for a suffix in a DNS label.
-const MAX_NAME_PREFIX: usize = 45;
+use swarm_model::{JobOrigin, ONE_OFF_LABEL, OneOff, ServiceId, ServiceSpec as StoredSpec};
+use swarm_spec::{ContainerSpec, Driver, Mount, MountType};
 
 /// How the container differs from those of the service. Empty values change nothing.
 #[derive(Default)]
@@ -51,53 +40,19 @@ pub fn one_off_job(
     id: ServiceId,
     options: OneOffOptions,
 ) -> Result<OneOffJob, DocumentError> {
-    let ServiceSpec { task, legacy_networks, .. } = parse_stored(service);
-    let prefix: String = service.name.as_str().chars().take(MAX_NAME_PREFIX).collect();
-    let mut job = ServiceSpec {
-        name: format!("{prefix}-run-{}", id.short()),
-        labels: labels(&service.labels, stack, origin),
-        mode: ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 }.into(),
-        task,
-        legacy_networks,
-        ..ServiceSpec::default()
-    };
-    job.endpoint.mode = Some(Discovery::Tasks);
-    job.networks_mut().for_each(|network| network.aliases.clear());
-    // Nodes may share an address range there, so the job could get the address of the running task.
-    for macvlan in service.macvlans() {
-        job.task.networks.retain(|network| network.target != macvlan.id.as_str());
-        job.legacy_networks.retain(|network| network.target != macvlan.id.as_str());
-    }
-    job.task.restart_policy = RestartPolicy { condition: RestartCondition::None, ..RestartPolicy::default() };
+    let mut job = job_document(service, stack, &format!("run-{}", id.short()));
+    job.labels.insert(ONE_OFF_LABEL.to_owned(), origin.to_string());
     // The output may be a database dump, and only the client needs it.
     job.task.log_driver = Driver { name: "none".to_owned(), ..Driver::default() };
     let mounts = &mut job.task.container.mounts;
     let omitted = mounts.extract_if(.., |mount| !options.volumes && is_shared_with_tasks(mount));
     let omitted_mounts = omitted.map(|mount| mount.target).collect();
-    for mount in mounts.iter_mut().filter(|mount| mount.kind == Some(MountType::Volume)) {
-        mount.source = first_slots_volume(&mount.source, origin);
-    }
     override_process(&mut job.task.container, options);
 
-    let find_network = |target: &str| match is_built_in_network(target) {
-        true => Some(FoundNetwork::BuiltIn),
-        false => target.parse().ok().map(FoundNetwork::Overlay),
-    };
-    let mut spec =
-        read_service(&job.to_json().to_string(), None, &service.name, Some(service), &find_network)?.spec;
-    spec.login.clone_from(&service.login);
-    let checked = service.checked_volumes.iter().map(|source| first_slots_volume(source, origin));
-    spec.checked_volumes = checked.filter(|name| spec.local_volumes.contains(name)).collect();
+    let origin = JobOrigin { service_name: origin.service_name.clone(), service: origin.service };
+    let first_slot = "1";
+    let spec = StoredSpec { login: service.login.clone(), ..stored_job(job, service, &origin, first_slot)? };
     Ok(OneOffJob { spec, omitted_mounts })
-}
-
-fn labels(of_service: &Labels, stack: Option<&str>, origin: &OneOff) -> Labels {
-    let inherited = of_service.iter().map(|(key, value)| match key.as_str() {
-        SOCKET_LABEL | ALLOW_FROM_LABEL | POLICY_MODE_LABEL => (key.clone(), value.clone()),
-        _ => (format!("{INHERITED_LABEL_PREFIX}{key}"), value.clone()),
-    });
-    let stack = stack.map(|stack| (STACK_LABEL.to_owned(), stack.to_owned()));
-    inherited.chain(stack).chain([(ONE_OFF_LABEL.to_owned(), origin.to_string())]).collect()
 }
 
 /// Stricter than `Mount::data_kind`, because a socket of the host can change as much as a directory. An anonymous volume would be new.
@@ -109,18 +64,7 @@ fn is_shared_with_tasks(mount: &Mount) -> bool {
     }
 }
 
-/// Fills in the service and the slot, so that the scheduler finds the volume's record.
-fn first_slots_volume(source: &str, origin: &OneOff) -> String {
-    let name = volume_name(source, &origin.service_name, origin.service, 1);
-    // The recorded form of a label's placeholder is not a valid template.
-    name.filter(|_| !source.contains(".Service.Labels")).unwrap_or_else(|| source.to_owned())
-}
-
 fn override_process(container: &mut ContainerSpec, options: OneOffOptions) {
-    container.labels.retain(|key, _| key == STACK_LABEL);
-    // With the hostname `db`, the container would resolve that name to itself.
-    container.hostname.clear();
-    container.healthcheck = Healthcheck { test: vec!["NONE".to_owned()], ..Healthcheck::default() };
     (container.open_stdin, container.tty) = (options.stdin, options.tty);
     if options.entrypoint.is_some() || !options.command.is_empty() {
         container.args = options.command;
@@ -128,16 +72,9 @@ fn override_process(container: &mut ContainerSpec, options: OneOffOptions) {
     if let Some(entrypoint) = options.entrypoint {
         container.command = vec![entrypoint];
     }
-    for variable in options.env {
-        container.env.retain(|other| other.split('=').next() != variable.split('=').next());
-        // The values in a spec are templates.
-        container.env.push(variable.replace("{{", r#"{{"{{"}}"#));
-    }
-    for (field, given) in [(&mut container.user, options.user), (&mut container.dir, options.workdir)] {
-        if !given.is_empty() {
-            *field = given;
-        }
-    }
+    // The values in a spec are templates.
+    let env = options.env.iter().map(|variable| variable.replace("{{", r#"{{"{{"}}"#)).collect();
+    container.override_environment(env, options.user, options.workdir);
 }
 
 impl ContainerRequest {
@@ -154,8 +91,10 @@ impl ContainerRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::document::{FoundNetwork, parse_stored, read_service};
     use crate::placeholders::{Placeholders, TaskValues};
-    use swarm_model::Id;
+    use swarm_model::{Id, STACK_LABEL};
+    use swarm_spec::RestartCondition;
 
     fn job(options: OneOffOptions) -> (OneOffJob, ContainerSpec) {
         let document = json!({

@@ -4,10 +4,12 @@ use crate::expand::{Budget, ExpandError, NoValue, expand, string_literal};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
-use swarm_model::OneOff;
+use swarm_model::JobOrigin;
 
-/// A one-off job has the labels of its service under this prefix, where only placeholders find them.
+/// A derived job has the labels of its service under this prefix, where only placeholders find them.
 pub const INHERITED_LABEL_PREFIX: &str = "swarm.one-off.label.";
+/// The value of `{{.Task.Slot}}` in the job of a step.
+pub const INHERITED_SLOT_LABEL: &str = "swarm.step-of.slot";
 
 #[derive(Default)]
 pub struct TaskValues {
@@ -31,11 +33,11 @@ pub struct Placeholders<'l> {
 
 impl<'l> Placeholders<'l> {
     pub fn of_task(mut task: TaskValues, service_labels: &'l BTreeMap<String, String>) -> Self {
-        // A one-off container needs the settings of its service's first task.
-        if let Some(origin) = OneOff::of(service_labels) {
+        // A derived job needs the settings of one of its service's tasks, by default the first.
+        if let Some(origin) = JobOrigin::of(service_labels) {
             task.service_id = origin.service.to_string();
             task.service_name = origin.service_name.to_string();
-            task.slot = "1".into();
+            task.slot = service_labels.get(INHERITED_SLOT_LABEL).map_or("1", String::as_str).into();
         }
         let values = [
             (".Service.ID", task.service_id),

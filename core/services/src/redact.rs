@@ -6,7 +6,7 @@
 use crate::document::{parse_stored, whole_document};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
-use swarm_model::ServiceSpec as StoredSpec;
+use swarm_model::{PRE_START_LABEL, ServiceSpec as StoredSpec};
 use swarm_spec::{ContainerSpec, Mount, NetworkAttachment, ServiceSpec, TaskTemplate};
 
 /// Labels with this prefix say which stack a service belongs to, and its image.
@@ -16,7 +16,8 @@ const STACK_LABELS: &str = "com.docker.stack.";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SpecView {
     Whole,
-    /// For the read-only socket. Environment variables have only their names. Labels keep their values, which configure proxies.
+    /// For the read-only socket. Environment variables have only their names. Labels keep their values, which configure proxies,
+    /// except for the steps of the hook.
     Catalog,
     /// Environment variables and labels have only their names.
     Viewer,
@@ -31,6 +32,7 @@ impl SpecView {
         let task = redact_task(task);
         let mut spec =
             ServiceSpec { name, labels, task, mode, update, rollback, endpoint, ..ServiceSpec::default() };
+        clear_steps(&mut spec.labels);
         if self == Self::Viewer {
             clear_values(&mut spec.labels);
             clear_values(&mut spec.task.container.labels);
@@ -79,7 +81,8 @@ fn redact_task(task: TaskTemplate) -> TaskTemplate {
 }
 
 fn redact_container(container: ContainerSpec) -> ContainerSpec {
-    let ContainerSpec { image, labels, env, mounts, secrets, configs, .. } = container;
+    let ContainerSpec { image, mut labels, env, mounts, secrets, configs, .. } = container;
+    clear_steps(&mut labels);
     // An entry without `=` may be a value whose name was forgotten.
     let env = env.iter().filter_map(|entry| Some(entry.split_once('=')?.0.into())).collect();
     let mount = |Mount { kind, source, target, read_only, .. }| Mount {
@@ -91,6 +94,12 @@ fn redact_container(container: ContainerSpec) -> ContainerSpec {
     };
     let mounts = mounts.into_iter().map(mount).collect();
     ContainerSpec { image, labels, env, mounts, secrets, configs, ..ContainerSpec::default() }
+}
+
+fn clear_steps(labels: &mut BTreeMap<String, String>) {
+    if let Some(steps) = labels.get_mut(PRE_START_LABEL) {
+        steps.clear();
+    }
 }
 
 fn clear_values(labels: &mut BTreeMap<String, String>) {

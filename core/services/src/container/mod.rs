@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 use core::net::{Ipv4Addr, Ipv6Addr};
 use engine::{EndpointConfig, PortBinding};
 use serde_json::{Value, json};
-use swarm_model::{AssignedTask, NetworkId, NodeId, ONE_OFF_LABEL, Platform, ServicePort, is_one_off};
+use swarm_model::{AssignedTask, NetworkId, NodeId, ONE_OFF_LABEL, Platform, ServicePort, is_derived_job};
 use swarm_spec::{EngineTooOld, Field, Mount, ParseError, Style, TaskTemplate};
 
 /// The node that runs the task.
@@ -193,7 +193,7 @@ fn task_labels(task: &AssignedTask, host: &Host, name: &str) -> BTreeMap<String,
         BTreeMap::from(labels.map(|(label, value)| (format!("com.docker.swarm.{label}"), value)));
     labels.insert(ENGINE_RUN_LABEL.to_owned(), host.engine_run.label());
     // The container outlives its task, and its anonymous volumes must not outlive the container.
-    labels.extend(is_one_off(&task.service_labels).then(|| (ONE_OFF_LABEL.to_owned(), String::new())));
+    labels.extend(is_derived_job(&task.service_labels).then(|| (ONE_OFF_LABEL.to_owned(), String::new())));
     labels
 }
 

@@ -11,14 +11,19 @@ use swarm_model::{
     Constraint, Discovery, DnsName, ImageRef, ImageRefError, PlacementRules, Platform, Protocol, PublishMode,
     Resources, ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
 };
-use swarm_spec::{Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
+use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
 
 /// The label of a service whose tasks may move to nodes that do not have their local volumes.
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
 const NS_PER_MS: u64 = 1_000_000;
 
 /// The stored form, without a registry login, a schedule and routes.
-pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<StoredSpec, DocumentError> {
+pub fn stored_spec(
+    spec: &ServiceSpec,
+    networks: Vec<ServiceNetwork>,
+    steps: &[HookStep],
+    canaries: u32,
+) -> Result<StoredSpec, DocumentError> {
     let (document, task) = spec.clone().split();
     let reservations = &task.resources.reservations;
     Ok(StoredSpec {
@@ -38,14 +43,17 @@ pub fn stored_spec(spec: &ServiceSpec, networks: Vec<ServiceNetwork>) -> Result<
         rollback: update_rules(&spec.rollback)?,
         local_volumes: task.local_volumes(),
         leaves_volumes: spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)),
-        has_host_rights: !task.host_access().is_empty(),
+        has_host_rights: !task.host_access().is_empty()
+            || steps.iter().any(|step| step.host_access().is_some()),
         document: document.to_json().to_string().into(),
         template: task.to_json().to_string().into(),
         login: None,
         schedule: None,
         routes: Vec::new(),
-        images: cluster_images(&task)?,
+        images: cluster_images(&task, steps)?,
         checked_volumes: Vec::new(),
+        hook_steps: steps.len().try_into().unwrap_or(u32::MAX),
+        canaries,
     })
 }
 
@@ -53,8 +61,9 @@ pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
     name.parse().map_err(|_| if name.len() > 63 { DocumentError::LongName } else { DocumentError::Name })
 }
 
-fn cluster_images(task: &TaskTemplate) -> Result<Vec<ImageRef>, ImageRefError> {
-    let names = task.images().map(str::trim).filter(|name| ImageRef::is_meant_by(name));
+fn cluster_images(task: &TaskTemplate, steps: &[HookStep]) -> Result<Vec<ImageRef>, ImageRefError> {
+    let of_steps = steps.iter().map(|step| step.image.as_str());
+    let names = task.images().chain(of_steps).map(str::trim).filter(|name| ImageRef::is_meant_by(name));
     names.map(str::parse).collect::<Result<BTreeSet<ImageRef>, _>>().map(Vec::from_iter)
 }
 

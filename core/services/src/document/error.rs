@@ -6,7 +6,7 @@ use crate::secrets_and_configs::SecretOrConfigError;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use swarm_model::{ConstraintError, DnsName, ImageRefError, ReservedName};
-use swarm_spec::{ParseError, SpecTooLarge};
+use swarm_spec::{HookError, ParseError, SpecTooLarge};
 
 /// The messages match Docker's where it has one, because scripts look for them. They reach the audit log, so they quote only what
 /// identifies an object: a name, an image, a mount point or a constraint.
@@ -60,6 +60,8 @@ pub enum DocumentError {
     NotSupported(&'static str),
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
+    #[error(transparent)]
+    Hook(#[from] HookError),
 }
 
 impl DocumentError {

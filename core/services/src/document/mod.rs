@@ -6,6 +6,7 @@
 mod attachments;
 mod derive;
 mod error;
+mod gates;
 mod routes;
 mod support;
 mod validate;
@@ -75,8 +76,10 @@ pub fn read_service(
     let previous = previous.map(|stored| PreviousSpec { stored, parsed: parse_stored(stored) });
     let mut warnings = support::check(&spec, previous.as_ref().map(|previous| &previous.parsed))?;
     validate::check(&spec)?;
-    let mut stored =
-        derive::stored_spec(&spec, if networks.is_empty() { legacy_networks } else { networks })?;
+    let (steps, canaries) =
+        gates::accept(&spec, previous.as_ref().map(|previous| previous.stored), &mut warnings)?;
+    let networks = if networks.is_empty() { legacy_networks } else { networks };
+    let mut stored = derive::stored_spec(&spec, networks, &steps, canaries)?;
     stored.schedule = accept_schedule(&spec, previous.as_ref(), &mut warnings)?;
     stored.routes = routes::accept(&spec, previous.as_ref().map(|previous| &previous.parsed), &mut warnings)?;
     if let Some(login) = login.filter(|_| !ImageRef::is_meant_by(&spec.task.container.image)) {

@@ -12,8 +12,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, ROUTE_LABEL_PREFIX, SOCKET_LABEL,
-    has_read_socket, misspelled_network_label,
+    CANARY_LABEL, FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, PRE_START_LABEL,
+    ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket, misspelled_network_label,
 };
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
@@ -70,6 +70,7 @@ impl Findings {
         findings.check_socket_label(spec);
         findings.check_network_labels(spec);
         findings.check_route_labels(spec);
+        findings.check_gate_labels(spec);
         if spec.rollback.failure_action == Some(FailureAction::Rollback) {
             findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
         }
@@ -118,6 +119,14 @@ impl Findings {
         for (key, value) in of_container {
             if key.starts_with(ROUTE_LABEL_PREFIX) && !spec.labels.contains_key(key) {
                 let key: String = key.chars().take(MAX_PATH).collect();
+                self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);
+            }
+        }
+    }
+
+    fn check_gate_labels(&mut self, spec: &ServiceSpec) {
+        for key in [PRE_START_LABEL, CANARY_LABEL].into_iter().filter(|key| !spec.labels.contains_key(*key)) {
+            if let Some(value) = spec.task.container.labels.get(key) {
                 self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);
             }
         }
