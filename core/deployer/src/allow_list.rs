@@ -13,15 +13,19 @@ use swarm_model::{
     ROUTE_LABEL_PREFIX, STACK_LABEL, Service, ServiceSpec as StoredSpec,
 };
 use swarm_services::parse_stored;
-use swarm_spec::{EndpointSpec, Field, Mode, Port, SecretOrConfigDocument, ServiceSpec, UpdateConfig};
+use swarm_spec::{
+    EndpointSpec, Field, HookStep, Mode, Port, SecretOrConfigDocument, ServiceSpec, UpdateConfig, hook_steps,
+};
 use swarm_state::State;
 
 /// swarmd acts on labels with these prefixes, such as `swarm.socket` and `swarm.publish`.
 const RESERVED_LABEL_PREFIXES: [&str; 2] = ["swarm.", "com.docker.swarm."];
-const ALLOWED_LABELS: [&str; 8] = [
+const ALLOWED_LABELS: [&str; 10] = [
     "swarm.allow-from",
     "swarm.allow-from.mode",
+    "swarm.canary",
     "swarm.keep-client-ip",
+    "swarm.pre-start",
     "swarm.prefer-local",
     "swarm.leave-volumes",
     "swarm.schedule",
@@ -56,7 +60,11 @@ pub fn check_service(state: &State, grants: &Grants, stored: &StoredSpec) -> Res
         endpoint: EndpointSpec { ports, mode: _, extra: _ },
         extra: _,
     } = &spec;
-    if let Some(access) = task.host_access().pop_first() {
+    // An invalid label runs no step. The cluster images of steps are in `stored.images`, like those of the task.
+    let steps = hook_steps(labels).unwrap_or_default();
+    if let Some(access) =
+        task.host_access().pop_first().or_else(|| steps.iter().find_map(HookStep::host_access))
+    {
         return Err(Violation::HostAccess(access));
     }
     check_object_labels(grants, labels)?;

@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
     ClusterImage, DEPLOYER_LEVEL, FailureAction, Grants, ImageRef, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, ServiceSpec, is_one_off, short_name,
+    ServiceId, ServiceSpec, is_derived_job, short_name,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -22,7 +22,7 @@ impl CommandCheck<'_> {
             Command::CreateService(create) => self.create_service(create),
             Command::UpdateService(update) => self.update_service(update),
             Command::RemoveService { service }
-                if self.state.service(service).is_some_and(|job| self.is_plain_one_off(job)) =>
+                if self.state.service(service).is_some_and(|job| self.is_plain_derived_job(job)) =>
             {
                 Ok(())
             }
@@ -142,7 +142,7 @@ impl CommandCheck<'_> {
                 .any(|used| used.file == file.id && (is_new || used.version != file.version))
         };
         for service in
-            self.state.services().filter(gets_data).filter(|service| !self.is_plain_one_off(service))
+            self.state.services().filter(gets_data).filter(|service| !self.is_plain_derived_job(service))
         {
             if !self.grants.owns(&service.stack) {
                 return Err(Violation::SharedFile(file.name.clone()));
@@ -200,9 +200,9 @@ impl CommandCheck<'_> {
         Ok(service)
     }
 
-    /// The job of `service run` has reserved labels, but must not hold up a deploy. It never gets a second container.
-    fn is_plain_one_off(&self, job: &Service) -> bool {
-        self.grants.owns(&job.stack) && is_one_off(&job.spec.labels) && !job.spec.has_host_rights
+    /// The job of a step or of `service run` has reserved labels, but must not hold up a deploy. It never gets a second container.
+    fn is_plain_derived_job(&self, job: &Service) -> bool {
+        self.grants.owns(&job.stack) && is_derived_job(&job.spec.labels) && !job.spec.has_host_rights
     }
 
     fn own_file(&self, id: &SecretOrConfigId) -> Result<&SecretOrConfig, Violation> {

@@ -38,6 +38,7 @@ fn violations() -> Vec<(Value, &'static str)> {
             container("Mounts", json!([{ "Type": "volume", "Target": "/srv", "VolumeOptions": driver }])),
             "a volume driver",
         ),
+        (json!({ "Labels": { "swarm.pre-start": r#"[{}, {"privileged": true}]"# } }), "privileged mode"),
         (container("CapabilityAdd", json!(["SYS_ADMIN"])), "capability"),
         (container("Sysctls", json!({ "kernel.shmmax": "1" })), "sysctl"),
         (container("Privileges", json!({ "Seccomp": { "Mode": "unconfined" } })), "security profile"),
@@ -96,6 +97,7 @@ fn deployer_takes_over_a_stack_from_before_the_upgrade() {
     for changes in [
         with_secret("shop_key"),
         with_port(8081, "ingress"),
+        json!({ "Labels": { "swarm.pre-start": r#"[{"image": "busybox"}]"#, "swarm.canary": "1" } }),
         with_volume("shop", "{{.Service.Name}}-{{ .Task.Slot }}"),
         with_volume("shop", "media"),
         on_network("shop_back", &["db.example.com"]),
