@@ -6,8 +6,8 @@ use super::{data, host_ports, networks, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::cluster::task_board::{
-    AttachedContainer, BlobSource, EngineOffer, ImageRequest, LoadError, NeededImages, Undelivered,
-    WaitingClient,
+    AttachedContainer, BlobSource, ContainerRecord, EngineOffer, ImageRequest, LoadError, NeededImages,
+    Undelivered, WaitingClient,
 };
 use crate::concurrency::turns::in_turn;
 use crate::config::READ_SOCKET;
@@ -19,8 +19,8 @@ use swarm_engine::client::DockerClient;
 use swarm_engine::failure::start_failure_cause;
 use swarm_engine::transport::DockerError;
 use swarm_model::{
-    AssignedTask, EndpointId, FailureReason, ImageRef, MacvlanNetwork, MissingData, NO_IMAGE, Platform,
-    STACK_LABEL, is_one_off, volume_name,
+    AssignedTask, EndpointId, FailureReason, ImageRef, Labels, MacvlanNetwork, MissingData, NO_IMAGE,
+    Platform, STACK_LABEL, TaskId, is_one_off, is_step_job, volume_name,
 };
 use swarm_services::{
     ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
@@ -78,6 +78,14 @@ impl From<WorkerError> for StartError {
 fn check_host_access(host: &WorkerContext, task: &AssignedTask) -> Result<(), StartError> {
     let Some(fields) = host.task_board.rejected_host_access(&task.template) else { return Ok(()) };
     Err(StartError::refused(format!("this node does not allow tasks that need host access: {fields}")))
+}
+
+/// A step gets only one container. The engine may have run an earlier one, even if its start timed out or a user has removed it.
+fn check_step_runs_once(record: &ContainerRecord, task: TaskId, labels: &Labels) -> Result<(), StartError> {
+    if is_step_job(labels) && record.current(task).is_some() {
+        return Err(StartError::refused("result unknown: the start of the container was interrupted"));
+    }
+    Ok(())
 }
 
 async fn check_volumes(
@@ -231,6 +239,7 @@ pub(super) async fn start(
     docker: &DockerClient,
     task: &AssignedTask,
 ) -> Result<String, StartError> {
+    check_step_runs_once(&host.task_board.containers, task.id, &task.service_labels)?;
     check_host_access(host, task)?;
     check_macvlans(host, task).await?;
     let mut networks = networks::find(host, docker, task).await?;
@@ -368,4 +377,16 @@ fn collision_with_an_unfinished_request_is_no_failure_of_the_task() {
 fn outage_of_the_managers_is_no_failure_of_the_task() {
     let error = load_failure("web", Undelivered::Temporary("connection refused".into()).into());
     assert!(matches!(error, StartError::ImageDelayed(reason) if reason.contains("connection refused")));
+}
+
+#[cfg(test)]
+#[test]
+fn step_with_a_recorded_container_gets_no_second_one() {
+    use super::containers::tests::{missing_record, task};
+    let (record, origin) = (missing_record(), format!("web {}", task()));
+    let of_step = Labels::from([(swarm_model::STEP_JOB_LABEL.to_owned(), origin)]);
+    let may_start = |labels: &Labels| check_step_runs_once(&record, task(), labels).is_ok();
+    assert!(may_start(&of_step));
+    record.change(|containers| containers.note_created(task(), "a"));
+    assert!(!may_start(&of_step) && may_start(&Labels::new()));
 }
