@@ -5,7 +5,7 @@ use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{EndpointId, NetworkLabels, NodeId, Policy, PolicyRule, is_one_off};
+use swarm_model::{EndpointId, NetworkLabels, NodeId, Policy, PolicyRule, is_derived_job};
 use swarm_overlay::policy::Identity;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
@@ -50,7 +50,7 @@ pub async fn list(ctx: &ManagerContext) -> v1::ListPoliciesResponse {
 impl Listing {
     fn of(state: &State) -> Self {
         let (mut listing, known) = (Self::default(), all_identities(state));
-        for service in state.services().filter(|service| !is_one_off(&service.spec.labels)) {
+        for service in state.services().filter(|service| !is_derived_job(&service.spec.labels)) {
             if let Some(policy) = NetworkLabels::of_service(service).policy {
                 listing.add(identity_of(service), &policy, &known);
             }

@@ -2,6 +2,7 @@
 
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
+use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{
     anonymous_volume_warning, cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings,
 };
@@ -15,7 +16,8 @@ use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
     DnsName, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, ONE_OFF_LABEL, POLICY_LEVEL, Purpose,
-    READ_SOCKET_LEVEL, RegistryLogin, SecretOrConfigKind, Service, ServiceId, ServiceSpec, has_read_socket,
+    READ_SOCKET_LEVEL, RegistryLogin, STEP_JOB_LABEL, SecretOrConfigKind, Service, ServiceId, ServiceSpec,
+    has_read_socket,
 };
 use swarm_proto::v1;
 use swarm_services::{
@@ -53,9 +55,11 @@ pub fn create_command(
     let default_name = format!("service-{}", id.short()).parse().map_err(|_| Status::internal("no name"))?;
     let AcceptedService { spec, mut warnings } =
         read_spec(records, scope, (&params.document, &params.registry_login), &default_name, None)?;
+    let release = release_part(params.release.as_ref());
+    check_canary_count(&spec, None, release)?;
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, id, &spec)));
-    Ok((CreateService { id, spec }, warnings))
+    Ok((CreateService { id, spec, release }, warnings))
 }
 
 fn read_spec(
@@ -88,10 +92,12 @@ fn read_spec(
             DocumentError::NotSupported(_) => Status::unimplemented(e.to_string()),
             _ => Status::invalid_argument(e.to_string()),
         })?;
-    if accepted.spec.labels.contains_key(ONE_OFF_LABEL) {
-        return Err(Status::invalid_argument(format!(
-            "the label \"{ONE_OFF_LABEL}\" is reserved for the jobs of `swarmctl service run`, which cannot be changed"
-        )));
+    for (label, owner) in [(ONE_OFF_LABEL, "`swarmctl service run`"), (STEP_JOB_LABEL, "pre_start steps")] {
+        if accepted.spec.labels.contains_key(label) {
+            return Err(Status::invalid_argument(format!(
+                "the label \"{label}\" is reserved for the jobs of {owner}, which cannot be changed"
+            )));
+        }
     }
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
     let check_endpoints = |spec: &ServiceSpec| records.read(|state| state.check_task_endpoint_sizes(spec));
@@ -112,6 +118,7 @@ fn read_spec(
         return Err(Status::failed_precondition(NETWORK_LABELS_NEED_UPGRADE));
     }
     records.read(|state| routes::check_level(state, &mut accepted, previous))?;
+    records.read(|state| service_gates::check_level(state, &mut accepted, previous))?;
     certificate_secrets::check_service(records, scope, &accepted.spec, previous)?;
     accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
     accepted.warnings.extend(spec_warnings(&accepted.spec));
@@ -135,6 +142,7 @@ pub async fn update(
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { .. } => {
+            warnings.extend(ctx.replica.read(|state| state.service(&before.id).and_then(promotion_warning)));
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
         }
@@ -160,6 +168,8 @@ pub fn update_command(
     let document = restored.as_ref().unwrap_or(&params.document);
     let AcceptedService { mut spec, mut warnings } =
         read_spec(records, scope, (document, &params.registry_login), &before.spec.name, Some(&before.spec))?;
+    let release = release_part(params.release.as_ref());
+    check_canary_count(&spec, Some(&before.spec), release)?;
     if restored.is_some() {
         warnings.push("kept HostIP, which this client does not know".to_owned());
     }
@@ -179,6 +189,7 @@ pub fn update_command(
         if_revision: params.if_revision,
         same_container,
         is_redeploy: params.is_redeploy,
+        release,
     };
     Ok((update, warnings))
 }
@@ -194,6 +205,7 @@ fn rollback_command(before: &Service, params: &v1::UpdateServiceRequest) -> Resu
         if_revision: Some(params.if_revision.unwrap_or(before.revision)),
         same_container: Vec::new(),
         is_redeploy: false,
+        release: release_part(params.release.as_ref()),
     })
 }
 

@@ -1,0 +1,58 @@
+//! Checks the hook and the canaries of a service that is created or updated.
+
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL, RELEASES_LEVEL, Service, ServiceMode, ServiceSpec};
+use swarm_proto::v1;
+use swarm_services::{AcceptedService, check_canaries};
+use swarm_state::{ReleasePart, State};
+use tonic::Status;
+
+pub fn release_part(part: Option<&v1::ReleasePart>) -> ReleasePart {
+    let number = part.map(|part| part.number).filter(|number| *number > 0);
+    ReleasePart { number, is_rollback: part.is_some_and(|part| part.is_rollback) }
+}
+
+/// Rejects the labels while a manager would ignore them. Those that an older release has stored only stay without effect, because their
+/// service must remain updatable.
+pub fn check_level(
+    state: &State,
+    accepted: &mut AcceptedService,
+    previous: Option<&ServiceSpec>,
+) -> Result<(), Status> {
+    let spec = &mut accepted.spec;
+    if !spec.has_gates() || state.feature_level() >= RELEASES_LEVEL {
+        return Ok(());
+    }
+    let (feature, label) =
+        if spec.hook_steps > 0 { ("pre_start", PRE_START_LABEL) } else { ("canaries", CANARY_LABEL) };
+    let reason =
+        format!("a manager is too old for {feature} (label \"{label}\"); upgrade all managers first");
+    if !previous.is_some_and(|previous| previous.has_ignored_gate_labels(&spec.labels)) {
+        return Err(Status::failed_precondition(reason));
+    }
+    (spec.hook_steps, spec.canaries) = (0, 0);
+    accepted.warnings.push(format!("a label has no effect: {reason}"));
+    Ok(())
+}
+
+/// Checks only numbers that the request chooses. A rollback of a stack combines an earlier spec with the current replicas.
+pub fn check_canary_count(
+    spec: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
+    release: ReleasePart,
+) -> Result<(), Status> {
+    let ServiceMode::Replicated { replicas } = spec.mode else { return Ok(()) };
+    let is_unchanged =
+        previous.is_some_and(|previous| previous.canaries == spec.canaries && previous.mode == spec.mode);
+    if is_unchanged || release.is_rollback {
+        return Ok(());
+    }
+    check_canaries(spec.canaries, replicas).map_err(|e| Status::invalid_argument(e.to_string()))
+}
+
+/// Docker's client prints warnings, but not the message of a rollout, and waits until the promotion.
+pub fn promotion_warning(updated: &Service) -> Option<String> {
+    let name = &updated.spec.name;
+    (updated.awaits_promotion() && updated.is_in_update()).then(|| {
+        format!("the update replaces only the canaries, and then waits for `swarmctl service promote {name}`")
+    })
+}
