@@ -138,11 +138,16 @@ pub async fn update(
     object.set(before.spec.name.as_str(), before.id.as_str());
     let (update, mut warnings) = update_command(&*ctx.replica, permit.scope(), &before, params)?;
     let name_object = naming(format!("service \"{}\"", before.spec.name));
+    let has_canaries = matches!(&update.change, ServiceChange::To(spec) if spec.canaries > 0);
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
-    match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
+    let done = ctx.proposer.propose(command, request).await.map_err(name_object)?;
+    // The update is committed, so a manager that stays behind only omits the warning.
+    if has_canaries && ctx.linearizer.applied_here(done.index).await.is_ok() {
+        warnings.extend(ctx.replica.read(|state| state.service(&before.id).and_then(promotion_warning)));
+    }
+    match done.reply {
         Reply::Service { .. } => {
-            warnings.extend(ctx.replica.read(|state| state.service(&before.id).and_then(promotion_warning)));
             let warnings = ctx.replica.read(cluster_warnings).into_iter().chain(warnings).collect();
             Ok(v1::UpdateServiceResponse { warnings })
         }
