@@ -64,7 +64,7 @@ fn entrypoint_and_command(fields: &Fields<'_>) -> (Vec<String>, Vec<String>) {
 }
 
 /// A list of words, or a line that is split as a shell does.
-fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
+pub fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
     let node = fields.take(key)?;
     let Value::Text(line) = &node.value else { return Some(fields.texts(key)) };
     let Some(split) = values::words(line) else {
@@ -82,7 +82,7 @@ fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
     Some(split.words)
 }
 
-fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
+pub fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     let all = fields.pairs("environment");
     if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
         for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {

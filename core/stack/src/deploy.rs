@@ -2,7 +2,7 @@
 
 use crate::fields::Fields;
 use crate::yaml::{Node, Value};
-use crate::{keys, resources};
+use crate::{gates, keys, resources};
 use swarm_model::ServiceMode;
 use swarm_spec::{
     Placement, Platform, Preference, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig,
@@ -16,8 +16,12 @@ pub fn read(service: &Fields<'_>, spec: &mut ServiceSpec) {
     spec.mode = mode(service, &fields).into();
     spec.labels = fields.labels("labels");
     spec.endpoint.mode = fields.keyword("endpoint_mode", "vip or dnsrr");
-    spec.update = fields.nested("update_config", &keys::UPDATE, update_config).unwrap_or_default();
-    spec.rollback = fields.nested("rollback_config", &keys::UPDATE, update_config).unwrap_or_default();
+    let with_canaries = |update: &Fields<'_>| {
+        gates::read_canaries(update, &mut spec.labels);
+        update_config(update)
+    };
+    spec.update = fields.nested("update_config", &keys::UPDATE, with_canaries).unwrap_or_default();
+    spec.rollback = fields.nested("rollback_config", &keys::ROLLBACK, update_config).unwrap_or_default();
     let task = &mut spec.task;
     if let Some(policy) = restart(service, &fields) {
         task.restart_policy = policy;

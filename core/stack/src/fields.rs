@@ -168,10 +168,14 @@ impl<'n> Fields<'n> {
         let taken = self.taken.borrow();
         for Entry { key, at, node } in self.entries.iter().filter(|entry| !taken.contains(entry.key.as_str()))
         {
-            if key.starts_with("x-") {
+            let is_rejected = self.section.row(key).is_some_and(|row| row.support == Support::Rejected);
+            if key.starts_with("x-") && !is_rejected {
                 if resembles_x_ports(key) && !node.defines_anchor() {
                     let why = "HTTP routes belong directly under a service, as `x-ports`";
                     self.findings.note(*at, format!("`{key}` has no effect: {why}"));
+                } else if key == "x-canary" && !node.defines_anchor() {
+                    self.findings
+                        .note(*at, "`x-canary` has no effect: it belongs under `deploy.update_config`");
                 }
                 continue;
             }

@@ -4,7 +4,6 @@ use crate::budget::Budget;
 use crate::build_sections::select_builds;
 use crate::fields::{Fields, Findings};
 use crate::inputs::{Inputs, Options};
-use crate::keys;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::redirects::check_loops;
@@ -15,6 +14,7 @@ use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
+use crate::{gates, keys};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
@@ -55,6 +55,9 @@ pub fn read_sections(
         .collect();
     let entries = services.active.iter().chain(&services.inactive);
     let mut services = resolve(drafts, &services.awaited, &scope.budget, findings);
+    for (service, entry) in services.iter().zip(entries.clone()) {
+        findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
+    }
     let builds = select_builds(&mut services, entries, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);

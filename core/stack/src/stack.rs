@@ -4,7 +4,7 @@ use crate::At;
 use crate::build::{Build, ImageSource};
 use crate::problem::Problem;
 use std::collections::BTreeMap;
-use swarm_model::{NetworkSpec, SecretOrConfigKind};
+use swarm_model::{CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -108,6 +108,12 @@ impl std::fmt::Debug for Contents {
 }
 
 impl Stack {
+    /// True if a service has a hook or canaries.
+    pub fn has_gates(&self) -> bool {
+        let mut labels = self.services.iter().flat_map(|service| service.spec.labels.keys());
+        labels.any(|label| [PRE_START_LABEL, CANARY_LABEL].contains(&label.as_str()))
+    }
+
     /// For example, `compose.yml:3:5: unknown key replicas`.
     pub fn show(sources: &[String], problem: &Problem) -> String {
         let At { file, line, column } = problem.at;

@@ -10,7 +10,7 @@ use crate::stack::IMAGE;
 use serde_json::{Map, Value as Json, json};
 use service::Keys;
 use std::collections::BTreeMap;
-use swarm_model::{STACK_LABEL, SecretOrConfigKind, is_one_off};
+use swarm_model::{STACK_LABEL, SecretOrConfigKind, is_derived_job};
 use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
 use unique::{UniqueNames, file_stem};
 
@@ -41,7 +41,7 @@ pub struct Exported {
 /// Exports each stack, in the order of their names in the swarm.
 pub fn export(running: &Running) -> Vec<Exported> {
     let mut stacks: BTreeMap<&str, Vec<&ServiceSpec>> = BTreeMap::new();
-    for spec in running.services.iter().filter(|spec| !is_one_off(&spec.labels)) {
+    for spec in running.services.iter().filter(|spec| !is_derived_job(&spec.labels)) {
         stacks.entry(spec.labels.get(STACK_LABEL).map_or(NO_STACK, String::as_str)).or_default().push(spec);
     }
     let (mut stack_names, mut config_files) = (UniqueNames::default(), UniqueNames::default());

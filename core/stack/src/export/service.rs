@@ -1,7 +1,7 @@
 //! Converts a service of Docker's API to its form in a stack file: the reverse of `crate::service`.
 
 use super::{References, mounts, user_labels};
-use crate::route_labels;
+use crate::{gate_labels, route_labels};
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +9,9 @@ use swarm_model::{
     Discovery, FailureAction, HttpRoute, PublishMode, SecretOrConfigKind, ServiceMode, UpdateOrder,
 };
 use swarm_spec::{
-    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, Healthcheck, Placement, Port, Privileges,
-    RestartCondition, RestartPolicy, SeccompMode, SecretOrConfigTarget, ServiceSpec, UpdateConfig, image,
+    Amounts, AppArmorMode, ContainerSpec, Device, DeviceRequest, Healthcheck, HookStep, Placement, Port,
+    Privileges, RestartCondition, RestartPolicy, SeccompMode, SecretOrConfigTarget, ServiceSpec,
+    UpdateConfig, image,
 };
 
 const NANO_CPUS_PER_CPU: u64 = 1_000_000_000;
@@ -84,21 +85,37 @@ pub fn describe(key: &str, spec: &ServiceSpec, references: &mut References<'_>) 
     let mut labels = spec.labels.clone();
     let listed = route_labels::take_from(&mut labels).into_values();
     service.put("x-ports", listed.map(|listed| route(listed, references)).collect());
-    service.put("deploy", deploy(spec, &labels));
+    service.put("pre_start", gate_labels::take_steps(&mut labels).iter().map(hook_step).collect());
+    let canaries = gate_labels::take_canaries(&mut labels);
+    service.put("deploy", deploy(spec, &labels, canaries));
     service.into_json()
 }
 
+/// The new cluster resolves the digest of a tag itself.
+pub fn unpinned(image: &str) -> &str {
+    if image::has_tag(image) { image::without_digest(image) } else { image }
+}
+
+fn hook_step(step: &HookStep) -> Json {
+    keys([
+        ("image", unpinned(&step.image).into()),
+        ("command", json!(step.command)),
+        ("environment", json!(step.environment)),
+        ("user", json!(step.user)),
+        ("working_dir", json!(step.working_dir)),
+        ("privileged", step.privileged.into()),
+        ("x-timeout", step.timeout_ms.map(swarm_model::duration::exact_ms).into()),
+    ])
+}
+
 fn container_keys(container: &ContainerSpec) -> Keys {
-    // The new cluster resolves the digest of a tag itself.
-    let is_tagged = image::has_tag(&container.image);
-    let image = if is_tagged { image::without_digest(&container.image) } else { &container.image };
     let ulimits = container
         .ulimits
         .iter()
         .map(|ulimit| (ulimit.name.clone(), json!({ "soft": ulimit.soft, "hard": ulimit.hard })));
     let mut service = Keys::default();
     for (key, value) in [
-        ("image", image.into()),
+        ("image", unpinned(&container.image).into()),
         ("entrypoint", json!(container.command)),
         ("command", json!(container.args)),
         // In a stack file, a name without a value would copy a variable of the user who deploys it.
@@ -221,8 +238,8 @@ fn route(mut route: HttpRoute, references: &mut References<'_>) -> Json {
     route.to_keys().into_iter().collect()
 }
 
-/// `labels` are the service's labels without its routes.
-fn deploy(spec: &ServiceSpec, labels: &BTreeMap<String, String>) -> Json {
+/// `labels` are the service's labels without its routes, steps and canaries.
+fn deploy(spec: &ServiceSpec, labels: &BTreeMap<String, String>, canaries: u32) -> Json {
     let (mode, replicas) = match spec.mode.resolve() {
         // The default mode is left out.
         Some(ServiceMode::Replicated { replicas }) => ("", Some(replicas)),
@@ -236,8 +253,8 @@ fn deploy(spec: &ServiceSpec, labels: &BTreeMap<String, String>) -> Json {
         ("replicas", replicas.into()),
         ("labels", user_labels(labels)),
         ("endpoint_mode", endpoint_mode.map(Discovery::as_str).into()),
-        ("update_config", update(&spec.update)),
-        ("rollback_config", update(&spec.rollback)),
+        ("update_config", update(&spec.update, canaries)),
+        ("rollback_config", update(&spec.rollback, 0)),
         ("restart_policy", restart_policy(&spec.task.restart_policy)),
         ("placement", placement(&spec.task.placement)),
         (
@@ -250,8 +267,9 @@ fn deploy(spec: &ServiceSpec, labels: &BTreeMap<String, String>) -> Json {
     ])
 }
 
-fn update(config: &UpdateConfig) -> Json {
+fn update(config: &UpdateConfig, canaries: u32) -> Json {
     keys([
+        ("x-canary", nonzero(canaries).into()),
         ("parallelism", config.parallelism.into()),
         ("failure_action", config.failure_action.map(FailureAction::as_str).into()),
         ("max_failure_ratio", nonzero(config.max_failure_ratio).into()),

@@ -1,6 +1,8 @@
 //! Reads an exported file back, and names the fields that it lacks or changes. Stack files cannot express every spec.
 
 use super::network_name;
+use super::service::unpinned;
+use crate::gate_labels::replace_step_images;
 use crate::inputs::{Inputs, Source};
 use crate::load::read_stack;
 use crate::route_labels;
@@ -77,6 +79,7 @@ fn comparable(spec: ServiceSpec, key: &str, networks: &[Json]) -> Json {
     for route in route_labels::take_from(&mut spec.labels).values() {
         route_labels::add_to(&mut spec.labels, route);
     }
+    replace_step_images(&mut spec.labels, |image| Some(unpinned(image).to_owned()));
     spec.endpoint.ports.sort_by_key(|port| (port.published, port.target));
     let (legacy, task) = (std::mem::take(&mut spec.legacy_networks), &mut spec.task);
     if task.networks.is_empty() {

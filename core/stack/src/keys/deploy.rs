@@ -1,6 +1,6 @@
 //! The keys below `deploy`.
 
-use super::{Section, ignored, supported};
+use super::{Row, Section, ignored, rejected, supported};
 
 pub static DEPLOY: Section = Section {
     paths: &["services.*.deploy"],
@@ -75,10 +75,21 @@ pub static RESTART_POLICY: Section = Section {
     rows: &[supported(&["condition", "delay", "max_attempts", "window"], "")],
 };
 
+const ROLLING: Row =
+    supported(&["delay", "failure_action", "max_failure_ratio", "monitor", "order", "parallelism"], "");
+
 pub static UPDATE: Section = Section {
-    paths: &["services.*.deploy.update_config", "services.*.deploy.rollback_config"],
-    rows: &[supported(
-        &["delay", "failure_action", "max_failure_ratio", "monitor", "order", "parallelism"],
-        "",
-    )],
+    paths: &["services.*.deploy.update_config"],
+    rows: &[
+        ROLLING,
+        supported(
+            &["x-canary"],
+            "an update replaces this many tasks and waits for promotion; not a key of the specification",
+        ),
+    ],
+};
+
+pub static ROLLBACK: Section = Section {
+    paths: &["services.*.deploy.rollback_config"],
+    rows: &[ROLLING, rejected(&["x-canary"], "a rollback has no canaries; put it under `update_config`")],
 };

@@ -22,6 +22,8 @@
         {host: a.example.com, path: /a, target: 1, backend: h2c, strip_path: true, certificate: external},
         {host: b.example.com, protocol: http, redirect_to: a.example.com}
       ],
+      pre_start: [{command: migrate, environment: [C=1], image: tool, privileged: true, user: root, working_dir: /, x-timeout: 1h}],
+      deploy: {update_config: {x-canary: 1}},
       security_opt: [no-new-privileges], shm_size: 1m, stdin_open: true, stop_grace_period: 1s, stop_signal: SIGINT,
       sysctls: [a=1], tmpfs: /run, tty: true, ulimits: {nofile: {soft: 1, hard: 2}}, user: app, working_dir: /app,
       volumes: [
@@ -51,7 +53,7 @@
           }
         },
         restart_policy: {condition: on-failure, delay: 1s, max_attempts: 1, window: 1s},
-        rollback_config: {delay: 1s},
+        rollback_config: {delay: 1s, failure_action: continue, max_failure_ratio: 0.5, monitor: 1s, order: start-first, parallelism: 2},
         update_config: {delay: 1s, failure_action: rollback, max_failure_ratio: 0.5, monitor: 1s, order: start-first, parallelism: 2}
       }
     },

@@ -79,6 +79,10 @@ pub static SERVICE: Section = Section {
         ),
         supported(&["platform"], "tasks run only on nodes of this platform, without emulation"),
         supported(
+            &["pre_start"],
+            "the steps run once for each new version, while the old tasks keep serving; not for jobs",
+        ),
+        supported(
             &["restart"],
             "the default is `always`, as in Docker Swarm; `deploy.restart_policy` takes precedence",
         ),
@@ -132,7 +136,15 @@ pub static SERVICE: Section = Section {
         ignored(&["volume_driver"], "set `driver` under the top-level `volumes` key instead"),
         ignored(&["volumes_from"], "those volumes are not mounted; list them under `volumes`"),
         rejected(&["models"], "nodes have no model runner; run the model as a service"),
-        rejected(&["pre_start"], "make it a service and depend on it with `service_completed_successfully`"),
         rejected(&["provider"], "only containers can be services"),
+    ],
+};
+
+pub static HOOK_STEP: Section = Section {
+    paths: &["services.*.pre_start"],
+    rows: &[
+        supported(&["command", "environment", "image", "privileged", "user", "working_dir"], ""),
+        supported(&["x-timeout"], "the default is 30 minutes; not a key of the specification"),
+        rejected(&["per_replica"], "steps run once for the whole service, so only `false` is accepted"),
     ],
 };

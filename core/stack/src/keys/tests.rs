@@ -5,7 +5,7 @@ use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use std::collections::BTreeSet;
 
-pub static SECTIONS: [&Section; 38] = [
+pub static SECTIONS: [&Section; 40] = [
     &FILE,
     &INCLUDE,
     &NETWORK,
@@ -26,6 +26,7 @@ pub static SECTIONS: [&Section; 38] = [
     &ATTACHMENT,
     &PORT,
     &ROUTE,
+    &HOOK_STEP,
     &FILE_USE,
     &ULIMIT,
     &MOUNT,
@@ -44,6 +45,7 @@ pub static SECTIONS: [&Section; 38] = [
     &DISCRETE_RESOURCE,
     &RESTART_POLICY,
     &UPDATE,
+    &ROLLBACK,
 ];
 pub static OPTIONS: [&Section; 2] = [&MOUNT_OPTIONS, &SECURITY_OPTIONS];
 
@@ -92,9 +94,12 @@ fn table_has_one_row_for_each_key_of_the_specification() {
         "services.*.x-ports.strip_path",
         "services.*.x-ports.redirect_to",
         "services.*.x-ports.certificate",
+        "services.*.pre_start.x-timeout",
         "services.*.deploy.resources.limits.devices",
         "services.*.deploy.resources.limits.generic_resources",
         "services.*.deploy.resources.reservations.pids",
+        "services.*.deploy.update_config.x-canary",
+        "services.*.deploy.rollback_config.x-canary",
     ];
     assert_eq!(others, beyond_the_specification);
 }

@@ -60,10 +60,14 @@ impl Loader<'_> {
         expanded
     }
 
-    /// Gives each name in `environment` and in a build's `args` that has no value the value of the variable, if it is set.
+    /// Gives each name in the `environment` of a service or step and in a build's `args` that has no value the value of the variable, if it is set.
     pub(super) fn resolve_bare_variables(&self, root: &mut Node, variables: Lookup<'_>) {
         for service in objects(root, "services") {
             if let Some(environment) = service.get_mut("environment") {
+                self.resolve_bare_names(environment, variables);
+            }
+            let steps = service.get_mut("pre_start").map(Node::items_mut).unwrap_or_default();
+            for environment in steps.iter_mut().filter_map(|step| step.get_mut("environment")) {
                 self.resolve_bare_names(environment, variables);
             }
             if let Some(args) = service.get_mut("build").and_then(|build| build.get_mut("args")) {

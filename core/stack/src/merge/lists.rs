@@ -21,6 +21,15 @@ pub fn merge_lists(path: &[&str], before: Node, after: Node) -> Node {
     Node { is_anchored, ..Node::new(at, Value::List(items.into_vec())) }
 }
 
+/// Appends the later items, even those that equal an earlier one.
+pub fn append(before: Node, mut after: Node) -> Node {
+    if let (Value::List(mut items), Value::List(later)) = (before.value, &mut after.value) {
+        items.append(later);
+        *later = items;
+    }
+    after
+}
+
 /// Returns the key by which a later item replaces this one. `None` if only an equal item replaces it.
 fn identity(path: &[&str], item: &Node) -> Option<String> {
     let ["services", _, key] = path else { return None };

@@ -1,11 +1,13 @@
 //! Compares two specs of a service.
 
+use super::gates::{keep_existing_steps, step_changes};
 use crate::clean_path::clean;
+use crate::gate_labels::{take_canaries, take_steps};
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use swarm_model::{HttpRoute, ROUTE_KEYS, SecretOrConfigKind};
-use swarm_spec::{Mode, Mount, MountType, ServiceSpec, image};
+use swarm_spec::{ContainerSpec, Mode, Mount, MountType, ServiceSpec, image};
 
 /// A reason to update a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,12 +40,24 @@ pub enum Change {
         from: Vec<u16>,
         to: Vec<u16>,
     },
+    /// The number of a step of `pre_start` counts from 1.
+    HookStepAdded(usize),
+    HookStepRemoved(usize),
+    HookStepChanged {
+        number: usize,
+        keys: Vec<&'static str>,
+    },
+    Canaries {
+        from: u32,
+        to: u32,
+    },
     /// Any other part of the spec, named as in a stack file.
     Setting(&'static str),
     SecretOrConfigData(SecretOrConfigKind, String),
     RegistryLogin,
     ReleasedPorts(Vec<u16>),
     ReleasedRoutes(Vec<String>),
+    RetryHook,
     RetryRollout,
     RetryTasks,
 }
@@ -82,8 +96,37 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
         &route_labels::take_from(&mut before.labels),
         &route_labels::take_from(&mut now.labels),
     ));
+    changes.extend(step_changes(&take_steps(&mut before.labels), &take_steps(&mut now.labels)));
+    let (from, to) = (take_canaries(&mut before.labels), take_canaries(&mut now.labels));
+    changes.extend((from != to).then_some(Change::Canaries { from, to }));
     changes.extend(changed_settings(before, now).map(Change::Setting));
     changes
+}
+
+/// True if an update with these changes needs a new container. Only a manager knows all such cases.
+pub fn has_other_container(before: &ServiceSpec, now: &ServiceSpec, changes: &[Change]) -> bool {
+    // `changes` covers the image and the environment, whose spelling may differ.
+    let rest = |spec: &ServiceSpec| ContainerSpec {
+        image: String::new(),
+        env: Vec::new(),
+        ..comparable(spec.clone()).task.container
+    };
+    changes.iter().any(Change::is_in_container) || rest(before) != rest(now)
+}
+
+impl Change {
+    fn is_in_container(&self) -> bool {
+        matches!(
+            self,
+            Self::Image { .. }
+                | Self::Environment(_)
+                | Self::TargetPorts { .. }
+                | Self::HookStepAdded(_)
+                | Self::HookStepRemoved(_)
+                | Self::HookStepChanged { .. }
+                | Self::SecretOrConfigData(..)
+        )
+    }
 }
 
 fn route_changes(before: &BTreeMap<String, HttpRoute>, now: &BTreeMap<String, HttpRoute>) -> Vec<Change> {
@@ -117,6 +160,7 @@ fn target_ports(routes: &BTreeMap<String, HttpRoute>) -> Vec<u16> {
 /// Copies the values that a stack file cannot express from `existing`, so that no container is replaced needlessly.
 /// A tag that was not resolved again keeps its digest, and the platforms that came with it.
 pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> ServiceSpec {
+    keep_existing_steps(&mut spec.labels, &existing.labels);
     let (task, existing) = (&mut spec.task, &existing.task);
     task.force_update = existing.force_update;
     // A path keeps its deployed spelling. With a symbolic link before a `..`, the cleaned one would even be another directory.
@@ -138,16 +182,20 @@ pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> Se
         }
     }
     let (wanted, running) = (&task.container.image, &existing.container.image);
-    if image::digest(wanted).is_none()
-        && image::digest(running).is_some()
-        && image::has_same_tag(wanted, running)
-    {
+    if is_pinned_tag(wanted, running) {
         task.container.image.clone_from(running);
         if task.placement.platforms.is_empty() {
             task.placement.platforms.clone_from(&existing.placement.platforms);
         }
     }
     spec
+}
+
+/// True if `wanted` is a tag, and `running` is the same tag with a digest.
+pub fn is_pinned_tag(wanted: &str, running: &str) -> bool {
+    image::digest(wanted).is_none()
+        && image::digest(running).is_some()
+        && image::has_same_tag(wanted, running)
 }
 
 /// `None` unless both mounts are bind mounts.

@@ -44,6 +44,8 @@ pub struct DeployedService {
     /// The cluster has no routes for it. It may still have route labels, if an older release has stored them.
     pub is_unrouted: bool,
     pub is_rollout_paused: bool,
+    /// The hook of its current container has failed.
+    pub has_failed_hook: bool,
     /// A task has failed, and the restart policy allows no further attempt.
     pub has_given_up: bool,
     /// No task has ever been stable or completed, and all tasks are waiting to be restarted.

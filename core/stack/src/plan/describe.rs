@@ -9,7 +9,13 @@ impl Plan {
     /// One line for each step that changes something, in the order of execution, and then one for each orphan.
     pub fn lines(&self) -> Vec<String> {
         let orphan = |name| format!("- service {name} (no longer in the file; --prune removes it)");
-        self.all_steps().filter_map(Step::line).chain(self.orphans.iter().map(orphan)).collect()
+        let lines = self.all_steps().filter_map(|step| step.line(Change::clone));
+        lines.chain(self.orphans.iter().map(orphan)).collect()
+    }
+
+    /// The lines of the steps for the stack's history, which viewers read.
+    pub fn public_lines(&self) -> Vec<String> {
+        self.all_steps().filter_map(|step| step.line(Change::for_viewers)).collect()
     }
 }
 
@@ -27,7 +33,7 @@ impl Step {
         format!("{kind} {}", self.name)
     }
 
-    fn line(&self) -> Option<String> {
+    fn line(&self, view: fn(&Change) -> Change) -> Option<String> {
         let object = self.object();
         Some(match &self.action {
             Action::CreateNetwork(_) | Action::CreateFile { .. } | Action::CreateService(_) => {
@@ -44,7 +50,9 @@ impl Step {
             Action::RemoveService { reason: Removal::ModeChanged { from, to }, .. } => {
                 format!("- {object} (mode {from} → {to})")
             }
-            Action::UpdateService { changes, .. } => format!("~ {object}: {}", Change::list(changes)),
+            Action::UpdateService { changes, .. } => {
+                format!("~ {object}: {}", Change::list(&Vec::from_iter(changes.iter().map(view))))
+            }
             Action::KeepService => return None,
         })
     }
@@ -74,6 +82,16 @@ impl Change {
         join(changes, ", ") + if keeps_tasks { " (keeps the tasks)" } else { "" }
     }
 
+    fn for_viewers(&self) -> Self {
+        match self {
+            // An entry without `=` may be a value whose name was forgotten.
+            Self::Environment(_) => Self::Setting("environment"),
+            // The number is the value of a label.
+            Self::Canaries { .. } => Self::Setting("canaries"),
+            other => other.clone(),
+        }
+    }
+
     fn affects_only_the_proxy(&self) -> bool {
         matches!(self, Self::RouteAdded(_) | Self::RouteRemoved(_) | Self::RouteChanged { .. })
     }
@@ -92,11 +110,16 @@ impl fmt::Display for Change {
             Self::TargetPorts { from, to } => {
                 write!(f, "target ports {} → {} (replaces the tasks)", port_list(from), port_list(to))
             }
+            Self::HookStepAdded(number) => write!(f, "add pre_start step {number}"),
+            Self::HookStepRemoved(number) => write!(f, "remove pre_start step {number}"),
+            Self::HookStepChanged { number, keys } => write!(f, "pre_start step {number} {}", keys.join(" ")),
+            Self::Canaries { from, to } => write!(f, "canaries {from} → {to}"),
             Self::Setting(name) => f.write_str(name),
             Self::SecretOrConfigData(kind, name) => write!(f, "{kind} {name}"),
             Self::RegistryLogin => f.write_str("registry login"),
             Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
             Self::ReleasedRoutes(names) => write!(f, "release route {} for another service", names.join(" ")),
+            Self::RetryHook => f.write_str("retry pre_start"),
             Self::RetryRollout => f.write_str("retry the paused update"),
             Self::RetryTasks => f.write_str("retry failed tasks"),
         }

@@ -10,6 +10,7 @@ mod claims;
 mod conflicts;
 mod deployed;
 mod describe;
+mod gates;
 mod order;
 mod orphans;
 mod services;

@@ -7,7 +7,7 @@ use super::claims::{Claim, blocking_routes_of, ports_and_routes};
 use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::is_one_off;
+use swarm_model::is_derived_job;
 use swarm_spec::ServiceSpec;
 
 /// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.
@@ -21,7 +21,7 @@ pub fn find<'d>(
     let own = deployed
         .services
         .iter()
-        .filter(|(_, service)| service.stack() == Some(name) && !is_one_off(&service.spec.labels));
+        .filter(|(_, service)| service.stack() == Some(name) && !is_derived_job(&service.spec.labels));
     own.filter(|(name, _)| !in_files.contains(name)).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Plans the steps for services: at most one update for each, unless it has to release a port or route early.
 
-use super::changes::{Change, spec_changes, with_existing_values};
+use super::changes::{Change, has_other_container, spec_changes, with_existing_values};
 use super::claims::Claim;
 use super::order::{Turn, turns};
 use super::orphans::Pruned;
@@ -101,6 +101,11 @@ fn update(
     if known.registry_login != Comparison::Same {
         changes.push(Change::RegistryLogin);
     }
+    let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
+    // Every redeploy of the same container runs a failed hook again.
+    if known.has_failed_hook && !has_other_container(before, &spec, &changes) {
+        changes.push(Change::RetryHook);
+    }
     if changes.is_empty() {
         if known.is_rollout_paused {
             changes.push(Change::RetryRollout);
@@ -110,7 +115,6 @@ fn update(
             return Action::KeepService;
         }
     }
-    let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
     // The existing tasks would keep their backoff, so the update forces new ones.
     if known.is_backing_off && changes == [Change::RetryTasks] {
         spec.task.force_update = spec.task.force_update.wrapping_add(1);

@@ -3,7 +3,7 @@
 use super::{Action, Deployed, DeployedService, Step, orphans};
 use crate::{Stack, route_labels};
 use std::collections::BTreeMap;
-use swarm_model::{STACK_LABEL, SecretOrConfigKind};
+use swarm_model::{STACK_LABEL, SecretOrConfigKind, is_step_job};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,10 @@ struct ServiceReferences<'s> {
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed, steps: &[Step]) -> Vec<UnusedObject> {
     let pruned = orphans::find(name, stack, deployed);
-    let remaining = deployed.services.iter().filter(|(service, _)| !pruned.contains_key(service));
+    let remaining = deployed
+        .services
+        .iter()
+        .filter(|(service, known)| !pruned.contains_key(service) && !is_step_job(&known.spec.labels));
     let services: Vec<_> =
         remaining.map(|(service, known)| ServiceReferences::new(service, known, steps)).collect();
     let unlisted = unlisted_objects(name, stack, deployed);
