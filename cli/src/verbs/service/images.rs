@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::registry::resolve_image;
 use swarm_engine::transport::Transport;
-use swarm_model::ImageRef;
+use swarm_model::{ImageRef, Labels};
 use swarm_proto::v1;
 use swarm_spec::{Platform, Registry, TaskTemplate, image};
+use swarm_stack::replace_step_images;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -89,11 +90,20 @@ impl Images {
     /// Pins the image to its digest, and adds its platforms unless the spec has some. Does nothing if the image was not resolved.
     pub fn pin(&self, task: &mut TaskTemplate) {
         let Some(found) = self.0.get(&task.container.image) else { return };
-        task.container.image = format!("{}@{}", image::with_tag(&task.container.image), found.digest);
+        task.container.image = with_digest(&task.container.image, found);
         if task.placement.platforms.is_empty() {
             task.placement.platforms = found.platforms.iter().map(platform).collect();
         }
     }
+
+    /// Pins the resolved images of the `pre_start` steps in a service's labels.
+    pub fn pin_steps(&self, labels: &mut Labels) {
+        replace_step_images(labels, |image| Some(with_digest(image, self.0.get(image)?)));
+    }
+}
+
+fn with_digest(image: &str, found: &v1::ImageResolution) -> String {
+    format!("{}@{}", image::with_tag(image), found.digest)
 }
 
 /// Fails if the registry rejects this login for the image. A registry that does not respond is no reason to fail.

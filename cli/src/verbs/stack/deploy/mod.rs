@@ -6,6 +6,7 @@ mod check;
 mod deployed;
 mod execute;
 mod requests;
+mod step_images;
 
 pub use check::check_changes;
 
@@ -27,7 +28,7 @@ use buildx::Buildx;
 use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
 use requests::Requests;
 use std::collections::BTreeMap;
-use swarm_model::{IMAGES_LEVEL, ImageRef};
+use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed, Plan, plan};
 use swarm_stack::{BuildPolicy, ImageSource, Stack};
@@ -54,6 +55,10 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let cluster = Cluster::read(&client).await?;
     check_scope(&client, &args.stack, &stack, &cluster).await?;
+    // An older manager would store the labels, and update all tasks without running a step.
+    if stack.has_gates() {
+        level::require(&client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
+    }
     expand_short_images(&client, &mut stack).await?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     keep_current_images(&mut stack, &cluster)?;
@@ -101,6 +106,7 @@ impl Deploy<'_> {
         let requests = || Requests::new(&deployed, &plan.steps, logins);
         let warnings = check::validate(client, &plan, requests(), &stack.sources, &built.planned).await?;
         print_plan(&plan, stack, &deployed, target)?;
+        plan.gate_notes(&deployed).iter().for_each(|note| say(&format!("note: {note}")));
         if !args.dry_run {
             let references = built.references.clone();
             let roll_out = async {
@@ -133,9 +139,11 @@ impl Deploy<'_> {
         for service in stack.services.iter().filter(|service| service.source != ImageSource::Named) {
             logins.remove(&service.name);
         }
-        let lookups = image_lookups(stack, cluster, logins, args.resolve_image);
+        let mut lookups = image_lookups(stack, cluster, logins, args.resolve_image);
+        step_images::add_lookups(&mut lookups, stack, cluster, logins, args.resolve_image);
         let images = Images::look_up(client, lookups, "--resolve-image never").await?;
         stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
+        stack.services.iter_mut().for_each(|service| images.pin_steps(&mut service.spec.labels));
 
         let mut deployed = deployed::read(client, cluster, stack, logins).await?;
         if args.resolve_image != ResolveImage::Never {
@@ -212,6 +220,7 @@ async fn expand_short_images(client: &Client, stack: &mut Stack) -> Result<(), C
         {
             service.set_image(full);
         }
+        step_images::expand(client, &mut service.spec.labels).await?;
         for mount in &mut service.spec.task.container.mounts {
             if mount.kind == Some(MountType::Image)
                 && let Some(full) = expand_short(client, &mount.source).await?
@@ -253,12 +262,7 @@ fn image_lookups(
         let known = cluster.services.get(&service.name);
         let running = known.and_then(|known| spec_of(known).ok()).map(|spec| spec.task.container.image);
         let running_with_same_tag = running.filter(|running| image::has_same_tag(running, &service.image));
-        let should_resolve = match when {
-            ResolveImage::Always => true,
-            ResolveImage::Changed => running_with_same_tag.is_none(),
-            ResolveImage::Never => false,
-        };
-        if !should_resolve {
+        if !when.applies(running_with_same_tag.is_some()) {
             continue;
         }
         // Services with the same image share one lookup. The first of them that exists provides the fallback login.
