@@ -42,6 +42,10 @@ fn step(fields: &Fields<'_>, scope: &Scope<'_>) -> HookStep {
     if let Some(node) = fields.peek("image").filter(|_| image.is_empty()) {
         fields.findings.error(node.at, "this step has an empty `image`; set it or remove it");
     }
+    // The service's own command would run until the timeout.
+    if fields.peek("command").is_none() && fields.peek("image").is_none() {
+        fields.findings.error(fields.at, "this step has nothing to run; set `command` or `image`");
+    }
     let millis = |text: &str| values::duration(text).map(|ns| ns.div_ceil(NS_PER_MS)).filter(|ms| *ms > 0);
     HookStep {
         command: words("command", fields).unwrap_or_default(),
@@ -75,7 +79,7 @@ pub fn check(service: &StackService, node: &Node, findings: &Findings) {
         (Ok(1..), _) if mode.is_job() => {
             findings.error(canary_at, "a job cannot have `x-canary`: it has no rolling updates");
         }
-        (Ok(count @ 1..), Some(ServiceMode::Replicated { replicas: replicas @ 1.. })) => {
+        (Ok(count), Some(ServiceMode::Replicated { replicas })) => {
             if let Err(error) = check_canaries(count, replicas) {
                 let has_count = node.get("scale").or_else(|| node.get("deploy")?.get("replicas")).is_some();
                 let hint =
@@ -140,6 +144,7 @@ mod tests {
             ("pre_start: [{command: x, per_replica: true}]", "", "`per_replica` is not supported"),
             ("pre_start: [{command: x, x-timeout: 0s}]", "", "a positive duration"),
             ("pre_start: [{command: x, image: $EMPTY}]", "", "empty `image`"),
+            ("pre_start: [{user: root}]", "", "nothing to run"),
             (many.as_str(), "", "compose.yml:2:28: "),
             ("pre_start: [{command: x}]", awaited, "2:28: service \"a\": a job cannot have `pre_start`"),
             ("pre_start: [], deploy: {labels: {swarm.pre-start: x}}", "", "conflicts with the label"),
