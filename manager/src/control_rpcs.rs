@@ -195,6 +195,11 @@ macro_rules! control_rpcs {
                 action: "update services",
                 handler: |call| service::update(call.ctx, call.permit, &call.object).await,
             }
+            PromoteService promote_service(PromoteServiceRequest) -> PromoteServiceResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
+                action: "promote canaries",
+                handler: |call| gates::promote(call.ctx, call.permit, &call.object).await,
+            }
             RemoveService remove_service(RemoveServiceRequest) -> RemoveServiceResponse {
                 roles: Admins, deployer: Scoped, audit: always, freshness: Current,
                 action: "remove services",

@@ -23,6 +23,7 @@ impl From<model::RolloutCause> for v1::RolloutCause {
             model::RolloutCause::TaskFailed => Self::TaskFailed,
             model::RolloutCause::NoSuitableNode => Self::NoSuitableNode,
             model::RolloutCause::NoProgress => Self::NoProgress,
+            model::RolloutCause::HookFailed => Self::HookFailed,
         }
     }
 }

@@ -361,6 +361,12 @@ impl AuditSummary for v1::JobRequest {
     }
 }
 
+impl AuditSummary for v1::PromoteServiceRequest {
+    fn audit_summary(&self) -> String {
+        format!("service {}, version {}", self.reference, self.version)
+    }
+}
+
 impl AuditSummary for v1::RebalanceServiceRequest {
     fn audit_summary(&self) -> String {
         format!("service {}{}", self.reference, if self.dry_run { " (dry run)" } else { "" })

@@ -48,7 +48,7 @@ const VIEWER_METHODS: [&str; 23] = [
     "Control/ListCertificates",
     "Control/ListImages",
 ];
-const DEPLOYER_METHODS: [&str; 30] = [
+const DEPLOYER_METHODS: [&str; 31] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -61,6 +61,7 @@ const DEPLOYER_METHODS: [&str; 30] = [
     "Control/ListTasks",
     "Control/CreateService",
     "Control/UpdateService",
+    "Control/PromoteService",
     "Control/RemoveService",
     "Control/ListFiles",
     "Control/CreateFile",

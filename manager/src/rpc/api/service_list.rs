@@ -1,7 +1,7 @@
 //! Lists services.
 
 use super::page::{PageBudget, invalid_page};
-use super::{job, routes};
+use super::{gates, job, routes};
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
@@ -146,6 +146,7 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         is_scheduling_paused: state.is_scheduling_paused(),
         has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),
         outdated_files: state.outdated_files(service).map(|file| file.to_string()).collect(),
+        gates: gates::to_message(state, service, has_details),
         urls: routes::urls(state, service),
         ..v1::Service::default()
     }
