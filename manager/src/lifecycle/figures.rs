@@ -6,7 +6,7 @@ use crate::rpc::sites::read_certificates;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_health::sites::Validity;
-use swarm_model::{NodeId, NodeState, Service, ServiceMode, SiteName, SlotResult};
+use swarm_model::{NodeId, NodeState, Service, ServiceMode, SiteName, SlotResult, is_step_job};
 use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_state::State;
@@ -104,7 +104,7 @@ fn slowest_by_hostname(
 }
 
 fn containers_by_service(state: &State, now_ms: u64) -> BTreeMap<String, [usize; 2]> {
-    let services = state.services().map(|service| {
+    let services = state.services().filter(|service| !is_step_job(&service.spec.labels)).map(|service| {
         let containers = [count_running(state, service, now_ms), count_desired(state, service, now_ms)];
         (service.spec.name.to_string(), containers)
     });

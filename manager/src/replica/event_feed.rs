@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use swarm_model::{
     Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
-    SecretOrConfigKind, Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase,
+    SecretOrConfigKind, Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase, is_step_job,
 };
 use swarm_proto::v1::ClusterEvent;
 use swarm_services::TaskTemplate;
@@ -274,12 +274,15 @@ impl KnownObjects {
 
     fn service_event(&mut self, state: &State, id: ServiceId) -> Option<ClusterEvent> {
         let Some(now) = state.service(&id).map(KnownService::of) else {
-            let name = self.services.remove(&id)?.spec.name.to_string();
-            return Some(event("service", "remove", id.as_str(), &name, []));
+            let KnownService { spec, .. } = self.services.remove(&id)?;
+            let removal = event("service", "remove", id.as_str(), spec.name.as_str(), []);
+            return (!is_step_job(&spec.labels)).then_some(removal);
         };
         let before = self.services.insert(id, now.clone());
-        // A change that keeps the revision is internal, and clients get no event for it.
-        if before.as_ref().is_some_and(|before| before.revision == now.revision) {
+        // A step's job and a change that keeps the revision are internal, and clients get no event for them.
+        if is_step_job(&now.spec.labels)
+            || before.as_ref().is_some_and(|before| before.revision == now.revision)
+        {
             return None;
         }
         let action = if before.is_some() { "update" } else { "create" };

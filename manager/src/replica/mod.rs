@@ -12,6 +12,7 @@ mod session_registry;
 mod session_requests;
 mod state_machine;
 mod state_replica;
+pub(crate) mod step_jobs;
 mod task_failures;
 
 pub use event_feed::{FeedItem, Watcher, leader_event};

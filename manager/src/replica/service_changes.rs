@@ -1,5 +1,6 @@
 //! Notes which services have changed, for the leader, who plans their tasks.
 
+use super::step_jobs::step_owner;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use swarm_model::ServiceId;
@@ -16,6 +17,14 @@ pub struct Changed {
     pub has_freed_resources: bool,
 }
 
+impl Changed {
+    /// The job of a step also adds its service, whose hook waits for the result.
+    fn add(&mut self, state: &State, service: ServiceId) {
+        self.services.insert(service);
+        self.services.extend(step_owner(state, &service).map(|owner| owner.service));
+    }
+}
+
 #[derive(Default)]
 pub struct ServiceChanges {
     changed: Mutex<Changed>,
@@ -29,14 +38,16 @@ impl ServiceChanges {
         for event in events {
             match event {
                 Event::ServiceChanged(service) => self.note(|changed| {
-                    changed.services.insert(*service);
+                    changed.add(state, *service);
                     changed.has_freed_resources = true;
                 }),
                 Event::MovePhaseChanged => self.note_all(),
                 _ if !has_services => {}
                 Event::TaskChanged { task, .. } => self.note(|changed| {
                     let task = state.task(task);
-                    changed.services.extend(task.map(|task| task.service));
+                    if let Some(task) = task {
+                        changed.add(state, task.service);
+                    }
                     changed.has_freed_resources |= task.is_none_or(|task| !task.is_live());
                 }),
                 Event::NodeChanged(_) | Event::NodeRemoved(_) | Event::SettingsChanged => self.note_all(),

@@ -2,6 +2,7 @@
 //!
 //! Viewers get events too, so these have neither log lines nor the engine's error messages.
 
+use super::step_jobs::step_owner;
 use std::collections::BTreeMap;
 use swarm_model::{FailureReason, Task, TaskId, TaskStatus};
 use swarm_proto::v1::ClusterEvent;
@@ -48,8 +49,10 @@ fn failure_event(state: &State, task: &Task) -> ClusterEvent {
     };
     let failure = task.status.failure();
     let exit_code = task.status.exit_code.filter(|_| failure.is_none_or(FailureReason::is_exit));
+    let owner = step_owner(state, &task.service);
+    let service = owner.as_ref().map_or(&task.service_name, |owner| &owner.service_name);
     let attributes = [
-        ("service", Some(task.service_name.to_string())),
+        ("service", Some(service.to_string())),
         ("node", Some(host)),
         ("reason", failure.map(|failure| reason(failure).to_owned())),
         ("exitCode", exit_code.map(|code| code.to_string())),

@@ -94,7 +94,10 @@ pub async fn wait_until_removed(
         client.services("").await?.into_iter().map(|service| service.id).collect();
     // A task keeps its service's name, but not its labels.
     let prefix = format!("{stack}_");
-    let removed_ids: BTreeSet<&str> = services.iter().map(|service| service.id.as_str()).collect();
+    let hooks = services.iter().filter_map(|service| service.gates.as_ref()?.hook.as_ref());
+    let step_jobs = hooks.flat_map(|hook| &hook.jobs);
+    let removed_ids: BTreeSet<&str> =
+        services.iter().map(|service| &service.id).chain(step_jobs).map(String::as_str).collect();
     let is_removed_now = |task: &v1::Task| removed_ids.contains(task.service.as_str());
     let timeout =
         STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();

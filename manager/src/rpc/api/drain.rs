@@ -1,5 +1,6 @@
 //! Reports the progress of a node's drain.
 
+use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
@@ -16,11 +17,14 @@ pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Ge
         followed.ok_or_else(|| Status::invalid_argument("a followed slot has an invalid service ID"))?;
     ctx.replica.read(|state| {
         let node = state.resolve_node(&request.node, Purpose::Change).map_err(|e| refusal(&e))?;
+        let mut slots = drain_status(state, node, &followed, now_ms());
+        // A step concerns the drain only while it runs on the node.
+        slots.retain(|slot| slot.is_on_node || step_owner(state, &slot.service).is_none());
         Ok(v1::GetDrainResponse {
             node: node.id.to_string(),
             hostname: node.hostname.clone(),
             is_drained: node.is_drained(),
-            slots: drain_status(state, node, &followed, now_ms()).into_iter().map(to_message).collect(),
+            slots: slots.into_iter().map(to_message).collect(),
         })
     })
 }

@@ -8,7 +8,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::unhealthy_services::has_earlier_container;
 use std::sync::Arc;
 use swarm_deployer::StackScope;
-use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult};
+use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult, is_step_job};
 use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
@@ -99,6 +99,7 @@ fn select(
     for service in state
         .services()
         .filter(|service| first.is_none_or(|first| service.id >= first) && scope.includes(&service.stack))
+        .filter(|service| !is_step_job(&service.spec.labels))
     {
         if budget.is_spent() {
             return Ok((page, Some(service.id)));

@@ -7,7 +7,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::node_requests::{AskFailed, ask};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{Node, NodeId, NodeState, Purpose, STATS_LEVEL, ServiceId, Task};
+use swarm_model::{Node, NodeId, NodeState, Purpose, STATS_LEVEL, ServiceId, Task, is_step_job};
 use swarm_os::now_ms;
 use swarm_planner::is_task_lost;
 use swarm_proto::v1::{self, answer, question};
@@ -45,7 +45,7 @@ fn select_services(
     match permit.request().services.as_slice() {
         [] => Ok(state
             .services()
-            .filter(|service| permit.scope().includes(&service.stack))
+            .filter(|service| permit.scope().includes(&service.stack) && !is_step_job(&service.spec.labels))
             .map(|service| service.id)
             .collect()),
         references => references

@@ -1,5 +1,6 @@
 //! Converts tasks to messages, including the tasks that have no record.
 
+use crate::replica::step_jobs::step_owner;
 use std::collections::BTreeMap;
 use swarm_model::{
     AttemptEnd, FailedAttempt, FailureReason, NodeState, Service, SlotId, SlotResult, Task, TaskId,
@@ -50,6 +51,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         last_failure: last_failure.to_owned(),
         last_failure_ms,
         is_node_down: is_node_down && !task.status.state.is_final(),
+        step_of: step_owner(state, &task.service).map(|owner| owner.service.to_string()).unwrap_or_default(),
         unsuitable_nodes: None,
     }
 }

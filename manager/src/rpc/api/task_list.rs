@@ -3,6 +3,7 @@
 use super::page::{PageBudget, invalid_page};
 use super::task::{completed_without_task, failed_attempts, to_message, waiting_task};
 use crate::access::Authorized;
+use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use prost::Message;
@@ -86,16 +87,7 @@ fn select(
     start: Option<Position>,
     view: SpecView,
 ) -> Result<v1::ListTasksResponse, Refusal> {
-    let services: BTreeSet<ServiceId> = match request.service.as_str() {
-        // The tasks of a removed service stay until they have stopped.
-        "" => state
-            .services()
-            .map(|service| service.id)
-            .chain(state.services_with_tasks())
-            .filter(|id| scope.includes_service(state, id))
-            .collect(),
-        reference => [scope.service(state, reference, Purpose::Show)?.id].into(),
-    };
+    let services = select_services(state, scope, request)?;
     let mut page = Page::new(state, request, view)?;
     for service in services.into_iter().filter(|id| start.is_none_or(|start| *id >= start.service)) {
         let beginning = Position { service, after: None, unrecorded: 0 };
@@ -115,6 +107,23 @@ fn select(
             Err(Refusal::Ambiguous { what: "task".into(), reference: request.reference.clone(), matches })
         }
     }
+}
+
+fn select_services(
+    state: &State,
+    scope: &StackScope,
+    request: &v1::ListTasksRequest,
+) -> Result<BTreeSet<ServiceId>, Refusal> {
+    if !request.service.is_empty() {
+        let service = scope.service(state, &request.service, Purpose::Show)?;
+        let steps = service.step_jobs().iter().copied().filter(|_| request.with_steps);
+        return Ok(steps.chain([service.id]).collect());
+    }
+    let lists_steps = request.with_steps || !request.reference.is_empty();
+    // The tasks of a removed service or step stay until they have stopped, so that clients can wait for that.
+    let all = state.services().map(|service| service.id).chain(state.services_with_tasks());
+    let is_listed = |id: &ServiceId| lists_steps || step_owner(state, id).is_none();
+    Ok(all.filter(|id| scope.includes_service(state, id)).filter(is_listed).collect())
 }
 
 /// The tasks of a service that cannot start yet.
