@@ -35,6 +35,15 @@ impl Selection {
         LogReader::open(Arc::new(SelectedTasks::new(client, self)), request).await.map_err(read_failed)
     }
 
+    /// A `pre_start` step belongs to the whole service, and not to a slot.
+    fn includes_steps(&self) -> bool {
+        match self {
+            Self::Service { slot, node, .. } => *slot == 0 && node.is_empty(),
+            Self::Task { .. } => false,
+            Self::Stack(_) => true,
+        }
+    }
+
     fn request(&self, options: v1::LogOptions) -> v1::ServiceLogs {
         let all = v1::ServiceLogs { options: Some(options), ..Default::default() };
         match self {
@@ -72,6 +81,7 @@ impl SelectedTasks {
             reference: task.to_owned(),
             with_failed_attempts: !task.is_empty(),
             without_templates: true,
+            with_steps: self.selection.includes_steps(),
             ..Default::default()
         };
         let fetch =
@@ -82,14 +92,14 @@ impl SelectedTasks {
     /// Specs are large, so services are listed only if one is new, or if the stack may be gone.
     async fn list_stack(&self, stack: &str) -> Result<Vec<v1::Task>, Status> {
         let (mut tasks, mut known) = (self.list("", "").await?, self.is_of_stack.lock().await);
-        let has_tasks = tasks.iter().any(|task| known.get(&task.service) == Some(&true));
-        if !has_tasks || tasks.iter().any(|task| !known.contains_key(&task.service)) {
+        let has_tasks = tasks.iter().any(|task| known.get(owner(task)) == Some(&true));
+        if !has_tasks || tasks.iter().any(|task| !known.contains_key(owner(task))) {
             let fetch = |page| async move {
                 self.client.control().list_services(page).await.map(Response::into_inner)
             };
             let services = all_pages(v1::ListServicesRequest::default(), fetch).await?.services;
             // The tasks of a removed service stay until they have stopped.
-            *known = tasks.iter().map(|task| (task.service.clone(), false)).collect();
+            *known = tasks.iter().map(|task| (owner(task).to_owned(), false)).collect();
             known.extend(
                 services.into_iter().map(|service| (service.id, has_logs_of(stack, &service.document))),
             );
@@ -97,9 +107,14 @@ impl SelectedTasks {
         if !known.values().any(|is_of_stack| *is_of_stack) {
             return Err(Status::not_found(format!("stack \"{stack}\" not found")));
         }
-        tasks.retain(|task| known.get(&task.service) == Some(&true));
+        tasks.retain(|task| known.get(owner(task)) == Some(&true));
         Ok(tasks)
     }
+}
+
+/// Lists of services omit the jobs of steps, so the task of a step counts for its service.
+fn owner(task: &v1::Task) -> &str {
+    if task.step_of.is_empty() { &task.service } else { &task.step_of }
 }
 
 /// The job of a one-off container has the stack's label, but keeps no log.

@@ -58,6 +58,7 @@ async fn respond(
         reference: request.task.clone(),
         with_failed_attempts: !request.task.is_empty(),
         without_templates: true,
+        with_steps: request.task.is_empty(),
         ..Default::default()
     };
     let reader = LogReader::open(Arc::new(ListedTasks { calls: api.calls.clone(), list }), request).await?;
