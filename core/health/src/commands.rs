@@ -353,6 +353,10 @@ pub fn roll_service_back(service: &str) -> String {
     format!("swarmctl service rollback {service}")
 }
 
+pub fn promote_service(service: &str) -> String {
+    format!("swarmctl service promote {service}")
+}
+
 pub fn push_image(stack: Option<&str>) -> String {
     let stack = stack.map(|stack| format!(" --stack {}", quote(stack))).unwrap_or_default();
     format!("swarmctl image push{stack} --name NAME IMAGE")

@@ -2,9 +2,9 @@
 
 use super::unhealthy_jobs::{job_problems, last_result};
 use std::time::Duration;
-use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble};
+use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble, waiting_canaries_note};
 use swarm_model::{
-    FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus,
+    FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus, is_step_job,
 };
 use swarm_planner::{
     Prospect, WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting,
@@ -19,10 +19,11 @@ const MANY_FAILURES: u32 = 3;
 
 pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     let mut facts = Vec::new();
-    for service in state.services() {
+    for service in state.services().filter(|service| !is_step_job(&service.spec.labels)) {
         let mut problems: Vec<ServiceTrouble> = missing_data(state, service)
             .or_else(|| failing(state, service, now_ms))
             .into_iter()
+            .chain(failed_hook(service))
             .chain(unplaced(state, service, now_ms))
             .collect();
         // A paused rollout is reported only if the service has no other problem.
@@ -38,6 +39,19 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         }));
     }
     facts
+}
+
+pub fn canary_notes(state: &State, now_ms: u64) -> Vec<String> {
+    let note = |service: &Service| {
+        let waited_ms = now_ms.saturating_sub(service.promotable_since_ms()?);
+        Some(waiting_canaries_note(service.spec.name.as_str(), waited_ms))
+    };
+    state.services().filter_map(note).collect()
+}
+
+fn failed_hook(service: &Service) -> Option<ServiceTrouble> {
+    let error = service.hook_failure()?.error.clone();
+    Some(ServiceTrouble::HookFailed { error, has_earlier_version: has_earlier_container(service) })
 }
 
 /// True if a rollback would give the service another container. Undoing a `scale` does not fix a task that fails.
@@ -180,8 +194,8 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         WaitCause::GaveUp => Some(ServiceTrouble::GaveUp(waiting.reason)),
         WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
-        // The pause has one finding for the whole cluster.
-        WaitCause::SchedulingPaused | WaitCause::Predecessor => None,
+        // The pause has one finding for the whole cluster, and a failed hook has its own.
+        WaitCause::SchedulingPaused | WaitCause::Predecessor | WaitCause::Gate => None,
     })
 }
 

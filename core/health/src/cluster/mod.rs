@@ -17,7 +17,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
-pub use services::{SERVICE_FAILS, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble};
+pub use services::{
+    SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble,
+    waiting_canaries_note,
+};
 use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};
 

@@ -2,16 +2,18 @@
 
 use super::jobs::{JobProblem, unhealthy_job};
 use crate::commands::{
-    activate_node, add_subnet, forget_volume, import_volume, list_volumes, resume_scheduling,
-    roll_service_back, show_service_logs,
+    activate_node, add_subnet, forget_volume, import_volume, list_volumes, promote_service,
+    resume_scheduling, roll_service_back, show_service_logs,
 };
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
+use swarm_model::duration::approximate_ms;
 use swarm_model::{FailureReason, MissingData};
 
 /// The codes of the findings that the log of a container may explain.
 pub const SERVICE_FAILS: &str = "service-fails";
+pub const SERVICE_HOOK_FAILED: &str = "service-hook-failed";
 pub const SERVICE_UPDATE_PAUSED: &str = "service-update-paused";
 
 /// A service that does not run as it should, and the reason.
@@ -45,6 +47,8 @@ pub enum ServiceTrouble {
     NoRoom(String),
     /// The service's rollout is paused.
     RolloutPaused { message: String, has_earlier_version: bool },
+    /// A `pre_start` step of its current version has failed.
+    HookFailed { error: String, has_earlier_version: bool },
     /// A host cannot pull its image.
     NoImage { host: String, why: String, has_earlier_version: bool },
     /// The registry credentials are missing or invalid.
@@ -110,6 +114,15 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
             format!("The rollout of service \"{name}\" did not complete: {message}."),
             format!("Fix the service and deploy it again.{}", rollback_hint(name, *has_earlier_version)),
         ),
+        ServiceTrouble::HookFailed { error, has_earlier_version } => (
+            SERVICE_HOOK_FAILED,
+            format!("The new version of service \"{name}\" cannot start: {error}."),
+            format!(
+                "Check the step's output with `{}`, and deploy the service again.{}",
+                show_service_logs(name),
+                rollback_hint(name, *has_earlier_version)
+            ),
+        ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",
             format!("The registry denied {host} access to the image of service \"{name}\": {why}."),
@@ -143,6 +156,16 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         _ => (format!("The service is running only {running} of {wanted} tasks."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, fix, ..Finding::new(code, severity) }
+}
+
+/// Waiting canaries get a note, because a finding would make `doctor` fail.
+pub fn waiting_canaries_note(name: &str, waited_ms: u64) -> String {
+    format!(
+        "the canaries of service \"{name}\" have been waiting for {}; run `{}` or `{}`",
+        approximate_ms(waited_ms),
+        promote_service(name),
+        roll_service_back(name)
+    )
 }
 
 pub(super) fn scheduling_paused() -> Finding {

@@ -283,6 +283,17 @@ fn service_that_does_not_run_is_worse_than_one_with_missing_tasks() {
 }
 
 #[test]
+fn failed_hook_breaks_only_a_service_without_running_tasks() {
+    for (running, severity) in [(0, Severity::Broken), (1, Severity::Risk)] {
+        let trouble =
+            ServiceTrouble::HookFailed { error: "exit code 3".into(), has_earlier_version: running > 0 };
+        let found = unhealthy_service(&ServiceFacts { name: "web".into(), wanted: 1, running, trouble });
+        assert_eq!((found.code.as_str(), found.severity), ("service-hook-failed", severity));
+        assert_eq!(found.fix.contains("service rollback"), running > 0);
+    }
+}
+
+#[test]
 fn fix_fits_the_cause() {
     let fix =
         |trouble| unhealthy_service(&ServiceFacts { name: "web".into(), wanted: 1, running: 0, trouble }).fix;

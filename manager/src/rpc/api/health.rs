@@ -7,13 +7,14 @@ use crate::rpc::api::node;
 use crate::rpc::image_copies::check_images;
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::sites::{facts_for_doctor, unchecked_names_note};
-use crate::rpc::unhealthy_services::details_of_failure;
+use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
-    PRESENCE_MS, SERVICE_FAILS, SERVICE_UPDATE_PAUSED, Unanswered, accept_report, two_managers,
+    PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
+    two_managers,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
@@ -70,6 +71,7 @@ pub async fn examine(
     let Results { reports, not_possible, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
+    notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     if let Some(sites) = sites {
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));
@@ -135,10 +137,14 @@ async fn examine_nodes(
 }
 
 fn add_details(state: &State, finding: &mut v1::Finding) {
-    if [JOB_FAILED, SERVICE_FAILS, SERVICE_UPDATE_PAUSED].contains(&finding.code.as_str())
+    if [JOB_FAILED, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED]
+        .contains(&finding.code.as_str())
         && let Ok(service) = state.resolve_service(&finding.object, Purpose::Show)
     {
-        finding.details = details_of_failure(state, service, now_ms());
+        finding.details = match service.hook_failure() {
+            Some(failure) if finding.code == SERVICE_HOOK_FAILED => failure.details.clone(),
+            _ => details_of_failure(state, service, now_ms()),
+        };
     }
 }
 
