@@ -28,7 +28,7 @@ pub struct ProcessArgs {
 pub struct ServiceExecArgs {
     #[command(flatten)]
     pub process: ProcessArgs,
-    /// SERVICE for its first running task, SERVICE.SLOT, SERVICE.NODE, or a task ID
+    /// SERVICE for its first running task or canary, SERVICE.SLOT, SERVICE.NODE, or a task ID
     #[arg(value_name = "SERVICE", value_parser = task_reference)]
     pub task: String,
     /// Command to run, and its arguments
@@ -61,7 +61,7 @@ pub struct PortForwardArgs {
     /// Local address to listen on
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub address: IpAddr,
-    /// SERVICE for its first running task, SERVICE.SLOT, SERVICE.NODE, or a task ID
+    /// SERVICE for its first running task or canary, SERVICE.SLOT, SERVICE.NODE, or a task ID
     #[arg(value_name = "SERVICE", value_parser = task_reference)]
     pub task: String,
     /// TCP ports; the local port 0 picks a free one

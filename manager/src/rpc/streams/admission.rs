@@ -6,11 +6,13 @@ use crate::access::{
     ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, permits_host_access,
     permits_stream,
 };
+use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
+use crate::rpc::api::gates::is_canary;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
 use swarm_deployer::StackScope;
-use swarm_model::{NodeId, Purpose, ServiceId, Task, TaskId, TaskState};
+use swarm_model::{DnsName, NodeId, Purpose, ServiceId, Task, TaskId, TaskState, is_step_job};
 use swarm_proto::stream::Operation;
 use swarm_proto::v1;
 use swarm_state::State;
@@ -131,6 +133,10 @@ fn find_target(
     match (scope(operation), operation) {
         (Scope::Task, _) => {
             let task = find_task(state, visible, &open.task)?;
+            let enters_task = matches!(operation, Operation::Exec(_) | Operation::PortForward(_));
+            if enters_task && step_owner(state, &task.service).is_some() {
+                return Err(step_not_accessible(&task.service_name));
+            }
             Ok(Target { node: Some(task.node), task: Some(task.id), service: Some(task.service) })
         }
         (Scope::Node, _) => {
@@ -147,6 +153,12 @@ fn find_target(
     }
 }
 
+pub fn step_not_accessible(job: &DnsName) -> Status {
+    Status::invalid_argument(format!(
+        "\"{job}\" is the job of a pre_start step; name its service instead, or read its output with `swarmctl service logs {job}`"
+    ))
+}
+
 /// See `StreamOpen::task`.
 fn find_task<'s>(state: &'s State, visible: &StackScope, reference: &str) -> Result<&'s Task, Status> {
     if let Some(task) = reference.parse().ok().and_then(|id| state.task(&id))
@@ -157,6 +169,9 @@ fn find_task<'s>(state: &'s State, visible: &StackScope, reference: &str) -> Res
     // Hostnames can contain dots.
     let (name, slot) = reference.split_once('.').map_or((reference, None), |(name, slot)| (name, Some(slot)));
     let service = match visible.service(state, name, Purpose::Change) {
+        Ok(job) if is_step_job(&job.spec.labels) && state.tasks_of(&job.id).all(|task| !task.is_live()) => {
+            return Err(step_not_accessible(&job.spec.name));
+        }
         Ok(service) => service,
         Err(missing) => {
             return visible.task(state, reference, Purpose::Change).map_err(|_| refusal(&missing));
@@ -174,6 +189,7 @@ fn find_task<'s>(state: &'s State, visible: &StackScope, reference: &str) -> Res
         (
             state.session(&task.node).is_none(),
             !task.wanted,
+            !is_canary(service, task),
             task.status.state != TaskState::Running,
             task.slot,
         )

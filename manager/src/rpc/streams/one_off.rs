@@ -2,6 +2,7 @@
 //!
 //! The node starts the container only once a stream is attached, so no output is lost, and a rescheduled task cannot run the command twice.
 
+use super::admission::step_not_accessible;
 use super::relay::relay;
 use super::{Opener, open_to_node};
 use crate::rpc::ManagerContext;
@@ -10,13 +11,14 @@ use std::time::Duration;
 use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{
-    NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, volume_name,
+    NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, is_step_job,
+    volume_name,
 };
 use swarm_os::now_ms;
 use swarm_proto::stream::{Frame, Operation, Stream};
 use swarm_proto::v1;
 use swarm_services::{OneOffJob, OneOffOptions, one_off_job};
-use swarm_state::{Command, Confined, CreateService, State};
+use swarm_state::{Command, Confined, CreateService, ReleasePart, State};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -42,7 +44,8 @@ pub async fn run(
         client.tx.send(Frame::Stderr(note.into())).await?;
     }
     let _lease = ctx.streams.one_offs.lease(id);
-    let create = Command::CreateService(Box::new(CreateService { id, spec }));
+    let create =
+        Command::CreateService(Box::new(CreateService { id, spec, release: ReleasePart::default() }));
     let created = ctx.propose_own(within_quota(scope, create)).await?;
     ctx.linearizer.applied_here(created.index).await?;
     let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client, opener).await;
@@ -73,9 +76,7 @@ fn derive_job(
         ));
     }
     let service = scope.service(state, &request.service, Purpose::Change).map_err(|e| refusal(&e))?;
-    if is_one_off(&service.spec.labels) {
-        return Err(Status::invalid_argument(format!("\"{}\" is itself a one-off job", service.spec.name)));
-    }
+    check_origin(service)?;
     // The service may have changed since the stream was admitted.
     scope.check_exec(state, &service.id, service.version).map_err(|e| refusal(&e))?;
     let v1::RunOneOff { process, entrypoint, volumes, .. } = request;
@@ -93,6 +94,24 @@ fn derive_job(
         check_volume(state, scope, service, &name)?;
     }
     Ok(job)
+}
+
+/// Checks that a one-off container may be derived from the service.
+fn check_origin(service: &Service) -> Result<(), Status> {
+    let name = &service.spec.name;
+    if is_one_off(&service.spec.labels) {
+        return Err(Status::invalid_argument(format!("\"{name}\" is itself a one-off job")));
+    }
+    if is_step_job(&service.spec.labels) {
+        return Err(step_not_accessible(name));
+    }
+    if service.awaits_hook() {
+        return Err(Status::failed_precondition(format!(
+            "service \"{name}\" cannot run its new version until its pre_start steps have succeeded; \
+             complete the deploy or roll it back, or enter a running task with `swarmctl service exec {name}`"
+        )));
+    }
+    Ok(())
 }
 
 /// Fails at once where the scheduler would wait, or would create an empty volume on any node.
