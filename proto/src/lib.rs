@@ -37,6 +37,7 @@ pub use methods::methods_on_2377;
 pub use network_labels::network_labels;
 pub use pages::{Paged, all_pages};
 pub use pair::incarnation;
+pub use rollout::stack_rollback_help;
 /// What the cluster knows about a node that left.
 pub use v1::Farewell as LeaveNotice;
 /// The address of a manager, and how often it has changed.

@@ -28,6 +28,13 @@ impl From<model::RolloutCause> for v1::RolloutCause {
     }
 }
 
+/// The next step if a service of this stack has no previous spec. The control API and the Docker API both give it.
+pub fn stack_rollback_help(stack: &str) -> String {
+    format!(
+        "to restore an earlier release, run `swarmctl stack rollback {stack}`, or choose one from `swarmctl stack history {stack}`"
+    )
+}
+
 impl v1::ServiceUpdate {
     /// The phase, also from older managers, which send only Docker's name for it.
     pub fn rollout_phase(&self) -> v1::RolloutPhase {

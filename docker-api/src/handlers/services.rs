@@ -13,8 +13,8 @@ use crate::service_networks::resolve_networks;
 use crate::services::{FILTERS, is_listed, is_rollback, service, spec_of, status, with_inserted_defaults};
 use hyper::StatusCode;
 use serde_json::{Value, json};
-use swarm_model::ROUTE_LABEL_PREFIX;
-use swarm_proto::v1 as pb;
+use swarm_model::{ROUTE_LABEL_PREFIX, STACK_LABEL};
+use swarm_proto::{stack_rollback_help, v1 as pb};
 use swarm_spec::ServiceSpec;
 
 pub async fn list(api: &Api, api_request: &ApiRequest) -> Result<ApiResponse, ApiError> {
@@ -93,7 +93,8 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
     require_manager(&api.calls.info().await?)?;
     let current = api.calls.service(reference).await?;
     if rollback && current.previous.is_empty() {
-        let description = format!("service {} does not have a previous spec", current.id);
+        let help = history_help(api, &current).await.unwrap_or_default();
+        let description = format!("service {} does not have a previous spec{help}", current.id);
         return Err(ApiError::rpc(tonic::Code::FailedPrecondition, description));
     }
     let (document, own_warnings) = if rollback {
@@ -118,6 +119,14 @@ pub async fn update(api: &Api, reference: &str, api_request: &ApiRequest) -> Res
         response.warnings.into_iter().chain(own_warnings.into_iter().flatten()).collect();
     let warnings = if warnings.is_empty() { Value::Null } else { warnings.into() };
     Ok(response::ok(&json!({ "Warnings": warnings })))
+}
+
+/// `None` unless the service's stack has a history.
+async fn history_help(api: &Api, service: &pb::Service) -> Option<String> {
+    let stack = spec_of(service).labels.get(STACK_LABEL)?.clone();
+    let request = pb::ListReleasesRequest { stack: stack.clone() };
+    let releases = api.calls.control().list_releases(request).await.ok()?.into_inner().releases;
+    (!releases.is_empty()).then(|| format!("; {}", stack_rollback_help(&stack)))
 }
 
 /// The spec in the request, with its network references resolved.

@@ -112,6 +112,19 @@ async fn update_that_removes_all_routes_gets_a_warning() {
 }
 
 #[tokio::test]
+async fn rollback_without_a_previous_spec_names_the_stacks_history() {
+    let document = json!({ "Labels": { "com.docker.stack.namespace": "shop" } }).to_string();
+    let service = pb::Service { id: WEB.into(), document, ..Default::default() };
+    let cluster = MockCluster::manager()
+        .with("ListServices", pb::ListServicesResponse { services: vec![service], ..Default::default() })
+        .with("ListReleases", pb::ListReleasesResponse { releases: vec![pb::Release::default()] });
+    let served = Served::without_engine(&cluster);
+    let (status, body) =
+        served.call("POST /v1.41/services/web/update?version=1&rollback=previous", "{}").await;
+    assert!(status == 400 && body.contains("`swarmctl stack rollback shop`"), "{body}");
+}
+
+#[tokio::test]
 async fn update_names_the_version_that_the_client_has_read() {
     let outdated = ErrorReason::OutOfSequence.attach(Status::failed_precondition("service web has changed"));
     let updated =

@@ -26,6 +26,7 @@ mod policy;
 mod policy_counts;
 mod rebalance;
 mod records;
+mod rollback_help;
 mod root;
 mod routes;
 mod secrets_and_configs;

@@ -2,6 +2,7 @@
 
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
+use super::rollback_help::with_rollback_help;
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{
     anonymous_volume_warning, cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings,
@@ -138,10 +139,12 @@ pub async fn update(
     object.set(before.spec.name.as_str(), before.id.as_str());
     let (update, mut warnings) = update_command(&*ctx.replica, permit.scope(), &before, params)?;
     let name_object = naming(format!("service \"{}\"", before.spec.name));
+    let is_back = params.rollback;
+    let add_help = |status| if is_back { with_rollback_help(&*ctx.replica, &before, status) } else { status };
     let has_canaries = matches!(&update.change, ServiceChange::To(spec) if spec.canaries > 0);
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
-    let done = ctx.proposer.propose(command, request).await.map_err(name_object)?;
+    let done = ctx.proposer.propose(command, request).await.map_err(name_object).map_err(add_help)?;
     // The update is committed, so a manager that stays behind only omits the warning.
     if has_canaries && ctx.linearizer.applied_here(done.index).await.is_ok() {
         warnings.extend(ctx.replica.read(|state| state.service(&before.id).and_then(promotion_warning)));
