@@ -30,6 +30,8 @@ pub struct ServiceSummary {
     pub name: String,
     pub is_rolling_out: bool,
     pub placeholders: Option<Placeholders>,
+    /// The rollout's message, while it waits for a promotion.
+    gate_message: Option<String>,
     version: u64,
     is_job: bool,
     /// The task filter `label` applies to the service's labels, because clients use it to find the tasks of a stack.
@@ -39,11 +41,17 @@ pub struct ServiceSummary {
 impl ServiceSummary {
     pub fn new(service: &pb::Service, filters: &Filters) -> Self {
         let (spec, phase) = (spec_of(service), service.update.as_ref().map(pb::ServiceUpdate::rollout_phase));
+        let is_promotable = service.gates.as_ref().is_some_and(|gates| gates.promotable_since_ms > 0);
         Self {
             id: service.id.clone(),
             name: service.name.clone(),
             is_rolling_out: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::RollingBack)),
             placeholders: Placeholders::of(service, &spec),
+            gate_message: service
+                .update
+                .as_ref()
+                .filter(|_| is_promotable)
+                .map(|update| update.message.clone()),
             version: service.version,
             is_job: spec.mode.is_job(),
             passes_label_filter: filters.allows_labels("label", &json!(spec.labels)),
@@ -140,28 +148,38 @@ impl<'a> TaskContext<'a> {
 ///
 /// Docker's client counts the nodes that have an up-to-date task, and reports success once all of these tasks run. Without the placeholders,
 /// it would do so after the first node.
+///
+/// The client never prints the message of an open rollout. While canaries wait, the other slots of any service therefore get placeholders
+/// that have the message as their error.
 pub fn coming_tasks(service: &ServiceSummary, tasks: &[pb::Task]) -> Vec<pb::Task> {
     let is_active = |task: &&pb::Task| {
         let state = task.status.as_ref().map(pb::TaskStatus::state);
         matches!(state, Some(TaskState::Starting | TaskState::Running))
     };
-    let global = tasks.iter().filter(|task| task.service == service.id && task.slot == 0);
-    let (current, earlier): (Vec<_>, Vec<_>) = global.partition(|task| task.version == service.version);
-    let updated: BTreeSet<&str> =
-        current.iter().filter(|task| task.wanted).map(|task| task.node.as_str()).collect();
+    let needs_placeholder = |task: &&pb::Task| task.slot == 0 || service.gate_message.is_some();
+    let own = tasks.iter().filter(|task| task.service == service.id).filter(needs_placeholder);
+    let (current, earlier): (Vec<_>, Vec<_>) = own.partition(|task| task.version == service.version);
+    let updated: BTreeSet<_> = current.into_iter().filter(|task| task.wanted).map(slot_key).collect();
+    let message = service.gate_message.clone().unwrap_or_default();
+    let status = pb::TaskStatus { state: TaskState::Pending.into(), message, ..Default::default() };
     let placeholder = |task: &pb::Task| pb::Task {
         version: service.version,
         wanted: true,
-        status: Some(pb::TaskStatus { state: TaskState::Pending.into(), ..Default::default() }),
+        status: Some(status.clone()),
         addresses: Vec::new(),
         ..task.clone()
     };
     earlier
         .into_iter()
         .filter(is_active)
-        .filter(|task| !updated.contains(task.node.as_str()))
+        .filter(|task| !updated.contains(&slot_key(task)))
         .map(placeholder)
         .collect()
+}
+
+/// The slots of a global service are its nodes.
+fn slot_key(task: &pb::Task) -> (u32, &str) {
+    (task.slot, if task.slot == 0 { task.node.as_str() } else { "" })
 }
 
 /// The name of the task's container: `SERVICE.SLOT.TASK`, with the node's ID in place of slot 0.

@@ -121,3 +121,26 @@ fn filters_select_tasks() {
     }
     assert_eq!(read_filters(r#"{"desired-state":["x"]}"#).unwrap_err().status, 400);
 }
+
+#[test]
+fn slots_that_wait_for_a_promotion_show_the_rollouts_message() {
+    let service = pb::Service {
+        version: 2,
+        update: Some(pb::ServiceUpdate { message: "waiting".into(), ..Default::default() }),
+        gates: Some(pb::Gates { promotable_since_ms: 1, ..Default::default() }),
+        ..Default::default()
+    };
+    let status = Some(pb::TaskStatus { state: TaskState::Running.into(), ..Default::default() });
+    let running = |slot, version| pb::Task {
+        slot,
+        version,
+        wanted: true,
+        status: status.clone(),
+        ..Default::default()
+    };
+    let summary = ServiceSummary::new(&service, &Filters::default());
+    let coming = coming_tasks(&summary, &[running(1, 2), running(2, 1)]);
+    let [task] = coming.as_slice() else { panic!("{coming:?}") };
+    assert_eq!(task.slot, 2);
+    assert_eq!(status_object(task.status.as_ref().unwrap())["Err"], "waiting");
+}
