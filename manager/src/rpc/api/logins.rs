@@ -7,7 +7,7 @@ use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_health::{Finding, LoginResult, StoredLogin};
-use swarm_model::{NodeId, RegistryLogin, Service, Task};
+use swarm_model::{NodeId, RegistryLogin, Service, Task, is_step_job};
 use swarm_os::now_ms;
 use swarm_services::login_to_check;
 use swarm_state::State;
@@ -39,7 +39,7 @@ pub async fn check_logins(ctx: &ManagerContext, is_viewer: bool) -> (Vec<Finding
 
 fn stored_logins(state: &State) -> Logins {
     let mut logins = Logins::new();
-    for service in state.services() {
+    for service in state.services().filter(|service| !is_step_job(&service.spec.labels)) {
         let Some((credentials, image)) = login_to_check(&service.spec) else { continue };
         let fingerprint = digest(&SHA256, credentials.0.as_bytes()).as_ref().to_vec();
         let first = StoredLogin { fingerprint: fingerprint.clone(), image, services: Vec::new() };
