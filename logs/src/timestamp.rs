@@ -28,7 +28,7 @@ impl Timestamp {
         text.as_bytes().try_into().map_or(Self::EPOCH, Self)
     }
 
-    pub(crate) fn ns(self) -> u64 {
+    pub fn ns(self) -> u64 {
         std::str::from_utf8(&self.0).ok().and_then(parse_date).unwrap_or_default()
     }
 }

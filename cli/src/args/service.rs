@@ -32,6 +32,8 @@ pub enum ServiceCommand {
     Update(UpdateArgs),
     /// Roll a service back to its last stable version and wait for the rollout
     Rollback(ServiceArgs),
+    /// Promote the canaries of one or more services and wait for the rest of the rollout
+    Promote(PromoteArgs),
     /// Restart the tasks of one or more services in a rolling update
     Restart(RestartArgs),
     /// Spread replicas evenly over the nodes, for example after a node has returned
@@ -176,6 +178,29 @@ pub struct RestartArgs {
     /// Service names or IDs
     #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
     pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct PromoteArgs {
+    /// Fail unless the canaries have this version, as printed by the deploy [default: the current version]
+    #[arg(long, value_name = "VERSION", value_parser = whole_number::<u64>)]
+    pub version: Option<u64>,
+    /// Exit immediately instead of waiting for the service to converge
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Service names or IDs
+    #[arg(value_name = "SERVICE", required = true, value_parser = reference)]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct StackPromoteArgs {
+    /// Exit immediately instead of waiting for the services to converge
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
 }
 
 #[derive(Debug, Args)]

@@ -26,6 +26,8 @@ pub enum StackCommand {
     Config(StackConfigArgs),
     /// Export the services of a Docker Swarm cluster as stack files
     Export(ExportArgs),
+    /// Promote the canaries of all waiting services in a stack and wait for the rollout
+    Promote(super::service::StackPromoteArgs),
 }
 
 #[derive(Debug, Args)]

@@ -101,6 +101,11 @@ impl Client {
         }
     }
 
+    /// See [`Target::command`].
+    pub fn command(&self) -> &str {
+        &self.target.command
+    }
+
     /// The manager's address; `None` if connected to the local daemon.
     pub fn manager(&self) -> Option<String> {
         self.current().1.clone()

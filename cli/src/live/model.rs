@@ -3,6 +3,7 @@
 //! The page of `swarmctl ui` gets everything once and then only changes. Its JSON has the names that `--format json` has elsewhere.
 
 use crate::render::event::EventObject;
+use crate::render::gates::is_canary;
 use crate::render::info::InfoObject;
 use crate::render::job::JobRow;
 use crate::render::network::NetworkObject;
@@ -219,9 +220,12 @@ impl Model {
         // The current time only gives a row its age, which the JSON leaves out.
         let now_ms = 0;
         let mut tasks: BTreeMap<&str, Vec<TaskRow>> = BTreeMap::new();
+        let gated: Vec<_> = self.services.iter().filter(|service| service.gates.is_some()).collect();
         for task in self.tasks.values() {
             let host = self.nodes.get(&task.node).map_or(&task.node, |node| &node.hostname);
-            tasks.entry(&task.service).or_default().push(TaskRow::new(task.clone(), host, now_ms));
+            let canary = gated.iter().any(|service| service.id == task.service && is_canary(service, task));
+            let row = TaskRow::new(task.clone(), host, now_ms).with_canary(canary);
+            tasks.entry(&task.service).or_default().push(row);
         }
         let mut services: Vec<ServiceObject> = Vec::new();
         for service in &self.services {

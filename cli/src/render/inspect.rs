@@ -1,5 +1,6 @@
 //! The printed form of services, secrets and configs, for `inspect`. The JSON fields have Docker's names.
 
+use super::gates::GateStatus;
 use super::pretty::Lines;
 use super::{Object, View, plain, words};
 use base64::Engine;
@@ -28,6 +29,8 @@ pub struct ServiceObject {
     endpoint: ServiceEndpoint,
     #[serde(skip_serializing_if = "Option::is_none")]
     update_status: Option<UpdateStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gate: Option<GateStatus>,
     #[serde(skip)]
     summary: String,
 }
@@ -72,6 +75,7 @@ impl ServiceObject {
         let summary = service_summary(&service, spec, &ports);
         let virtual_ip = |vip: v1::ServiceAddress| VirtualIp { network_id: vip.network, addr: vip.address };
         Self {
+            gate: GateStatus::of(&service),
             id: service.id,
             version: Revision { index: service.revision },
             created_at: rfc3339(service.created_ms),
@@ -140,6 +144,9 @@ fn service_summary(service: &v1::Service, spec: &ServiceSpec, ports: &[Port]) ->
     if let Some(update) = &service.update {
         lines.put("Update", words::capital(&update.phase)).put("Update message", &update.message);
     }
+    if let Some(gate) = GateStatus::of(service) {
+        lines.put("Gate", gate.line(swarm_os::now_ms())).put("Last log lines", &gate.output);
+    }
     lines.put("Created", rfc3339(service.created_ms)).put("Updated", rfc3339(service.updated_ms));
     if !container.env.is_empty() {
         lines.heading("Environment");
@@ -180,6 +187,7 @@ impl View for ServiceObject {
             previous_spec: Some(all_fields::<ServiceSpec>()),
             endpoint: ServiceEndpoint { spec: all_fields::<EndpointSpec>(), ..ServiceEndpoint::default() },
             update_status: Some(UpdateStatus::default()),
+            gate: Some(GateStatus::default()),
             ..Self::default()
         }
     }

@@ -4,6 +4,7 @@ pub mod access;
 pub mod context;
 pub mod event;
 pub mod finding;
+pub mod gates;
 pub mod image;
 pub mod info;
 pub mod inspect;

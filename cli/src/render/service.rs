@@ -1,5 +1,6 @@
 //! The printed form of services, their tasks, stacks, secrets and configs.
 
+use super::gates::GateStatus;
 use super::image::{listed_image, short_image};
 use super::words::short;
 use super::{Row, View};
@@ -31,6 +32,8 @@ pub struct ServiceRow {
     pub image: String,
     /// The last update, as in `completed` or `paused`; empty if there was none.
     update: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gate: Option<GateStatus>,
     ports: Vec<String>,
     labels: BTreeMap<String, String>,
     #[serde(skip)]
@@ -42,6 +45,7 @@ impl ServiceRow {
         let spec = ServiceSpec::parse(&service.document).unwrap_or_default();
         let is_between_runs =
             service.schedule().is_some() && service.runs().iter().all(|run| run.ended_ms > 0);
+        let gate = GateStatus::of(&service);
         let on_every_node = service.ports.into_iter().map(super::words::publication);
         let ports = on_every_node.chain(spec.endpoint.ports.iter().filter_map(host_port)).collect();
         Self {
@@ -53,6 +57,7 @@ impl ServiceRow {
             completed: service.completed,
             is_between_runs,
             update: service.update.map(|update| update.phase).unwrap_or_default(),
+            gate,
             ports,
             id: service.id,
             name: service.name,
@@ -88,7 +93,7 @@ fn host_port(port: &Port) -> Option<String> {
 
 impl View for ServiceRow {
     fn example() -> Self {
-        Self::default()
+        Self { gate: Some(GateStatus::default()), ..Self::default() }
     }
 }
 
@@ -103,7 +108,7 @@ impl Row for ServiceRow {
             self.mode.clone(),
             self.containers(),
             short_image(&self.image),
-            self.update.clone(),
+            self.gate.as_ref().map_or_else(|| self.update.clone(), |gate| gate.cell(swarm_os::now_ms())),
             self.ports.join(", "),
         ]
     }
@@ -151,6 +156,8 @@ pub struct TaskRow {
     last_failure_at: String,
     /// True if the task's node is down, so that `state` is only the last known one.
     node_down: bool,
+    /// True if the task runs a version that is not promoted yet.
+    canary: bool,
     #[serde(skip)]
     last_failure_age_ms: Option<u64>,
     #[serde(skip)]
@@ -191,6 +198,20 @@ impl TaskRow {
             last_failure_age_ms: (task.last_failure_ms > 0)
                 .then(|| now_ms.saturating_sub(task.last_failure_ms)),
             node_down: task.is_node_down,
+            canary: false,
+        }
+    }
+
+    pub fn with_canary(self, canary: bool) -> Self {
+        Self { canary, ..self }
+    }
+
+    fn state_cell(&self) -> String {
+        match (self.canary, self.node_down) {
+            (false, false) => self.state.clone(),
+            (false, true) => format!("{} (node down)", self.state),
+            (true, false) => format!("{} (canary)", self.state),
+            (true, true) => format!("{} (canary, node down)", self.state),
         }
     }
 
@@ -249,7 +270,7 @@ impl Row for TaskRow {
             self.name.clone(),
             short_image(&self.image),
             self.node.clone(),
-            if self.node_down { format!("{} (node down)", self.state) } else { self.state.clone() },
+            self.state_cell(),
             duration::age_ms(self.age_ms),
             self.problem(),
         ]

@@ -159,14 +159,14 @@ const jobFacts = job => [
 
 /** @type {(cluster: Cluster, id: string, service: Service) => Elements} */
 function serviceDetails(cluster, id, service) {
-  const { Name, Mode, Running, Wanted, Image, Update, Ports, URLs, Labels, Tasks, Job } = service;
+  const { Name, Mode, Running, Wanted, Image, Update, Gate, Ports, URLs, Labels, Tasks, Job } = service;
   /** @type {(task: Task) => Child} */
-  const task = ({ ID, Name: name, Image: image, Node, NodeDown, State, Since, Message, Output }) => {
+  const task = ({ ID, Name: name, Image: image, Node, NodeDown, Canary, State, Since, Message, Output }) => {
     const usage = cluster.usage[ID];
     const why = State === 'running' ? usage?.Error : [Message, Output].filter(Boolean).join(': ');
     const state = NodeDown ? `${State} (node down)` : [State, Since && age(Since)].filter(Boolean).join(' for ');
     const link = h('a', { href: `#host/${cluster.idsByHostname.get(Node) ?? Node}` }, h('b', {}, name),
-      h('small', {}, [Node, state].join(' · ')));
+      h('small', {}, [Node, state, ...Canary ? ['canary'] : []].join(' · ')));
     const amounts = cpu(usage) && `CPU ${cpu(usage)} · memory ${memory(usage) ?? 'unknown'}`;
     return [link, [image, amounts].map(line => line && h('small', {}, line)), why && h('p', { class: 'warning' }, why)];
   };
@@ -182,6 +182,7 @@ function serviceDetails(cluster, id, service) {
       ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
       ['Last update', Update],
+      ['Gate', Gate ? `${Gate.Message} (${age(Gate.Since)})` : ''],
       ['URLs', URLs.map(siteLink)],
       ['Published', Ports],
       // The table shows the stack and the image.

@@ -46,7 +46,7 @@ export function serviceTable(cluster, search) {
 
 /** @type {(service: Service, usage?: Usage) => HTMLElement} */
 function row(service, usage) {
-  const { ID, Name, Mode, Running, Wanted, Image, Ports, URLs, Update, Job } = service;
+  const { ID, Name, Mode, Running, Wanted, Image, Ports, URLs, Update, Gate, Job } = service;
   const href = `#service/${ID}`;
   const hosts = hostsOf(service);
   const cpuShare = usage?.CPULimitPercent && 100 * (usage.CPUPercent ?? 0) / usage.CPULimitPercent;
@@ -54,7 +54,8 @@ function row(service, usage) {
     h('th', { scope: 'row' }, h('a', { href, 'aria-current': href === location.hash ? 'true' : null }, Name)),
     h('td', { class: 'number' }, Mode.endsWith('job') ? jobState(service) : `${Running}/${Wanted}`,
       Job?.Schedule && h('small', {}, schedule(Job)),
-      Update && Update !== 'completed' && h('small', {}, Update.replace('_', ' '))),
+      Gate ? h('small', { class: Gate.State === 'hook_failed' ? 'warning' : null }, `${Gate.Message} (${age(Gate.Since)})`)
+        : Update && Update !== 'completed' && h('small', {}, Update.replace('_', ' '))),
     h('td', { class: 'number' }, cpu(usage) ?? '–', meter(cpuShare, 'CPU usage')),
     h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
     h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'node') : hosts.join(', '),

@@ -120,6 +120,8 @@ interface Service {
   Completed: number;
   Image: string;
   Update: string;
+  /** Present while a hook runs or has failed, or canaries wait for promotion. */
+  Gate?: { State: string; Message: string; Since: string; Output: string };
   Ports: string[];
   /** Of its HTTP routes. */
   URLs: string[];
@@ -161,6 +163,7 @@ interface Task {
   /** The hostname, or the ID of an unknown node. */
   Node: string;
   NodeDown: boolean;
+  Canary: boolean;
   Image: string;
   State: string;
   Since: string;

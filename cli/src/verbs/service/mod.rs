@@ -9,6 +9,7 @@ pub mod ls;
 pub mod poll;
 mod port_forward;
 mod process;
+pub mod promote;
 pub mod ps;
 mod rebalance;
 mod restart;
@@ -42,6 +43,7 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
         ServiceCommand::Update(args) => update::run(target, args).await,
         ServiceCommand::Rollback(args) => rollback::run(target, args).await,
+        ServiceCommand::Promote(args) => promote::run(target, args).await,
         ServiceCommand::Restart(args) => restart::run(target, args).await,
         ServiceCommand::Rebalance(args) => rebalance::run(target, args).await,
         ServiceCommand::Rm(args) => rm::run(target, args).await,

@@ -5,9 +5,10 @@ use crate::args::output::ListOutput;
 use crate::args::service::ServicePsArgs;
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit, list_help};
+use crate::render::gates::{GateStatus, is_canary};
 use crate::render::service::TaskRow;
 use crate::render::{Printer, sort::natural};
-use crate::stdio::print;
+use crate::stdio::{print, say};
 use crate::verbs::filter::{self, Filters};
 use crate::verbs::node;
 use std::collections::BTreeMap;
@@ -40,14 +41,16 @@ pub async fn print_tasks(
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in services {
-        let listed = match listed_tasks(client, service, all).await {
+        let (service, listed) = match listed_tasks(client, service, all).await {
             Err(error) if if_missing == IfMissing::Skip && error.exit_code() == exit::NOT_FOUND => continue,
             listed => listed?,
         };
+        note_gate(&service);
         for task in listed {
             let host = hosts.get(&task.node).cloned().unwrap_or_default();
             if filter::task(&task, &host, &filters) {
-                rows.push(TaskRow::new(task, &host, now_ms));
+                let canary = is_canary(&service, &task);
+                rows.push(TaskRow::new(task, &host, now_ms).with_canary(canary));
             }
         }
     }
@@ -56,14 +59,23 @@ pub async fn print_tasks(
     print(&printer.rows(&rows, full_ids)?)
 }
 
-async fn listed_tasks(client: &Client, service: &str, all: bool) -> Result<Vec<v1::Task>, CliError> {
+/// Tells the user about a running or failed hook, or about canaries that wait for promotion.
+pub fn note_gate(service: &v1::Service) {
+    if let Some(gate) = GateStatus::of(service) {
+        say(&format!("note: service \"{}\": {}", service.name, gate.line(swarm_os::now_ms())));
+    }
+}
+
+async fn listed_tasks(
+    client: &Client,
+    service: &str,
+    all: bool,
+) -> Result<(v1::Service, Vec<v1::Task>), CliError> {
     let mut tasks = client.tasks(service).await?;
-    // A failed task that is no longer wanted is listed only if it has paused a rollout. Finding that out takes another request.
-    let has_hidden_failure =
-        !all && tasks.iter().any(|task| !task.wanted && state(task) == v1::TaskState::Failed);
-    let paused = if has_hidden_failure { paused_version(&find(client, service).await?) } else { None };
+    let service = find(client, service).await?;
+    let paused = paused_version(&service);
     tasks.retain(|task| all || is_listed_by_default(task, paused));
-    Ok(tasks)
+    Ok((service, tasks))
 }
 
 /// Replaces the hostname, ID prefix or `self` of each `node` filter with the IDs of the nodes that it names.

@@ -94,6 +94,7 @@ pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) 
     if detach {
         return Ok(());
     }
+    services.iter().for_each(|service| watch.expect_hook(&service.name));
     for service in services {
         watch.until(&service.name, Goal::Converged).await?;
     }

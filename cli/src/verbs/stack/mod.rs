@@ -5,6 +5,7 @@ mod deploy;
 mod export;
 mod logs;
 mod ls;
+mod promote;
 mod ps;
 mod read;
 mod rm;
@@ -28,5 +29,6 @@ pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliE
         StackCommand::Rm(args) => rm::run(target, args).await,
         StackCommand::Export(args) => export::run(&args).await,
         StackCommand::Config(args) => read::print_config(&args),
+        StackCommand::Promote(args) => promote::run(target, args).await,
     }
 }

@@ -1,6 +1,7 @@
 //! `service logs`: prints the logs of a service, a slot or a task from all nodes.
 
 mod print;
+pub mod step;
 
 use super::scale::find;
 use crate::args::service::{LogFlags, LogsArgs};

@@ -77,6 +77,17 @@ impl Printer {
         output
     }
 
+    /// Ends the lines that lack their newline, so that other text can follow.
+    pub(super) fn end_lines(&mut self) -> Output {
+        let mut output = Output::default();
+        for (channel, to) in [(Channel::Stdout, &mut self.stdout), (Channel::Stderr, &mut self.stderr)] {
+            if to.open_line.take().is_some() {
+                output.add(channel, b"\n");
+            }
+        }
+        output
+    }
+
     /// Fails if a part of the log is missing.
     pub(super) fn finish(self) -> Result<(), CliError> {
         if self.problems.is_empty() {

@@ -1,6 +1,7 @@
 //! Remembers a service as it was before a command, so that an earlier failure is not reported as a new one.
 
-use super::paused::PausedSlots;
+use super::paused::{PausedSlots, has_paused_update};
+use crate::render::gates::{failed_hook, last_hook, promotable_since_ms};
 use crate::verbs::service::stopping::is_active;
 use std::collections::BTreeMap;
 use swarm_proto::v1::{self, TaskState};
@@ -14,13 +15,19 @@ pub struct Baseline {
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,
     paused: Option<PausedSlots>,
+    /// The slots of a service whose canaries were waiting for promotion.
+    pub promotable: Option<PausedSlots>,
+    /// The revision at which the last hook began.
+    hook_started: Option<u64>,
+    had_failed_hook: bool,
     /// Whether the command sets the number of replicas, even to what it was.
     pub is_scaling: bool,
 }
 
 impl Baseline {
     pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
-        let paused = PausedSlots::new(service, &tasks);
+        let paused = has_paused_update(service).then(|| PausedSlots::new(service, &tasks));
+        let promotable = promotable_since_ms(service).map(|_| PausedSlots::new(service, &tasks));
         let mut states = BTreeMap::new();
         for task in tasks {
             if let Some(status) = task.status {
@@ -32,8 +39,21 @@ impl Baseline {
             must_confirm_stop: service.wanted > 0,
             tasks: states,
             paused,
+            promotable,
+            hook_started: last_hook(service).map(|hook| hook.started),
+            had_failed_hook: failed_hook(service).is_some(),
             is_scaling: false,
         }
+    }
+
+    /// The service's hook, if it began after the command did.
+    pub fn new_hook<'s>(&self, service: &'s v1::Service) -> Option<&'s v1::Hook> {
+        last_hook(service).filter(|hook| self.hook_started != Some(hook.started))
+    }
+
+    /// True if this hook had failed before the command.
+    pub fn is_earlier_failure(&self, hook: &v1::Hook) -> bool {
+        self.had_failed_hook && self.hook_started == Some(hook.started)
     }
 
     /// The earlier slots, if the command has scaled the service and left its update paused. Call [`Self::hide_earlier_results`] first.

@@ -1,5 +1,6 @@
 //! Chooses the next step for a service that has failed to converge.
 
+use crate::render::gates::awaits_hook;
 use crate::verbs::service::rollback::has_earlier_container;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::Nodes;
@@ -40,6 +41,26 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         }
         _ => step,
     }
+}
+
+/// The text of the `help:` line after a failed hook. `command` is the start of a command for this cluster.
+pub fn after_failed_hook(service: &v1::Service, command: &str) -> String {
+    let name = &service.name;
+    let serving = if service.running > 0 { "the old tasks keep serving; " } else { "" };
+    // A forced update would run the hook of the version that the rollback has restored.
+    let retry = match awaits_hook(service) {
+        true => format!("deploy again or run `{command} service update --force {name}`"),
+        false => "repeat the deploy or update, which was rolled back".to_owned(),
+    };
+    format!("{serving}`{command} service logs {name}` has the output; to retry, {retry}")
+}
+
+/// The text of the `help:` line for canaries that wait for promotion.
+pub fn promote_or_undo(service: &v1::Service, command: &str) -> String {
+    let (name, version) = (&service.name, service.version);
+    format!(
+        "to continue, run `{command} service promote --version {version} {name}`; to undo the update, run `{command} service rollback {name}`"
+    )
 }
 
 /// The text of the `help:` line for a service whose update is paused.

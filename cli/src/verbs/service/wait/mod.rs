@@ -2,17 +2,21 @@
 
 mod baseline;
 mod help;
+mod hook;
 mod paused;
 mod status;
 
+use super::poll::through_outage;
 use super::stopping::{Nodes, grace_period, warn_unconfirmed};
 use crate::client::Client;
-use crate::error::CliError;
+use crate::error::{CliError, exit};
+use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook};
 use crate::stdio::{print, print_error, print_warnings, say};
 use crate::verbs::poller::Poller;
 use baseline::Baseline;
 pub use help::undo_or_retry;
-use help::{for_missing_volume, next_step};
+use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
+use hook::HookOutput;
 pub use paused::has_paused_update;
 pub use status::MAX_FAILURES;
 use status::{Status, has_started, on_down_nodes, status, task_warnings};
@@ -52,6 +56,9 @@ pub struct Watch<'c> {
     nodes: Nodes,
     /// The state of each service before the command, by service name.
     before: BTreeMap<String, Baseline>,
+    /// The services whose hooks may still produce output.
+    expected_hooks: BTreeSet<String>,
+    hooks: BTreeMap<String, HookOutput>,
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
 }
@@ -64,7 +71,9 @@ impl<'c> Watch<'c> {
     ) -> Result<Self, CliError> {
         let mut before = BTreeMap::new();
         for service in services {
-            let is_stable = service.is_good && service.given_up.is_none_or(|slots| slots == 0);
+            let is_stable = service.is_good
+                && promotable_since_ms(service).is_none()
+                && service.given_up.is_none_or(|slots| slots == 0);
             let tasks = if is_stable { Vec::new() } else { client.tasks(&service.id).await? };
             before.insert(service.name.clone(), Baseline::new(service, tasks));
         }
@@ -75,6 +84,8 @@ impl<'c> Watch<'c> {
             converged: BTreeSet::new(),
             nodes: Nodes::read(client).await?,
             before,
+            expected_hooks: BTreeSet::new(),
+            hooks: BTreeMap::new(),
             rollback_cause: RolloutCause::TaskFailed,
         })
     }
@@ -93,6 +104,11 @@ impl<'c> Watch<'c> {
         self
     }
 
+    /// Call this after changing a service. If it has a hook, the output is then also printed while other services are awaited.
+    pub fn expect_hook(&mut self, name: &str) {
+        self.expected_hooks.insert(name.to_owned());
+    }
+
     /// True if a wait has ended with a failure.
     pub fn has_failed(&self) -> bool {
         !self.failed.is_empty()
@@ -105,14 +121,8 @@ impl<'c> Watch<'c> {
         }
         let mut poller = Poller::every(POLL_INTERVAL);
         loop {
-            let found = self.client.services(name).await?;
-            let Some(mut service) = found.into_iter().next() else {
-                return Err(CliError::NotFound(format!(
-                    "service \"{name}\" was removed before it converged"
-                )));
-            };
-            let mut tasks = self.client.tasks(&service.id).await?;
-            self.nodes.refresh(self.client).await?;
+            let (mut service, mut tasks) = self.fetch(name).await?;
+            let prints_hook = self.print_hook(&service).await?;
             let before = self.before.entry(service.name.clone()).or_default();
             before.hide_earlier_results(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
@@ -129,12 +139,21 @@ impl<'c> Watch<'c> {
                     return Ok(Outcome::Deferred);
                 }
                 Status::Failed(reason) => return Ok(self.fail(name, &reason, next_step(&service, &tasks))),
+                Status::HookFailed { error, details } => {
+                    return Ok(self.fail_hook(&service, &error, &details));
+                }
+                // The managers enforce the timeout of a step.
+                Status::Waiting(text) if running_hook(&service).is_some() => {
+                    poller.note_progress();
+                    if !prints_hook {
+                        self.print_if_changed(name, text)?;
+                    }
+                }
                 Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {
                     return Ok(Outcome::Converged);
                 }
                 Status::Waiting(text) => {
-                    let has_progressed = self.print_if_changed(name, text.clone())?;
-                    if has_progressed {
+                    if self.print_if_changed(name, text.clone())? {
                         poller.note_progress();
                     }
                     if poller.waited() > MISSING_VOLUME_TIMEOUT
@@ -148,8 +167,45 @@ impl<'c> Watch<'c> {
                     }
                 }
             }
+            self.print_other_hooks(name).await?;
             poller.pause().await;
         }
+    }
+
+    async fn fetch(&mut self, name: &str) -> Result<(v1::Service, Vec<v1::Task>), CliError> {
+        let client = self.client;
+        let found = through_outage(|| client.services(name)).await?.into_iter().next();
+        let service = found.ok_or_else(|| {
+            CliError::NotFound(format!("service \"{name}\" was removed before it converged"))
+        })?;
+        let tasks = through_outage(|| client.tasks(&service.id)).await?;
+        // During an election, the last list of nodes is good enough.
+        match self.nodes.refresh(client).await {
+            Err(error) if error.exit_code() != exit::UNAVAILABLE => Err(error),
+            _ => Ok((service, tasks)),
+        }
+    }
+
+    /// Returns false if the service has no hook that began after the command did.
+    async fn print_hook(&mut self, service: &v1::Service) -> Result<bool, CliError> {
+        let name = &service.name;
+        let Some(hook) = self.before.entry(name.clone()).or_default().new_hook(service) else {
+            return Ok(false);
+        };
+        self.hooks.entry(name.clone()).or_default().advance(self.client, name, hook).await?;
+        Ok(true)
+    }
+
+    /// A service that cannot be read is skipped. The wait for it reports the error, and prints the rest of the output.
+    async fn print_other_hooks(&mut self, awaited: &str) -> Result<(), CliError> {
+        for name in self.expected_hooks.clone().iter().filter(|name| *name != awaited) {
+            let Some(service) = self.client.services(name).await.unwrap_or_default().pop() else { continue };
+            self.print_hook(&service).await?;
+            if !awaits_hook(&service) || failed_hook(&service).is_some_and(|hook| hook.is_current) {
+                self.expected_hooks.remove(name);
+            }
+        }
+        Ok(())
     }
 
     /// A deploy may wait for a service several times, but the warnings are printed once.
@@ -159,6 +215,13 @@ impl<'c> Watch<'c> {
         }
         print_warnings(&task_warnings(service, tasks));
         warn_unconfirmed(&self.nodes, &on_down_nodes(tasks, &self.nodes));
+        if promotable_since_ms(service).is_some() {
+            let name = &service.name;
+            say(&format!(
+                "note: the release is incomplete: the canaries of service \"{name}\" wait for promotion"
+            ));
+            say(&format!("help: {}", promote_or_undo(service, self.client.command())));
+        }
         if is_still_paused {
             say(&format!(
                 "warning: the last update of service \"{}\" failed and is still paused",
@@ -166,6 +229,17 @@ impl<'c> Watch<'c> {
             ));
             say(&format!("help: {}", undo_or_retry(service)));
         }
+    }
+
+    fn fail_hook(&mut self, service: &v1::Service, error: &str, details: &str) -> Outcome {
+        let has_last_lines = self.hooks.get(&service.name).is_some_and(|output| output.has_last_lines);
+        let reason = if has_last_lines || details.is_empty() {
+            error.to_owned()
+        } else {
+            format!("{error}: {details}")
+        };
+        let help = after_failed_hook(service, self.client.command());
+        self.fail(&service.name, &reason, help)
     }
 
     fn fail(&mut self, name: &str, reason: &str, help: String) -> Outcome {

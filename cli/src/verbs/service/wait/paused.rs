@@ -1,5 +1,5 @@
-//! Decides whether a service that was scaled during a paused update has its new slots. They run the last stable version, and the
-//! tasks of the failed update may never run, so the service's version says nothing about them.
+//! Decides whether a service that was scaled during a paused update, or while canaries wait, has its new slots. They run the last
+//! stable version, and the tasks of a failed update may never run, so the service's version says nothing about them.
 
 use super::status::{Status, failure_reason, is_between_runs, is_retried_failure, will_not_run};
 use crate::verbs::service::stopping::Nodes;
@@ -12,16 +12,16 @@ pub fn has_paused_update(service: &v1::Service) -> bool {
     !service.is_good && matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused))
 }
 
-/// The slots of a service with a paused update, before the command.
+/// The slots of a service with a paused update or waiting canaries, before the command.
 pub struct PausedSlots {
     pub replicas: u32,
     slots: BTreeSet<u32>,
 }
 
 impl PausedSlots {
-    pub fn new(service: &v1::Service, tasks: &[v1::Task]) -> Option<Self> {
+    pub fn new(service: &v1::Service, tasks: &[v1::Task]) -> Self {
         let slots = tasks.iter().filter(|task| task.wanted).map(|task| task.slot).collect();
-        has_paused_update(service).then_some(Self { replicas: service.wanted, slots })
+        Self { replicas: service.wanted, slots }
     }
 
     pub fn status(&self, service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {

@@ -1,6 +1,7 @@
 //! Decides whether a service has converged. The manager marks a version as stable once its tasks have been healthy for `monitor`.
 
 use super::baseline::Baseline;
+use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook, running_step};
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
 use std::collections::BTreeSet;
@@ -16,6 +17,11 @@ pub enum Status {
     Waiting(String),
     Converged(String),
     Failed(String),
+    /// `details` has the last log lines of the step.
+    HookFailed {
+        error: String,
+        details: String,
+    },
     /// The change is stored, but cannot take effect while scheduling is paused.
     Deferred,
 }
@@ -29,7 +35,8 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
     }
     let progress = match before.scaled_while_paused(service) {
         Some(slots) => slots.status(service, tasks, nodes),
-        None => current_status(service, tasks, nodes),
+        None => gate_status(service, tasks, nodes, before)
+            .unwrap_or_else(|| current_status(service, tasks, nodes)),
     };
     let status = match progress {
         Status::Converged(text) => after_stopping(text, service, tasks, before, nodes),
@@ -45,6 +52,36 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
         Status::Waiting(_) if service.is_scheduling_paused => Status::Deferred,
         status => status,
     }
+}
+
+/// `None` unless a hook or stable canaries decide the status.
+fn gate_status(
+    service: &v1::Service,
+    tasks: &[v1::Task],
+    nodes: &Nodes,
+    before: &Baseline,
+) -> Option<Status> {
+    if let Some(hook) = failed_hook(service) {
+        let details = hook.details.clone();
+        // This also covers an automatic rollback, during which the tasks of the restored version would count as started.
+        if !before.is_earlier_failure(hook) {
+            return Some(Status::HookFailed { error: hook.error.clone(), details });
+        }
+        if hook.is_current && service.wanted > 0 {
+            let error = format!("failed before this command, and was not retried: {}", hook.error);
+            return Some(Status::HookFailed { error, details });
+        }
+    }
+    if let Some(hook) = running_hook(service).filter(|hook| hook.is_current) {
+        return Some(Status::Waiting(running_step(hook, hook.jobs.len())));
+    }
+    promotable_since_ms(service)?;
+    let canaries = service.gates.as_ref()?.canaries;
+    let scaled = before.promotable.as_ref().filter(|slots| slots.replicas != service.wanted);
+    Some(match scaled {
+        Some(slots) => slots.status(service, tasks, nodes),
+        None => Status::Converged(format!("{canaries} of {} updated, waiting for promotion", service.wanted)),
+    })
 }
 
 /// The status of a service that has all its tasks. It has converged when the containers that it no longer needs have exited.
@@ -94,7 +131,8 @@ pub fn task_warnings(service: &v1::Service, tasks: &[v1::Task]) -> Vec<String> {
 pub fn has_started(service: &v1::Service, tasks: &[v1::Task]) -> bool {
     let runs =
         |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running);
-    tasks.iter().any(|task| task.version == service.version && runs(task))
+    !awaits_hook(service)
+        && tasks.iter().any(|task| task.version == service.version && !task.is_held && runs(task))
 }
 
 fn is_job(service: &v1::Service) -> bool {

@@ -189,3 +189,54 @@ fn scaling_during_a_paused_update_waits_only_for_its_own_slots() {
     assert!(matches!(&failed, Status::Failed(text) if text.starts_with("task failed")), "{failed:?}");
     assert_eq!(scaled(1, &[]), Status::Waiting("1 of 1 running, 1 stopping".into()));
 }
+
+fn with_hook(started: u64, state: v1::HookState, is_current: bool) -> v1::Service {
+    let (jobs, error) = (vec!["j".into()], "exit code 3".into());
+    let hook =
+        v1::Hook { started, state: state.into(), is_current, steps: 2, jobs, error, ..Default::default() };
+    let gates = v1::Gates { awaits_hook: is_current, hook: Some(hook), ..Default::default() };
+    v1::Service { gates: Some(gates), ..service() }
+}
+
+#[test]
+fn running_hook_names_its_step_and_nothing_counts_as_started() {
+    let service = with_hook(7, v1::HookState::Running, true);
+    assert_eq!(of(&service, &[]), Status::Waiting("running pre_start step 1 of 2".into()));
+    assert!(!has_started(&service, &[task(TaskState::Running, 0)]));
+}
+
+#[test]
+fn failed_hook_fails_a_new_service_and_one_that_was_rolled_back() {
+    for is_current in [true, false] {
+        let service = with_hook(7, v1::HookState::Failed, is_current);
+        assert!(matches!(of(&service, &[]), Status::HookFailed { .. }));
+        assert_eq!(after_failed_hook(&service, "swarmctl").contains("--force"), is_current);
+    }
+}
+
+#[test]
+fn earlier_hook_failure_counts_only_if_it_is_not_retried() {
+    let failed = with_hook(7, v1::HookState::Failed, true);
+    let before = Baseline::new(&failed, Vec::new());
+    let after = |service: &v1::Service| status(service, &[], &nodes(v1::NodeState::Ready), &before);
+    assert!(matches!(after(&failed), Status::HookFailed { error, .. } if error.contains("not retried")));
+    assert!(matches!(after(&with_hook(7, v1::HookState::Failed, false)), Status::Waiting(_)));
+    assert!(matches!(after(&v1::Service { wanted: 0, ..failed.clone() }), Status::Converged(_)));
+    assert!(before.new_hook(&failed).is_none());
+    assert!(before.new_hook(&with_hook(9, v1::HookState::Running, true)).is_some());
+}
+
+#[test]
+fn stable_canaries_converge_once_added_slots_run() {
+    let gates =
+        v1::Gates { awaits_promotion: true, promotable_since_ms: 1, canaries: 1, ..Default::default() };
+    let waiting = v1::Service { gates: Some(gates), ..service() };
+    let tasks = [1, 2, 3].map(|slot| v1::Task { slot, ..task(TaskState::Running, 0) });
+    let before = Baseline::new(&waiting, tasks[..2].to_vec());
+    let after = |wanted, tasks: &[v1::Task]| {
+        status(&v1::Service { wanted, ..waiting.clone() }, tasks, &nodes(v1::NodeState::Ready), &before)
+    };
+    assert_eq!(after(2, &tasks[..2]), Status::Converged("1 of 2 updated, waiting for promotion".into()));
+    assert_eq!(after(3, &tasks[..2]), Status::Waiting("2 of 3 running".into()));
+    assert_eq!(after(3, &tasks), Status::Converged("3 of 3 running".into()));
+}

@@ -145,6 +145,9 @@ impl<'e> Execution<'e> {
         } else {
             self.released.remove(step.name.as_str());
         }
+        if matches!(step.action, Action::CreateService(_) | Action::UpdateService { .. }) {
+            self.watch.expect_hook(&step.name);
+        }
         let is_awaited_later = self.versions.contains_key(step.name.as_str());
         if is_awaited_later && !matches!(step.action, Action::RemoveService { .. }) {
             let version = self.version(&step.name).await?;

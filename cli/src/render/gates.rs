@@ -1,0 +1,97 @@
+//! The printed form of the gate that holds a service back: its `pre_start` hook, or the promotion of its canaries.
+
+use serde::Serialize;
+use swarm_model::{duration, rfc3339, step_name};
+use swarm_proto::v1::{self, HookState, RolloutCause};
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct GateStatus {
+    /// hook_running, hook_failed or awaiting_promotion.
+    state: &'static str,
+    message: String,
+    /// When the hook began, or the canaries became stable.
+    since: String,
+    /// The last log lines of a failed step; empty for viewers.
+    pub output: String,
+    #[serde(skip)]
+    brief: String,
+    #[serde(skip)]
+    since_ms: u64,
+}
+
+impl GateStatus {
+    /// `None` unless a hook runs or has failed, or canaries wait for promotion.
+    pub fn of(service: &v1::Service) -> Option<Self> {
+        if let Some(since_ms) = promotable_since_ms(service) {
+            return Some(Self::new("awaiting_promotion", "waiting for promotion".to_owned(), since_ms));
+        }
+        if let Some(hook) = running_hook(service) {
+            return Some(Self::new("hook_running", running_step(hook, hook.jobs.len()), hook.started_ms));
+        }
+        // After an automatic rollback, the hook belongs to another version.
+        let has_caused_rollback =
+            service.update.as_ref().is_some_and(|update| update.cause() == RolloutCause::HookFailed);
+        let hook = failed_hook(service).filter(|hook| hook.is_current || has_caused_rollback)?;
+        let failed = Self::new("hook_failed", "pre_start failed".to_owned(), hook.started_ms);
+        Some(Self { message: hook.error.clone(), output: hook.details.clone(), ..failed })
+    }
+
+    fn new(state: &'static str, brief: String, since_ms: u64) -> Self {
+        Self {
+            state,
+            message: brief.clone(),
+            since: rfc3339(since_ms),
+            output: String::new(),
+            brief,
+            since_ms,
+        }
+    }
+
+    /// For a table cell, as in `waiting for promotion (5m)`.
+    pub fn cell(&self, now_ms: u64) -> String {
+        format!("{} ({})", self.brief, self.age(now_ms))
+    }
+
+    /// Like [`Self::cell`], but with the error of a failed hook.
+    pub fn line(&self, now_ms: u64) -> String {
+        format!("{} ({})", self.message, self.age(now_ms))
+    }
+
+    fn age(&self, now_ms: u64) -> String {
+        duration::age_ms(now_ms.saturating_sub(self.since_ms))
+    }
+}
+
+/// The last hook that has begun, also if the service has since got another version.
+pub fn last_hook(service: &v1::Service) -> Option<&v1::Hook> {
+    service.gates.as_ref()?.hook.as_ref()
+}
+
+pub fn running_hook(service: &v1::Service) -> Option<&v1::Hook> {
+    last_hook(service).filter(|hook| hook.state() == HookState::Running)
+}
+
+pub fn failed_hook(service: &v1::Service) -> Option<&v1::Hook> {
+    last_hook(service).filter(|hook| hook.state() == HookState::Failed)
+}
+
+/// `number` counts from 1.
+pub fn running_step(hook: &v1::Hook, number: usize) -> String {
+    format!("running {}", step_name(number, hook.steps))
+}
+
+pub fn awaits_hook(service: &v1::Service) -> bool {
+    service.gates.as_ref().is_some_and(|gates| gates.awaits_hook)
+}
+
+/// `None` unless the canaries are stable and the rollout waits.
+pub fn promotable_since_ms(service: &v1::Service) -> Option<u64> {
+    Some(service.gates.as_ref()?.promotable_since_ms).filter(|since_ms| *since_ms > 0)
+}
+
+pub fn is_canary(service: &v1::Service, task: &v1::Task) -> bool {
+    let has_canaries =
+        service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion && !gates.awaits_hook);
+    has_canaries && task.wanted && task.version == service.version
+}
