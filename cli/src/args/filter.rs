@@ -13,6 +13,10 @@ const ANY: &[&str] = &[];
 const NODE_ROLES: &[&str] = &["worker", "manager"];
 
 pub const STACKS: Keys = Keys(&[("name", ANY)]);
+pub const RELEASES: Keys = Keys(&[
+    ("user", ANY),
+    ("result", &["deploying", "awaiting-promotion", "succeeded", "failed", "superseded"]),
+]);
 pub const SERVICES: Keys = Keys(&[
     ("id", ANY),
     ("name", ANY),

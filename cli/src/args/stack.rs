@@ -3,9 +3,10 @@
 use super::filter;
 use super::output::ListOutput;
 use super::service::LogFlags;
-use super::values::{path, trimmed};
+use super::values::{path, positive, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
+use swarm_model::{MAX_RELEASE_MESSAGE_BYTES, is_control_character};
 
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
@@ -19,6 +20,10 @@ pub enum StackCommand {
     Ps(StackPsArgs),
     /// Fetch the logs of all services in a stack
     Logs(StackLogsArgs),
+    /// List the releases of a stack
+    History(HistoryArgs),
+    /// Return a stack to an earlier release, and wait for the rollout
+    Rollback(RollbackArgs),
     /// Remove one or more stacks and wait until they are gone; volumes are kept
     #[command(visible_aliases = ["remove", "down"])]
     Rm(StackRmArgs),
@@ -76,6 +81,9 @@ pub struct DeployArgs {
     /// Do not wait for services to converge, except for those that other services depend on
     #[arg(short, long)]
     pub detach: bool,
+    /// Describe the release in the stack's history
+    #[arg(long, value_name = "TEXT", value_parser = message)]
+    pub message: Option<String>,
     /// When to resolve image tags to digests
     #[arg(long, value_enum, ignore_case = true, default_value = "always")]
     pub resolve_image: ResolveImage,
@@ -102,6 +110,58 @@ pub enum ResolveImage {
 pub struct StackLsArgs {
     #[command(flatten)]
     pub output: ListOutput,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::RELEASES.define(arg)))]
+pub struct HistoryArgs {
+    #[command(flatten)]
+    pub output: ListOutput,
+    /// Show how release N differs from the release before it
+    #[arg(long, value_name = "N", value_parser = positive(u32::MAX), conflicts_with_all = ["remove", "filters", "format", "quiet"])]
+    pub diff: Option<u32>,
+    /// Remove release N, so that it no longer keeps its images and secrets
+    #[arg(long, value_name = "N", value_parser = positive(u32::MAX), conflicts_with_all = ["filters", "format", "quiet"])]
+    pub remove: Option<u32>,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example: swarmctl stack rollback --to 7 shop")]
+pub struct RollbackArgs {
+    /// Release to return to [default: the last successful release before the latest one]
+    #[arg(long, value_name = "N", value_parser = positive(u32::MAX))]
+    pub to: Option<u32>,
+    /// Validate the rollback and print the plan without applying it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Remove services that are not in the release
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not wait for services to converge
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Describe the rollback in the stack's history
+    #[arg(long, value_name = "TEXT", value_parser = message)]
+    pub message: Option<String>,
+    /// Send registry credentials from ~/.docker/config.json to the nodes
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
+}
+
+fn message(given: &str) -> Result<String, String> {
+    let text = given.trim();
+    if text.len() > MAX_RELEASE_MESSAGE_BYTES || text.contains(is_control_character) {
+        return Err(format!(
+            "expected one line of at most {MAX_RELEASE_MESSAGE_BYTES} bytes, without control characters"
+        ));
+    }
+    Ok(text.to_owned())
 }
 
 #[derive(Debug, Args)]

@@ -18,6 +18,7 @@ pub mod policy;
 mod pretty;
 #[cfg(test)]
 mod reference;
+pub mod release;
 pub mod route;
 pub mod sandbox;
 pub mod service;

@@ -6,6 +6,7 @@ use crate::render::event::EventObject;
 use crate::render::image::ImageRow;
 use crate::render::network::NetworkRow;
 use crate::render::node::{EndpointRow, NodeRow};
+use crate::render::release::ReleaseRow;
 use crate::render::route::{CertificateRow, RouteRow};
 use crate::render::sandbox::SandboxRow;
 use crate::render::service::{labels, slot_name, task_name};
@@ -114,6 +115,14 @@ pub fn image(row: &ImageRow, filters: &Filters) -> bool {
         "stack" => row.stack.eq_ignore_ascii_case(value),
         "service" => row.services.iter().any(|service| service.eq_ignore_ascii_case(value)),
         "kept" => row.kept == (value == "true"),
+        _ => false,
+    })
+}
+
+pub fn release(row: &ReleaseRow, filters: &Filters) -> bool {
+    all_keys(filters, |key, value| match key {
+        "user" => has_prefix(&row.user, value),
+        "result" => is_phrase(row.result, value),
         _ => false,
     })
 }

@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
-use crate::{data, images, routes, service_data};
+use crate::{data, images, releases, routes, service_data};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -614,6 +614,14 @@ answers! {
     };
     remove_image(RemoveImageRequest) -> RemoveImageResponse =
         |daemon, request| control_answer(daemon, v1::RemoveImageResponse { reference: request.image });
+    begin_release(BeginReleaseRequest) -> BeginReleaseResponse =
+        |daemon, _| control_answer(daemon, v1::BeginReleaseResponse { number: 5 });
+    fail_release(FailReleaseRequest) -> FailReleaseResponse = |daemon, _| control_answer(daemon, v1::FailReleaseResponse {});
+    remove_release(RemoveReleaseRequest) -> RemoveReleaseResponse = |daemon, _| control_answer(daemon, v1::RemoveReleaseResponse {});
+    list_releases(ListReleasesRequest) -> ListReleasesResponse =
+        |daemon, request| control_answer(daemon, releases::listed(&request.stack));
+    get_release(GetReleaseRequest) -> GetReleaseResponse = |daemon, request| control_answer(daemon, releases::get(request.number));
+    promote_service(PromoteServiceRequest) -> PromoteServiceResponse = |daemon, _| control_answer(daemon, v1::PromoteServiceResponse {});
     list_endpoints(ListEndpointsRequest) -> ListEndpointsResponse =
         |daemon, _| control_answer(daemon, v1::ListEndpointsResponse { endpoints: daemon.cluster().endpoints });
     create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse = |daemon, _| {

@@ -30,6 +30,7 @@ mod ports;
 mod problem;
 mod redirects;
 mod relations;
+pub mod release;
 mod resources;
 mod route_labels;
 mod routes;
@@ -52,7 +53,8 @@ pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
 pub use load::{read_stack, read_stack_with};
 pub use problem::{At, Problem};
 pub use stack::{
-    Condition, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig, StackService,
+    Condition, ContentData, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig,
+    StackService,
 };
 pub use values::bytes as parse_bytes;
 pub use yaml::MAX_FILE_BYTES;

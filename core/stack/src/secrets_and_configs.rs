@@ -4,7 +4,7 @@ use crate::budget::Budget;
 use crate::fields::{Fields, Findings};
 use crate::inputs::Inputs;
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace};
-use crate::stack::{Contents, StackSecretOrConfig};
+use crate::stack::{ContentData, Contents, StackSecretOrConfig};
 use crate::{At, keys};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -114,11 +114,12 @@ pub fn load_used(
         let load = |Definition { origin, labels, is_template }| {
             let data = origin.read(inputs)?;
             kind.check_size(&name, &data)?;
-            Ok::<_, String>(Contents { data, labels, is_template })
+            Ok::<_, String>(Contents { data: ContentData::Bytes(data), labels, is_template })
         };
         match definition.map(load).transpose() {
             Ok(contents) => {
-                if budget.spend(at, contents.iter().map(|loaded| loaded.data.len()), findings).is_none() {
+                let sizes = contents.iter().filter_map(|loaded| loaded.data.bytes()).map(<[u8]>::len);
+                if budget.spend(at, sizes, findings).is_none() {
                     break;
                 }
                 used.push(StackSecretOrConfig { at, kind, name, contents });

@@ -73,6 +73,7 @@ pub fn read_sections(
         inactive_services: Vec::new(),
         notes: Vec::new(),
         sources: Vec::new(),
+        restores: None,
     }
 }
 

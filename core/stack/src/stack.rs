@@ -74,6 +74,8 @@ pub struct Stack {
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.
     pub sources: Vec<String>,
+    /// The release that it comes from, for a rollback. Its specs are then complete, and it has no `sources`.
+    pub restores: Option<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -96,9 +98,31 @@ pub struct StackSecretOrConfig {
 
 #[derive(Clone, PartialEq)]
 pub struct Contents {
-    pub data: Vec<u8>,
+    pub data: ContentData,
     pub labels: BTreeMap<String, String>,
     pub is_template: bool,
+}
+
+#[derive(Clone, PartialEq)]
+pub enum ContentData {
+    Bytes(Vec<u8>),
+    /// The data that it had in a release, which only the managers have.
+    Released {
+        stack: String,
+        number: u32,
+        /// It has the same data now.
+        is_current: bool,
+    },
+}
+
+impl ContentData {
+    /// `None` for the data of a release.
+    pub fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::Bytes(bytes) => Some(bytes),
+            Self::Released { .. } => None,
+        }
+    }
 }
 
 impl std::fmt::Debug for Contents {
@@ -117,7 +141,7 @@ impl Stack {
     /// For example, `compose.yml:3:5: unknown key replicas`.
     pub fn show(sources: &[String], problem: &Problem) -> String {
         let At { file, line, column } = problem.at;
-        let name = sources.get(file).map_or("", String::as_str);
+        let Some(name) = sources.get(file) else { return problem.text.clone() };
         format!("{name}:{line}:{column}: {}", problem.text)
     }
 }

@@ -197,7 +197,7 @@ fn service_is_described_as_by_dockers_client() {
     let names: Vec<&str> = stack.networks.iter().map(|network| network.name.as_str()).collect();
     assert_eq!(names, ["shop_back", "shop_default"]);
     assert_eq!(stack.networks[0].spec.as_ref().unwrap().mtu, Some(1400));
-    assert_eq!(stack.files[0].contents.as_ref().unwrap().data, b"secret");
+    assert_eq!(stack.files[0].contents.as_ref().unwrap().data.bytes().unwrap(), b"secret");
     assert_eq!(notes(&stack), "");
 }
 

@@ -3,11 +3,13 @@
 mod cluster;
 mod deploy;
 mod export;
+mod history;
 mod logs;
 mod ls;
 mod promote;
 mod ps;
 mod read;
+mod releases;
 mod rm;
 mod scope;
 
@@ -26,6 +28,8 @@ pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliE
         StackCommand::Ls(args) => ls::run(target, args).await,
         StackCommand::Ps(args) => ps::run(target, args).await,
         StackCommand::Logs(args) => logs::run(target, args).await,
+        StackCommand::History(args) => history::run(target, args).await,
+        StackCommand::Rollback(args) => deploy::rollback::run(target, args).await,
         StackCommand::Rm(args) => rm::run(target, args).await,
         StackCommand::Export(args) => export::run(&args).await,
         StackCommand::Config(args) => read::print_config(&args),

@@ -64,7 +64,12 @@ pub enum Change {
 
 /// Lists the changes that a deploy of `wanted` would make. Both specs must name their networks.
 pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
-    let mut now = comparable(with_existing_values(wanted.clone(), deployed));
+    exact_changes(deployed, &with_existing_values(wanted.clone(), deployed))
+}
+
+/// Like [`spec_changes`], for a spec that takes no values from the deployed one.
+pub fn exact_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
+    let mut now = comparable(wanted.clone());
     let mut before = comparable(deployed.clone());
     let mut changes = Vec::new();
     // Each value is taken out of both specs, so that `changed_settings` does not report it again.
@@ -255,7 +260,7 @@ fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {
 }
 
 /// The spec with its defaults, and without the values that only repeat others.
-fn comparable(spec: ServiceSpec) -> ServiceSpec {
+pub fn comparable(spec: ServiceSpec) -> ServiceSpec {
     let mut spec = spec.with_defaults();
     spec.name.clear();
     spec.labels.remove(IMAGE);

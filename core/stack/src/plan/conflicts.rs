@@ -40,7 +40,8 @@ fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<Strin
 
 fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {
     let (kind, name) = (file.kind, &file.name);
-    if let Some(Err(reason)) = file.contents.as_ref().map(|contents| kind.check_size(name, &contents.data)) {
+    let data = file.contents.as_ref().and_then(|contents| contents.data.bytes());
+    if let Some(Err(reason)) = data.map(|data| kind.check_size(name, data)) {
         return Some(reason);
     }
     match (&file.contents, deployed.files.get(&(kind, name.clone()))) {
@@ -48,7 +49,7 @@ fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Stri
             "external {kind} \"{name}\" does not exist; create it with `swarmctl {kind} create {name} FILE`"
         )),
         // The API would take empty data in an update to mean "keep the data".
-        (Some(contents), _) if contents.data.is_empty() => Some(format!("{kind} \"{name}\" is empty")),
+        _ if data.is_some_and(<[u8]>::is_empty) => Some(format!("{kind} \"{name}\" is empty")),
         (Some(contents), Some(known)) if contents.is_template != known.is_template => Some(format!(
             "cannot change the `template_driver` of existing {kind} \"{name}\"; use a different name"
         )),

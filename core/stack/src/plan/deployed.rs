@@ -36,6 +36,8 @@ pub struct DeployedService {
     pub spec: ServiceSpec,
     /// The spec that a rollback restores. It names its networks too.
     pub previous: Option<ServiceSpec>,
+    /// An update is in progress or paused, so tasks of `previous` may still run.
+    pub has_unfinished_update: bool,
     pub registry_login: Comparison,
     /// The service has a registry login, and this deploy sends none.
     pub has_irreplaceable_login: bool,

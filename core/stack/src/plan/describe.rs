@@ -8,14 +8,20 @@ use swarm_spec::image;
 impl Plan {
     /// One line for each step that changes something, in the order of execution, and then one for each orphan.
     pub fn lines(&self) -> Vec<String> {
-        let orphan = |name| format!("- service {name} (no longer in the file; --prune removes it)");
-        let lines = self.all_steps().filter_map(|step| step.line(Change::clone));
+        let reason = self.orphan_reason();
+        let orphan = |name| format!("- service {name} ({reason}; --prune removes it)");
+        let lines = self.all_steps().filter_map(|step| step.line(Change::clone, reason));
         lines.chain(self.orphans.iter().map(orphan)).collect()
     }
 
     /// The lines of the steps for the stack's history, which viewers read.
     pub fn public_lines(&self) -> Vec<String> {
-        self.all_steps().filter_map(|step| step.line(Change::for_viewers)).collect()
+        self.all_steps().filter_map(|step| step.line(Change::for_viewers, self.orphan_reason())).collect()
+    }
+
+    /// Says why `--prune` removes a service.
+    pub fn orphan_reason(&self) -> &'static str {
+        if self.restores.is_some() { "not in the release" } else { "no longer in the file" }
     }
 }
 
@@ -33,7 +39,7 @@ impl Step {
         format!("{kind} {}", self.name)
     }
 
-    fn line(&self, view: fn(&Change) -> Change) -> Option<String> {
+    fn line(&self, view: fn(&Change) -> Change, orphan_reason: &str) -> Option<String> {
         let object = self.object();
         Some(match &self.action {
             Action::CreateNetwork(_) | Action::CreateFile { .. } | Action::CreateService(_) => {
@@ -45,7 +51,7 @@ impl Step {
                 format!("~ {object}: data, if it differs")
             }
             Action::RemoveService { reason: Removal::Pruned, .. } => {
-                format!("- {object} (no longer in the file)")
+                format!("- {object} ({orphan_reason})")
             }
             Action::RemoveService { reason: Removal::ModeChanged { from, to }, .. } => {
                 format!("- {object} (mode {from} → {to})")

@@ -18,7 +18,9 @@ mod unused;
 mod warnings;
 
 pub use changes::{Change, spec_changes};
+pub(crate) use changes::{comparable, exact_changes};
 pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
+pub(crate) use services::files_of;
 pub use unused::{ObjectKind, UnusedObject};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
@@ -31,6 +33,8 @@ use swarm_spec::ServiceSpec;
 pub struct Plan {
     /// The stack's name.
     pub stack: String,
+    /// As in [`Stack`].
+    pub restores: Option<u32>,
     pub steps: Vec<Step>,
     /// Removes the pruned services that block no other service. Runs last, and only if nothing has failed.
     pub cleanup: Vec<Step>,
@@ -145,6 +149,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         .collect();
     Ok(Plan {
         stack: name.into(),
+        restores: stack.restores,
         steps,
         cleanup,
         blocking_orphans: orphans::blocking(&orphans, stack, deployed),
@@ -181,6 +186,10 @@ impl Plan {
         self.steps
             .iter()
             .any(|step| matches!(step.action, Action::UpdateFile { .. } | Action::UpdateService { .. }))
+    }
+
+    pub fn has_changes(&self) -> bool {
+        self.all_steps().any(|step| step.action != Action::KeepService)
     }
 
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {

@@ -1,6 +1,6 @@
 //! Plans the steps for services: at most one update for each, unless it has to release a port or route early.
 
-use super::changes::{Change, has_other_container, spec_changes, with_existing_values};
+use super::changes::{Change, exact_changes, has_other_container, spec_changes, with_existing_values};
 use super::claims::Claim;
 use super::order::{Turn, turns};
 use super::orphans::Pruned;
@@ -43,7 +43,7 @@ pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec
                     steps.push(step(service, Vec::new(), create()));
                 } else {
                     let before = released.get(service.name.as_str()).unwrap_or(&known.spec);
-                    steps.push(step(service, after, update(service, known, before, deployed)));
+                    steps.push(step(service, after, update(stack, service, known, before, deployed)));
                 }
             }
         }
@@ -79,6 +79,7 @@ fn step(service: &StackService, after: Vec<Wait>, action: Action) -> Step {
 }
 
 fn update(
+    stack: &Stack,
     service: &StackService,
     known: &DeployedService,
     before: &ServiceSpec,
@@ -88,9 +89,12 @@ fn update(
     if known.is_unrouted && service.has_routes() {
         route_labels::take_from(&mut in_effect.labels);
     }
-    let mut changes = spec_changes(&in_effect, &service.spec);
+    let is_rollback = stack.restores.is_some();
+    let wanted = service.spec.clone();
+    let mut spec = Box::new(if is_rollback { wanted } else { with_existing_values(wanted, before) });
+    let mut changes = exact_changes(&in_effect, &spec);
     if deployed.can_redeploy() {
-        for (kind, name) in files(&service.spec) {
+        for (kind, name) in files_of(&service.spec) {
             let Some(file) = deployed.files.get(&(kind, name.clone())) else { continue };
             let has_new_data = file.data != Comparison::Same || known.outdated_files.contains(&file.id);
             if has_new_data && known.uses(kind, &file.id) {
@@ -101,9 +105,11 @@ fn update(
     if known.registry_login != Comparison::Same {
         changes.push(Change::RegistryLogin);
     }
-    let mut spec = Box::new(with_existing_values(service.spec.clone(), before));
+    if changes.is_empty() && is_rollback && spec.mode.is_job() {
+        return Action::KeepService;
+    }
     // Every redeploy of the same container runs a failed hook again.
-    if known.has_failed_hook && !has_other_container(before, &spec, &changes) {
+    if !is_rollback && known.has_failed_hook && !has_other_container(before, &spec, &changes) {
         changes.push(Change::RetryHook);
     }
     if changes.is_empty() {
@@ -123,7 +129,7 @@ fn update(
 }
 
 /// The secrets and configs that the spec uses, by name.
-fn files(spec: &ServiceSpec) -> BTreeSet<(SecretOrConfigKind, &String)> {
+pub fn files_of(spec: &ServiceSpec) -> BTreeSet<(SecretOrConfigKind, &String)> {
     let container = &spec.task.container;
     let secrets = container.secrets.iter().map(|secret| (SecretOrConfigKind::Secret, &secret.name));
     secrets.chain(container.configs.iter().map(|config| (SecretOrConfigKind::Config, &config.name))).collect()

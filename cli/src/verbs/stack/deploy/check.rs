@@ -61,7 +61,8 @@ pub async fn validate(
             print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
             if let Some(orphan) = plan.blocking_orphans.get(&step.name) {
                 say(&format!(
-                    "help: service \"{orphan}\" is no longer in the file; `--prune` removes it first"
+                    "help: service \"{orphan}\" is {}; `--prune` removes it first",
+                    plan.orphan_reason()
                 ));
             }
         }

@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
 use swarm_spec::{Driver, SecretOrConfigDocument, ServiceSpec};
-use swarm_stack::Stack;
 use swarm_stack::plan::{
     Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume, spec_changes,
 };
+use swarm_stack::{ContentData, Stack};
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -139,16 +139,20 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
         let spec = with_network_names(spec_of(service)?, cluster);
         let previous = earlier_spec(&service.previous, cluster);
         let phase = service.update.as_ref().map(v1::ServiceUpdate::rollout_phase);
+        let hook = service.gates.as_ref().and_then(|gates| gates.hook.as_ref());
         let deployed = DeployedService {
             id: service.id.clone(),
             spec,
             previous,
+            has_unfinished_update: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::Paused)),
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_unrouted: service.urls.is_empty(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
+            has_failed_hook: hook
+                .is_some_and(|hook| hook.is_current && hook.state() == v1::HookState::Failed),
             is_backing_off: false,
             // A deployment does not retry the failed run of a scheduled job.
             has_given_up: service.schedule().is_none() && service.given_up.is_some_and(|slots| slots > 0),
@@ -179,10 +183,18 @@ async fn compare_secrets_and_configs(
     for file in &stack.files {
         let key = (file.kind, file.name.clone());
         let (Some(contents), Some(listed)) = (&file.contents, cluster.files.get(&key)) else { continue };
-        if file.kind == SecretOrConfigKind::Secret {
-            secrets
-                .push((key, Request::UpdateFile(update_file(file.kind, &listed.id, &file.name, contents))));
-        } else if listed.data != contents.data {
+        let is_same = match &contents.data {
+            ContentData::Released { is_current, .. } => *is_current,
+            ContentData::Bytes(data) if file.kind == SecretOrConfigKind::Config => listed.data == *data,
+            ContentData::Bytes(_) => {
+                secrets.push((
+                    key,
+                    Request::UpdateFile(update_file(file.kind, &listed.id, &file.name, contents)),
+                ));
+                continue;
+            }
+        };
+        if !is_same {
             deployed.files.entry(key).and_modify(|known| known.data = Comparison::Different);
         }
     }

@@ -12,6 +12,13 @@ use std::mem::take;
 use swarm_proto::v1::{self, planned_change::Request};
 use swarm_stack::plan::{Action, Plan, Step, Until, Wait};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Cleanup {
+    Done,
+    /// The pruned services stay, because tasks of an earlier version may need them.
+    Postponed,
+}
+
 pub struct Execution<'e> {
     client: &'e Client,
     cluster: &'e Cluster,
@@ -31,6 +38,8 @@ pub struct Execution<'e> {
     /// The plan creates a service, and containers of one that an earlier command removed may still run. Cleared by the first wait
     /// for removals, which covers them.
     may_have_leftovers: bool,
+    /// The step in progress.
+    current: Option<&'e Step>,
 }
 
 impl<'e> Execution<'e> {
@@ -56,13 +65,29 @@ impl<'e> Execution<'e> {
             versions: awaited.map(|wait| (wait.service.as_str(), None)).collect(),
             released: BTreeSet::new(),
             stopping: Vec::new(),
+            current: None,
             may_have_leftovers: plan.steps.iter().any(|step| matches!(step.action, Action::CreateService(_))),
         })
     }
 
+    pub fn set_release(&mut self, number: u32) {
+        self.requests.release.number = number;
+    }
+
+    /// Describes a failed run for the history, which viewers can read. `None` if the client has only lost its connection after the last
+    /// step, because the release then continues.
+    pub fn failure_reason(&self, error: &CliError) -> Option<String> {
+        match self.current {
+            Some(step) => Some(format!("the deploy stopped at {}", step.object())),
+            None if error.exit_code() == exit::UNAVAILABLE && !self.watch.has_failed() => None,
+            None => Some("a service did not converge".to_owned()),
+        }
+    }
+
     /// With `detach`, waits only where a later step depends on it.
-    pub async fn run(mut self, detach: bool) -> Result<(), CliError> {
+    pub async fn run(&mut self, detach: bool) -> Result<Cleanup, CliError> {
         for step in &self.plan.steps {
+            self.current = Some(step);
             match self.failed_dependency(step).await? {
                 Some(failed) => self.skip(step, failed),
                 None => {
@@ -71,6 +96,7 @@ impl<'e> Execution<'e> {
                 }
             }
         }
+        self.current = None;
         for name in &self.released {
             say(&format!(
                 "warning: service \"{name}\" has released ports or routes, and they stay closed until a deploy succeeds"
@@ -81,18 +107,38 @@ impl<'e> Execution<'e> {
                 self.watch.until(name, Goal::Converged).await?;
             }
         }
-        for step in &self.plan.cleanup {
-            if self.watch.has_failed() {
-                say(&format!("service \"{}\" was not removed, because the deploy failed", step.name));
-                continue;
-            }
-            self.execute(step).await?;
-        }
+        let cleanup = self.clean_up().await?;
         if !detach {
             self.wait_for_removals().await?;
         }
         // Each failure was printed when it happened.
-        if self.watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }
+        if self.watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(cleanup) }
+    }
+
+    async fn clean_up(&mut self) -> Result<Cleanup, CliError> {
+        if self.plan.cleanup.is_empty() {
+            return Ok(Cleanup::Done);
+        }
+        let reason = if self.watch.has_failed() {
+            "the deploy failed"
+        } else if self.has_canaries().await? {
+            "stable tasks may still need it; deploy with `--prune` again after the promotion"
+        } else {
+            for step in &self.plan.cleanup {
+                self.execute(step).await?;
+            }
+            return Ok(Cleanup::Done);
+        };
+        for step in &self.plan.cleanup {
+            say(&format!("service \"{}\" was not removed, because {reason}", step.name));
+        }
+        Ok(Cleanup::Postponed)
+    }
+
+    async fn has_canaries(&self) -> Result<bool, CliError> {
+        let (names, listed) = (services(self.plan), self.client.services("").await?);
+        let mut deployed = listed.iter().filter(|service| names.contains(&service.name.as_str()));
+        Ok(deployed.any(|service| service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion)))
     }
 
     /// Waits for the step's dependencies, and returns the first service that has failed.
@@ -186,10 +232,12 @@ impl<'e> Execution<'e> {
         }
         let warnings = self.send(step, request).await.map_err(|error| {
             print_error(&error);
-            say(&format!(
-                "note: the deploy stopped at {}; run the same command again to continue",
-                step.object()
-            ));
+            // The default target of a rollback changes with each release.
+            let retry = self.plan.restores.map_or_else(
+                || "run the same command again".to_owned(),
+                |number| format!("roll back again with `--to {number}`"),
+            );
+            say(&format!("note: the deploy stopped at {}; {retry} to continue", step.object()));
             CliError::Reported(error.exit_code())
         })?;
         for warning in warnings.iter().filter(|warning| !self.printed.contains(*warning)) {

@@ -1,11 +1,14 @@
-//! `stack deploy`: builds images, computes a plan, has a manager validate it, prints it, uploads the images, and executes it.
+//! `stack deploy`: reads the files, and builds or resolves their images. `apply` does the rest.
 
+mod apply;
 mod buildx;
 mod built;
 mod check;
 mod deployed;
 mod execute;
+mod record;
 mod requests;
+pub mod rollback;
 mod step_images;
 
 pub use check::check_changes;
@@ -17,20 +20,18 @@ use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
-use crate::stdio::{print, print_error, say};
-use crate::verbs::image::{expand_short, keep_alive};
+use crate::verbs::image::expand_short;
 use crate::verbs::level;
-use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
+use apply::{Deployment, Options};
 use buildx::Buildx;
 use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
-use requests::Requests;
 use std::collections::BTreeMap;
 use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
-use swarm_stack::plan::{Comparison, Deployed, Plan, plan};
+use swarm_stack::plan::{Comparison, Deployed};
 use swarm_stack::{BuildPolicy, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
@@ -53,6 +54,9 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     };
     let mut stack = read(&args.files, &args.stack, target.is_remote(), policy)?;
     let client = Client::connect(target).await?;
+    if args.message.is_some() {
+        level::require(&client, RELEASES_LEVEL, "`--message`").await?;
+    }
     let cluster = Cluster::read(&client).await?;
     check_scope(&client, &args.stack, &stack, &cluster).await?;
     // An older manager would store the labels, and update all tasks without running a step.
@@ -94,43 +98,10 @@ impl Deploy<'_> {
     async fn apply(&mut self, cluster: &Cluster, built: BuiltImages<'_>) -> Result<(), CliError> {
         let deployed = self.read_deployed(cluster).await?;
         let Self { target, args, client, stack, logins } = &*self;
-        let plan = plan(&args.stack, stack, &deployed, args.prune).map_err(|conflicts| {
-            for conflict in &conflicts {
-                print_error(&CliError::from_message(
-                    CliError::Failed,
-                    &Stack::show(&stack.sources, conflict),
-                ));
-            }
-            CliError::Reported(exit::FAILED)
-        })?;
-        let requests = || Requests::new(&deployed, &plan.steps, logins);
-        let warnings = check::validate(client, &plan, requests(), &stack.sources, &built.planned).await?;
-        print_plan(&plan, stack, &deployed, target)?;
-        plan.gate_notes(&deployed).iter().for_each(|note| say(&format!("note: {note}")));
-        if !args.dry_run {
-            let references = built.references.clone();
-            let roll_out = async {
-                built.upload(client, &args.stack).await?;
-                if !references.is_empty() {
-                    deployed::check_plan_is_current(client, &args.stack, cluster).await?;
-                }
-                let execution = execute::Execution::new(client, cluster, &plan, requests(), warnings).await?;
-                execution.run(args.detach).await
-            };
-            // No spec names an image while later ones upload, or while its service waits for a dependency.
-            tokio::select! {
-                result = roll_out => result?,
-                never = keep_alive(client, &references), if !references.is_empty() => match never {},
-            }
-        }
-        // After a failed deploy, services may still use these objects.
-        plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(&target.command))));
-        if args.dry_run || args.detach {
-            return Ok(());
-        }
-        deployed::check_unchanged(client, stack).await?;
-        let routed = stack.services.iter().filter(|service| service.has_routes());
-        until_declared_routes_work(client, routed.map(|service| service.name.clone()).collect()).await
+        let DeployArgs { dry_run, prune, detach, .. } = *args;
+        let options = Options { name: &args.stack, dry_run, prune, detach, message: args.message.as_deref() };
+        let deployment = Deployment { target, client, cluster, stack, deployed: &deployed, logins, options };
+        deployment.apply(&deployment.plan()?, built).await
     }
 
     /// Pins the images to their digests, and collects what the plan needs to know about the cluster.
@@ -156,27 +127,6 @@ impl Deploy<'_> {
         }
         Ok(deployed)
     }
-}
-
-fn print_plan(plan: &Plan, stack: &Stack, deployed: &Deployed, target: &Target) -> Result<(), CliError> {
-    for warning in &plan.warnings {
-        say(&format!("warning: {}", Stack::show(&stack.sources, warning)));
-    }
-    if plan.has_updates() && !deployed.can_redeploy() {
-        say(&format!(
-            "warning: the cluster is at feature level {}, so any update may replace containers and rerun jobs; a changed secret or config first \
-             updates all services that use it, even those that are not in the plan",
-            deployed.feature_level
-        ));
-        say("help: upgrade all managers to avoid that");
-    }
-    for name in &plan.inactive {
-        say(&format!(
-            "note: service \"{name}\" keeps running unchanged, because its profile is not active; `{} service rm {name}` removes it",
-            target.command
-        ));
-    }
-    plan.lines().iter().try_for_each(|line| print(&format!("{line}\n")))
 }
 
 /// The images whose stored login the deploy replaces without having resolved their tag. A wrong login would otherwise fail only when a task

@@ -3,12 +3,12 @@
 use super::ServiceLogins;
 use crate::client::request_id;
 use crate::error::CliError;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, planned_change::Request};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
-use swarm_stack::Contents;
-use swarm_stack::plan::{Action, Comparison, Deployed, Step};
+use swarm_stack::plan::{Action, Comparison, Deployed, Plan, Step};
+use swarm_stack::{ContentData, Contents};
 
 pub struct Requests<'d> {
     /// The IDs of secrets and configs by kind and name, including those that earlier steps have created.
@@ -16,13 +16,24 @@ pub struct Requests<'d> {
     logins: &'d ServiceLogins,
     /// The services that the deployment creates.
     new_services: Vec<String>,
+    /// The services whose last step changes nothing.
+    kept_services: BTreeSet<String>,
+    /// Its number is 0 until the release has begun.
+    pub release: v1::ReleasePart,
 }
 
 impl<'d> Requests<'d> {
-    pub fn new(deployed: &Deployed, steps: &[Step], logins: &'d ServiceLogins) -> Self {
-        let creations = steps.iter().filter(|step| matches!(step.action, Action::CreateService(_)));
+    pub fn new(deployed: &Deployed, plan: &Plan, logins: &'d ServiceLogins) -> Self {
+        let creations = plan.steps.iter().filter(|step| matches!(step.action, Action::CreateService(_)));
         let file_ids = deployed.files.iter().map(|(key, file)| (key.clone(), file.id.clone())).collect();
-        Self { file_ids, logins, new_services: creations.map(|step| step.name.clone()).collect() }
+        let kept = plan.steps.iter().filter(|step| step.action == Action::KeepService);
+        Self {
+            file_ids,
+            logins,
+            new_services: creations.map(|step| step.name.clone()).collect(),
+            kept_services: kept.map(|step| step.name.clone()).collect(),
+            release: v1::ReleasePart { number: 0, is_rollback: plan.restores.is_some() },
+        }
     }
 
     /// Records the ID of the secret or config that the step has created.
@@ -45,13 +56,15 @@ impl<'d> Requests<'d> {
             Action::CreateFile { kind, contents } => Request::CreateFile(v1::CreateFileRequest {
                 kind: v1::SecretOrConfigKind::from(*kind).into(),
                 document: file_document(&step.name, contents),
-                data: contents.data.clone(),
+                data: contents.data.bytes().unwrap_or_default().to_vec(),
+                released_data: released_data(contents),
                 request_id,
             }),
             Action::UpdateFile { kind, id, contents, data, deferred } => {
                 let mut request = update_file(*kind, id, &step.name, contents);
                 if *data == Comparison::Same {
                     request.data.clear();
+                    request.released_data = None;
                 }
                 Request::UpdateFile(v1::UpdateFileRequest {
                     deferred_services: deferred.clone(),
@@ -66,6 +79,7 @@ impl<'d> Requests<'d> {
                 document: self.service_document(spec),
                 registry_login: login(),
                 deployed_with: self.deployed_with(spec),
+                release: self.release_of(step),
                 request_id,
             }),
             Action::UpdateService { id, spec, is_redeploy, .. } => {
@@ -80,11 +94,18 @@ impl<'d> Requests<'d> {
                     // The revision also changes with the progress of a rollout. A concurrent change is detected after the deploy.
                     if_revision: None,
                     rollback: false,
+                    release: self.release_of(step),
                     deployed_with: self.deployed_with(spec),
                 })
             }
             Action::KeepService => return Ok(None),
         }))
+    }
+
+    /// The history records only the last change of each service.
+    fn release_of(&self, step: &Step) -> Option<v1::ReleasePart> {
+        let is_last = !step.is_release() || self.kept_services.contains(&step.name);
+        (is_last && self.release != v1::ReleasePart::default()).then_some(self.release)
     }
 
     /// Only a policy can name a service that does not exist yet.
@@ -121,9 +142,15 @@ pub fn update_file(
         kind: v1::SecretOrConfigKind::from(kind).into(),
         reference: id.to_owned(),
         document: file_document(name, contents),
-        data: contents.data.clone(),
+        data: contents.data.bytes().unwrap_or_default().to_vec(),
+        released_data: released_data(contents),
         ..Default::default()
     }
+}
+
+fn released_data(contents: &Contents) -> Option<v1::ReleasedData> {
+    let ContentData::Released { stack, number, .. } = &contents.data else { return None };
+    Some(v1::ReleasedData { stack: stack.clone(), number: *number })
 }
 
 fn file_document(name: &str, contents: &Contents) -> String {

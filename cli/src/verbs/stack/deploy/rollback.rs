@@ -1,0 +1,85 @@
+//! `stack rollback`: deploys an earlier release instead of files.
+
+use super::apply::{Deployment, Options};
+use super::built::BuiltImages;
+use super::{ServiceLogins, deployed, read_logins};
+use crate::args::stack::RollbackArgs;
+use crate::client::{Client, Target};
+use crate::error::CliError;
+use crate::stdio::{print_warnings, say};
+use crate::verbs::stack::cluster::Cluster;
+use crate::verbs::stack::releases::{History, is_redacted};
+use swarm_proto::v1;
+use swarm_stack::release::{Restored, recorded_stack, restore};
+
+pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
+    let (client, name) = (&Client::connect(target).await?, args.stack.as_str());
+    let history = History::read(client, target, name).await?;
+    let number = choose(&history, &args)?;
+    let response = history.fetch(number).await?;
+    check_restorable(&response, number).map_err(|error| error.with_help(history.list_help()))?;
+    let release = history.parse(number, response)?;
+
+    let cluster = &Cluster::read(client).await?;
+    let recorded = recorded_stack(&release);
+    let logins = &if args.with_registry_auth { read_logins(&recorded)? } else { ServiceLogins::new() };
+    let mut deployed = deployed::read(client, cluster, &recorded, logins).await?;
+    deployed::read_rollback_targets(client, cluster, &recorded, &mut deployed).await?;
+    let Restored { stack, notes, warnings } = restore(&release, &deployed);
+    notes.iter().for_each(|note| say(&format!("note: {note}")));
+
+    let RollbackArgs { dry_run, prune, detach, .. } = args;
+    let options = Options { name, dry_run, prune, detach, message: args.message.as_deref() };
+    let deployment =
+        Deployment { target, client, cluster, stack: &stack, deployed: &deployed, logins, options };
+    let plan = deployment.plan()?;
+    if plan.has_changes() {
+        say(&format!(
+            "{} stack \"{name}\" to release {number}",
+            if dry_run { "would roll back" } else { "rolling back" }
+        ));
+        print_warnings(&warnings);
+        return deployment.apply(&plan, BuiltImages::default()).await;
+    }
+    deployment.print_plan(&plan)?;
+    say(&format!("note: stack \"{name}\" already runs release {number}, so nothing was changed"));
+    if let Some(earlier) = history.last_success_before(number) {
+        let command = format!("{} stack rollback --to {earlier} {name}", target.command);
+        say(&format!("help: `{command}` returns to the successful release before it"));
+    }
+    Ok(())
+}
+
+fn choose(history: &History<'_>, args: &RollbackArgs) -> Result<u32, CliError> {
+    if let Some(number) = args.to {
+        return history.find(number).map(|release| release.number);
+    }
+    let latest = history.releases.last().map_or(0, |release| release.number);
+    history.last_success_before(latest).ok_or_else(|| {
+        CliError::Failed(format!(
+            "stack \"{}\" has no successful release before release {latest}",
+            args.stack
+        ))
+        .with_help(format!("{}, and `--to` selects one", history.list_help()))
+    })
+}
+
+fn check_restorable(release: &v1::GetReleaseResponse, number: u32) -> Result<(), CliError> {
+    if is_redacted(release) {
+        return Err(CliError::NotPermitted(format!("your role may not read the specs of release {number}")));
+    }
+    // With `--prune`, an empty release would remove every service.
+    if release.services.is_empty() {
+        return Err(CliError::Failed(format!(
+            "cannot roll back to release {number}: the history has none of its specs"
+        )));
+    }
+    // A rollback runs no hook, so the service would start without its migration.
+    match release.services.iter().find(|service| service.awaits_hook) {
+        Some(service) => Err(CliError::Failed(format!(
+            "cannot roll back to release {number}: the pre_start steps of service \"{}\" never succeeded",
+            service.name
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,140 @@
+//! Decides which parts of a release a rollback restores.
+
+use super::{RecordedRelease, newest};
+use crate::plan::{Deployed, DeployedService, files_of};
+use crate::{
+    At, ContentData, Contents, ImageSource, Stack, StackNetwork, StackSecretOrConfig, StackService,
+    route_labels,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind};
+use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
+
+/// A release has no files, so [`Stack::show`] prints no position.
+const NOWHERE: At = At { file: 0, line: 0, column: 0 };
+
+pub struct Restored {
+    pub stack: Stack,
+    /// The parts of the release that the rollback leaves out.
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// The stack that a rollback to the release deploys.
+pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
+    let mut stack = recorded_stack(release);
+    for service in &mut stack.services {
+        if let Some(known) = deployed.services.get(&service.name) {
+            keep_current_values(&mut service.spec, known);
+        }
+    }
+    let job_note = |name| format!("job \"{name}\" is not rolled back, because that would run it again");
+    let mut notes: Vec<String> = stack.inactive_services.iter().map(job_note).collect();
+    let mut warnings = Vec::new();
+    let certificates = certificates(&stack.services);
+    for file in stack.files.iter_mut().filter(|file| file.contents.is_some()) {
+        let (kind, name, number) = (file.kind, &file.name, release.number);
+        let key = (kind, name.clone());
+        let Some(versions) = release.files.get(&key) else { continue };
+        let has_changed = newest(versions).is_some_and(|recorded| !recorded.is_current);
+        match deployed.files.get(&key) {
+            // An older certificate may have expired, and another stack's data is not this one's to change.
+            Some(known) if certificates.contains(&key) || !is_own(&known.labels, release) => {
+                file.contents = None;
+                notes.extend(has_changed.then(|| format!("{kind} \"{name}\" keeps its current data")));
+                continue;
+            }
+            Some(_) if has_changed => warnings.push(data_warning(kind, name, number)),
+            _ => {}
+        }
+        if versions.len() > 1 {
+            notes.push(format!(
+                "release {number} had several versions of {kind} \"{name}\"; all services get the newest"
+            ));
+        }
+    }
+    Restored { stack, notes, warnings }
+}
+
+/// The release as it was recorded, without the jobs that run when they are deployed.
+pub fn recorded_stack(release: &RecordedRelease) -> Stack {
+    let runs_at_deploy = |spec: &ServiceSpec| spec.mode.is_job() && !spec.labels.contains_key(SCHEDULE_LABEL);
+    let (jobs, others): (Vec<_>, Vec<_>) =
+        release.services.iter().partition(|(_, spec)| runs_at_deploy(spec));
+    let services: Vec<StackService> = others.into_iter().map(|(name, spec)| service(name, spec)).collect();
+    let attached: BTreeSet<&String> = services.iter().flat_map(StackService::networks).collect();
+    let networks = release.networks.iter().filter(|(name, _)| attached.contains(name));
+    let networks = networks.map(|(name, spec)| StackNetwork {
+        at: NOWHERE,
+        name: name.clone(),
+        spec: is_own(&spec.labels, release).then(|| spec.clone()),
+    });
+    let networks = networks.collect();
+    let mounted = services.iter().flat_map(|service| files_of(&service.spec));
+    let mut files = certificates(&services);
+    files.extend(mounted.map(|(kind, name)| (kind, name.clone())));
+    Stack {
+        networks,
+        files: files.into_iter().map(|key| file(key, release)).collect(),
+        services,
+        builds: BTreeMap::new(),
+        inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
+        notes: Vec::new(),
+        sources: Vec::new(),
+        restores: Some(release.number),
+    }
+}
+
+fn service(name: &str, spec: &ServiceSpec) -> StackService {
+    StackService {
+        at: NOWHERE,
+        key: name.to_owned(),
+        name: name.to_owned(),
+        image: spec.task.container.image.clone(),
+        source: ImageSource::Named,
+        spec: spec.clone(),
+        depends_on: Vec::new(),
+    }
+}
+
+fn file(key: (SecretOrConfigKind, String), release: &RecordedRelease) -> StackSecretOrConfig {
+    let recorded = release.files.get(&key).and_then(|versions| newest(versions));
+    let contents = recorded.map(|recorded| Contents {
+        data: ContentData::Released {
+            stack: release.stack.clone(),
+            number: release.number,
+            is_current: recorded.is_current,
+        },
+        labels: recorded.document.labels.clone(),
+        is_template: recorded.document.templating.name == SecretOrConfigDocument::TEMPLATE_DRIVER,
+    });
+    let (kind, name) = key;
+    StackSecretOrConfig { at: NOWHERE, kind, name, contents }
+}
+
+/// A rollback undoes neither scaling nor restarts.
+fn keep_current_values(spec: &mut ServiceSpec, known: &DeployedService) {
+    if spec.mode.replicated.is_some() && known.spec.mode.replicated.is_some() {
+        spec.mode.replicated.clone_from(&known.spec.mode.replicated);
+    }
+    // The tasks that an unfinished update has not reached keep running only if the counter is theirs.
+    let stable = known.previous.as_ref().filter(|_| known.has_unfinished_update);
+    spec.task.force_update = stable.unwrap_or(&known.spec).task.force_update;
+}
+
+fn certificates(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {
+    let routes = services.iter().flat_map(|service| route_labels::of_labels(&service.spec.labels));
+    routes.filter_map(|route| Some((SecretOrConfigKind::Secret, route.certificate?))).collect()
+}
+
+fn is_own(labels: &BTreeMap<String, String>, release: &RecordedRelease) -> bool {
+    labels.get(STACK_LABEL) == Some(&release.stack)
+}
+
+fn data_warning(kind: SecretOrConfigKind, name: &str, number: u32) -> String {
+    let limit = match kind {
+        SecretOrConfigKind::Secret => "; this does not change a password that a database has stored",
+        SecretOrConfigKind::Config => "",
+    };
+    format!("{kind} \"{name}\" returns to its data of release {number}{limit}")
+}

@@ -1,0 +1,117 @@
+use super::*;
+use crate::Stack;
+use crate::plan::{Action, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, Plan, plan};
+use crate::tests::one;
+use swarm_model::{FEATURE_LEVEL, STACK_LABEL};
+
+const OLD: &str = "services: {web: {image: 'web:1', environment: [A=1], deploy: {replicas: 2}}}";
+const NEW: &str = "services: {web: {image: 'web:2', environment: [A=2], deploy: {replicas: 5}}}";
+const KEY: &str = "shop_key";
+
+fn release(text: &str) -> RecordedRelease {
+    let stack = one(text);
+    RecordedRelease {
+        stack: "shop".into(),
+        number: 1,
+        services: stack.services.into_iter().map(|service| (service.name, service.spec)).collect(),
+        networks: stack
+            .networks
+            .into_iter()
+            .filter_map(|network| Some((network.name, network.spec?)))
+            .collect(),
+        files: BTreeMap::new(),
+    }
+}
+
+fn cluster(text: &str) -> Deployed {
+    let RecordedRelease { services, networks, .. } = release(text);
+    let known = |(name, spec): (String, ServiceSpec)| {
+        (name.clone(), DeployedService { id: name, spec, ..DeployedService::default() })
+    };
+    let services = services.into_iter().map(known).collect();
+    Deployed { feature_level: FEATURE_LEVEL, services, networks, ..Deployed::default() }
+}
+
+fn rollback(release: &RecordedRelease, deployed: &Deployed) -> Plan {
+    plan("shop", &restore(release, deployed).stack, deployed, true).unwrap()
+}
+
+fn web(deployed: &mut Deployed) -> &mut DeployedService {
+    deployed.services.get_mut("shop_web").unwrap()
+}
+
+#[test]
+fn rollback_keeps_replicas_and_creates_removed_objects() {
+    assert_eq!(
+        rollback(&release(OLD), &cluster(NEW)).lines(),
+        ["~ service shop_web: image 2 → 1, environment A"]
+    );
+    assert_eq!(
+        rollback(&release(OLD), &Deployed::default()).lines(),
+        ["+ network shop_default", "+ service shop_web"]
+    );
+}
+
+#[test]
+fn restart_counter_is_that_of_the_stable_tasks() {
+    let mut deployed = cluster(OLD);
+    web(&mut deployed).spec.task.force_update = 3;
+    assert_eq!(rollback(&release(OLD), &deployed).lines(), [""; 0]);
+
+    let known = web(&mut deployed);
+    (known.previous, known.has_unfinished_update) = (Some(known.spec.clone()), true);
+    known.spec.task.force_update = 4;
+    let steps = rollback(&release(OLD), &deployed).steps;
+    assert!(matches!(&steps[0].action, Action::UpdateService { spec, .. } if spec.task.force_update == 3));
+}
+
+#[test]
+fn unpinned_image_does_not_keep_a_later_digest() {
+    let mut deployed = cluster(OLD);
+    web(&mut deployed).spec.task.container.image = format!("web:1@sha256:{:064}", 1);
+    let steps = rollback(&release(OLD), &deployed).steps;
+    assert!(
+        matches!(&steps[0].action, Action::UpdateService { spec, .. } if spec.task.container.image == "web:1")
+    );
+}
+
+#[test]
+fn restored_secret_warns_and_reruns_no_failed_job() {
+    let text = "services: {web: {image: w, secrets: [key]}, migrate: {image: m, secrets: [key], deploy: {mode: replicated-job}}}\n\
+                secrets: {key: {content: x}}";
+    let (mut release, mut deployed) = (release(text), cluster(text));
+    let key = (SecretOrConfigKind::Secret, KEY.to_owned());
+    let labels = BTreeMap::from([(STACK_LABEL.to_owned(), "shop".to_owned())]);
+    release.files.insert(key.clone(), vec![RecordedFile::default(); 2]);
+    let known =
+        DeployedSecretOrConfig { id: KEY.into(), labels, data: Comparison::Different, is_template: false };
+    deployed.files.insert(key, known);
+    for service in deployed.services.values_mut() {
+        service.spec.task.container.secrets[0].id = KEY.into();
+        service.has_given_up = true;
+    }
+    let plan = rollback(&release, &deployed);
+    assert_eq!(plan.lines(), ["~ secret shop_key: data", "~ service shop_web: secret shop_key"]);
+    assert!(matches!(&plan.steps[0].action, Action::UpdateFile { deferred, .. } if deferred.len() == 2));
+    let Restored { notes, warnings, .. } = restore(&release, &deployed);
+    assert!(notes[0].contains("shop_migrate") && notes[1].contains("several versions"), "{notes:?}");
+    assert!(warnings[0].contains("password"), "{warnings:?}");
+}
+
+#[test]
+fn conflict_of_a_rollback_has_no_position() {
+    let deployed = cluster("services: {web: {image: w, deploy: {mode: global}}}");
+    let stack = restore(&release(OLD), &deployed).stack;
+    let conflicts = plan("shop", &stack, &deployed, false).unwrap_err();
+    assert!(
+        Stack::show(&stack.sources, &conflicts[0]).starts_with("service \"shop_web\" cannot change its mode")
+    );
+}
+
+#[test]
+fn diff_has_old_and_new_values() {
+    let lines = diff(&release(OLD), &release(NEW));
+    assert_eq!(lines[0], "~ service shop_web: image 1 → 2, replicas 2 → 5, environment A");
+    assert!(lines.contains(&"    environment A: \"1\" → \"2\"".to_owned()), "{lines:?}");
+    assert_eq!(diff(&release(OLD), &release(OLD)), [""; 0]);
+}
