@@ -5954,6 +5954,9 @@ pub struct ListTasksRequest {
     pub page: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "6")]
     pub without_templates: bool,
+    /// also list the tasks of the pre_start steps of the selected services
+    #[prost(bool, tag = "7")]
+    pub with_steps: bool,
 }
 /// Viewers get no templates, no output of containers, and no errors of their start.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6014,6 +6017,9 @@ pub struct Task {
     /// its node is down, so `status` is only the last known one; false once it has ended
     #[prost(bool, tag = "37")]
     pub is_node_down: bool,
+    /// the id of the service whose pre_start step it runs; empty: none, or its job was removed
+    #[prost(string, tag = "38")]
+    pub step_of: ::prost::alloc::string::String,
     /// only for a pending task without a node
     #[prost(message, optional, tag = "31")]
     pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,
