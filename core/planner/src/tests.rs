@@ -1,8 +1,10 @@
 //! Scenarios for the scheduler. After each change the leader plans and the nodes do what they are told, until nothing is left to do.
 //! `tests/simulation` checks the same rules under random faults, with the nodes' real logic.
 
+mod canaries;
 mod drain_safety;
 mod drains;
+mod hooks;
 mod image_cleanup;
 mod lost;
 mod missing_data;
@@ -25,6 +27,7 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::net::IpAddr;
 use swarm_model::*;
+use swarm_services::TaskTemplate;
 use swarm_state::*;
 
 const NODES: u64 = 5;
@@ -40,7 +43,7 @@ struct Cluster {
     now_ms: u64,
     /// When a plan is due although nothing changes.
     due_ms: Option<u64>,
-    /// Tasks with this template end soon after they have started, six times.
+    /// Tasks with this template or image end soon after they have started, six times.
     broken: &'static str,
     /// So do all tasks on these nodes.
     broken_nodes: Vec<NodeId>,
@@ -154,7 +157,8 @@ impl Cluster {
     }
 
     fn create(&mut self, n: u64, spec: ServiceSpec) {
-        let reply = self.ask(Command::CreateService(Box::new(CreateService { id: id(n), spec })));
+        let create = CreateService { id: id(n), spec, release: ReleasePart::default() };
+        let reply = self.ask(Command::CreateService(Box::new(create)));
         assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
     }
 
@@ -172,6 +176,7 @@ impl Cluster {
             if_revision: None,
             same_container: Vec::new(),
             is_redeploy: false,
+            release: ReleasePart::default(),
         };
         let reply = self.ask(Command::UpdateService(Box::new(update)));
         assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
@@ -193,10 +198,12 @@ impl Cluster {
 
     /// Carries out the next step of the leader. False if there was none.
     fn lead(&mut self) -> bool {
-        let services: Vec<Service> = self.state.services().cloned().collect();
+        let services: Vec<ServiceId> = self.state.services().map(|service| service.id).collect();
         let mut acted = false;
         self.due_ms = None;
         for service in services {
+            // A new hook removes the jobs of the last one.
+            let Some(service) = self.state.service(&service).cloned() else { continue };
             let plan = self.plan(&service);
             acted |= !plan.commands.is_empty();
             assert_ne!(plan.due_in_ms, Some(0));
@@ -266,7 +273,7 @@ impl Cluster {
 
     fn has_template(&self, task: &Task, template: &str) -> bool {
         let spec = self.state.service(&task.service).and_then(|service| service.spec_of(task.version));
-        spec.is_some_and(|spec| &*spec.template == template)
+        spec.is_some_and(|spec| &*spec.template == template || image(spec) == template)
     }
 
     fn scale(&mut self, n: u64, replicas: u32) {
@@ -404,7 +411,14 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
         login: None,
         routes: Vec::new(),
         images: Vec::new(),
+        hook_steps: 0,
+        canaries: 0,
     }
+}
+
+/// Empty if the template is not JSON.
+fn image(spec: &ServiceSpec) -> String {
+    TaskTemplate::parse(&spec.template).unwrap_or_default().container.image
 }
 
 fn replicated(replicas: u32) -> ServiceSpec {

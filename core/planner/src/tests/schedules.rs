@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     /// Moves the clock, and does everything that is due by then.
-    fn let_pass(&mut self, ms: u64) {
+    pub(super) fn let_pass(&mut self, ms: u64) {
         self.now_ms += ms;
         assert!(
             (0..100).any(|_| [self.lead(), self.work()] == [false; 2]),

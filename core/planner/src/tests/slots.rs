@@ -105,6 +105,7 @@ fn finished_replica_starts_again_with_another_restart_policy() {
             if_revision: None,
             same_container: vec![version],
             is_redeploy: false,
+            release: ReleasePart::default(),
         })));
         cluster.settle();
         assert_eq!((cluster.live(1).len(), cluster.service(1).version), (1, version), "{state}");
@@ -127,8 +128,14 @@ fn scaled_down_job_keeps_only_the_tasks_of_its_slots() {
 
 fn send_same_spec(cluster: &mut Cluster, is_redeploy: bool) {
     let change = ServiceChange::To(Box::new((*cluster.service(1).spec).clone()));
-    let update =
-        UpdateService { service: id(1), change, if_revision: None, same_container: Vec::new(), is_redeploy };
+    let update = UpdateService {
+        service: id(1),
+        change,
+        if_revision: None,
+        same_container: Vec::new(),
+        is_redeploy,
+        release: ReleasePart::default(),
+    };
     cluster.ask(Command::UpdateService(Box::new(update)));
 }
 

@@ -38,7 +38,7 @@ impl Cluster {
         self.service(1).update.map(|update| update.phase)
     }
 
-    fn message(&self) -> String {
+    pub(super) fn message(&self) -> String {
         self.service(1).update.unwrap().message
     }
 }
