@@ -27,6 +27,9 @@ impl World {
         if self.state.has_slots() && self.percent(4) {
             self.random_data_action()?;
         }
+        if self.percent(6) {
+            self.random_gate_action()?;
+        }
         let is_new_leader = self.percent(2);
         if is_new_leader {
             self.note("new leader".into());
@@ -82,6 +85,7 @@ impl World {
     }
 
     fn create(&mut self, kind: Kind) -> Checked {
+        let has_gates = kind != Kind::Job && self.state.feature_level() >= RELEASES_LEVEL && self.percent(50);
         let app = App {
             kind,
             // The next database may have another name, and the same volume.
@@ -103,10 +107,14 @@ impl World {
             order: self.pick(&[None, Some("stop-first"), Some("start-first")]),
             parallelism: self.pick(&[1, 1, 2]),
             failure_action: self.pick(&["pause", "rollback", "continue"]),
+            has_host_port: has_gates && self.percent(25),
+            steps: if has_gates && self.percent(70) { self.random_steps() } else { Vec::new() },
+            canaries: if has_gates && kind != Kind::Database { self.pick(&[0, 1, 1, 2]) } else { 0 },
         };
         let id = self.id();
-        let spec = self.read(id, app);
-        self.ask(Command::CreateService(Box::new(CreateService { id, spec }))).map(drop)
+        self.note_deploy(id, &app, false);
+        let create = CreateService { id, spec: self.read(id, app), release: ReleasePart::default() };
+        self.ask(Command::CreateService(Box::new(create))).map(drop)
     }
 
     fn read(&mut self, id: ServiceId, app: App) -> ServiceSpec {
@@ -127,7 +135,7 @@ impl World {
     }
 
     fn change(&mut self, id: ServiceId, mut app: App) -> Checked {
-        let has_slots = self.state.has_slots();
+        let (has_slots, old) = (self.state.has_slots(), app.clone());
         match self.below(100) {
             0..3 if has_slots => app.data = self.pick(Data::choices(app.kind)),
             0..20 => (app.behavior, app.tag) = (App::good_behavior(app.kind), self.now_ms),
@@ -143,7 +151,7 @@ impl World {
             }
             82..90 if app.kind != Kind::Job => {
                 self.note(format!("roll {} back", app.name));
-                return self.update(id, ServiceChange::Back, Vec::new());
+                return self.update(id, ServiceChange::Back, false);
             }
             90..100 if has_slots => {
                 self.note(format!("remove {}", app.name));
@@ -154,31 +162,35 @@ impl World {
             }
             _ => return Ok(()),
         }
-        self.deploy(id, app)
+        // The checks of the gates tell containers apart by their tags.
+        if app.has_gates() && (app.data, app.reserved_gib) != (old.data, old.reserved_gib) {
+            app.tag = self.now_ms;
+        }
+        if app.tag != old.tag && !app.steps.is_empty() {
+            app.steps = self.random_steps();
+        }
+        self.deploy(id, app, false)
     }
 
-    fn deploy(&mut self, id: ServiceId, app: App) -> Checked {
+    pub fn deploy(&mut self, id: ServiceId, app: App, is_redeploy: bool) -> Checked {
+        self.note_deploy(id, &app, is_redeploy);
         let spec = self.read(id, app);
-        let versions = self.state.service(&id).unwrap().versions();
+        self.update(id, ServiceChange::To(Box::new(spec)), is_redeploy)
+    }
+
+    fn update(&mut self, service: ServiceId, change: ServiceChange, is_redeploy: bool) -> Checked {
+        let versions = self.state.service(&service).unwrap().versions();
         let same_container = versions
-            .filter(|(_, known)| is_same_container(known, &spec))
+            .filter(|(_, known)| matches!(&change, ServiceChange::To(spec) if is_same_container(known, spec)))
             .map(|(version, _)| version)
             .collect();
-        self.update(id, ServiceChange::To(Box::new(spec)), same_container)
-    }
-
-    fn update(
-        &mut self,
-        service: ServiceId,
-        change: ServiceChange,
-        same_container: Vec<Revision>,
-    ) -> Checked {
         self.ask(Command::UpdateService(Box::new(UpdateService {
             service,
             change,
             if_revision: None,
             same_container,
-            is_redeploy: false,
+            is_redeploy,
+            release: ReleasePart::default(),
         })))
         .map(drop)
     }
@@ -277,13 +289,20 @@ impl World {
         for (id, app) in self.apps.clone() {
             let (behavior, tag, replicas) =
                 (App::good_behavior(app.kind), self.now_ms + 1, app.replicas.min(2));
-            self.deploy(
-                id,
-                App { behavior, tag, replicas, constraint: None, reserved_gib: 0, has_network: false, ..app },
-            )?;
+            let steps = vec![Behavior::Finishes; app.steps.len()];
+            let app = App { behavior, tag, replicas, steps, ..app };
+            self.deploy(id, App { constraint: None, reserved_gib: 0, has_network: false, ..app }, false)?;
         }
+        self.come_to_rest()?;
+        self.promote_at_rest()?;
+        self.come_to_rest()?;
+        self.check_at_rest()
+    }
+
+    fn come_to_rest(&mut self) -> Checked {
         for _ in 0..2_000 {
             let revision = self.state.revision();
+            self.promote_beside_failing_tasks()?;
             self.resolve_missing_volumes()?;
             self.lead(false)?;
             (0..HOSTS).try_for_each(|number| self.work(number))?;
@@ -295,7 +314,7 @@ impl World {
             match due.flatten().min() {
                 _ if self.state.revision() != revision => self.now_ms += 10,
                 Some(due_ms) => self.now_ms = due_ms.max(self.now_ms + 1),
-                None => return self.check_at_rest(),
+                None => return Ok(()),
             }
         }
         Err("O8: the cluster does not come to rest".into())

@@ -1,6 +1,7 @@
 //! The services that operators deploy, and how their containers behave.
 
 use serde_json::{Value, json};
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL};
 use swarm_services::TaskTemplate;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub enum Kind {
 
 pub const KINDS: [Kind; 5] = [Kind::Web, Kind::Database, Kind::Agent, Kind::Job, Kind::Limited];
 pub const MAX_ATTEMPTS: u32 = 6;
+/// Longer than the wait for a lost node, even with a jump of the clock.
+const STEP_TIMEOUT: &str = "110s";
 
 /// Where the containers of a service write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,11 +140,31 @@ pub struct App {
     pub order: Option<&'static str>,
     pub parallelism: u32,
     pub failure_action: &'static str,
+    pub has_host_port: bool,
+    /// The steps of the hook. A step that `Serves` hangs until its timeout.
+    pub steps: Vec<Behavior>,
+    pub canaries: u32,
 }
 
 impl App {
     pub fn good_behavior(kind: Kind) -> Behavior {
         if kind == Kind::Job { Behavior::Finishes } else { Behavior::Serves }
+    }
+
+    pub fn has_gates(&self) -> bool {
+        !self.steps.is_empty() || self.canaries > 0
+    }
+
+    /// The image of a step ends in `:TAG.INDEX`, so that its container shows which step it is.
+    fn labels(&self) -> Value {
+        let step = |(index, behavior): (usize, &Behavior)| {
+            let image = format!("{}:{}.{index}", behavior.name(), self.tag);
+            json!({ "image": image, "command": ["migrate"], "x-timeout": STEP_TIMEOUT })
+        };
+        let steps: Value = self.steps.iter().enumerate().map(step).collect();
+        let hook = (!self.steps.is_empty()).then(|| (PRE_START_LABEL, steps.to_string()));
+        let canaries = (self.canaries > 0).then(|| (CANARY_LABEL, self.canaries.to_string()));
+        hook.into_iter().chain(canaries).collect()
     }
 
     /// Docker's `ServiceSpec`.
@@ -167,6 +190,17 @@ impl App {
             "Networks": only_if(self.has_network, json!([{ "Target": "small" }])),
         });
         let (update, rollback) = (rules(self.failure_action), rules("pause"));
-        json!({ "Name": self.name, "Mode": mode, "TaskTemplate": template, "UpdateConfig": update, "RollbackConfig": rollback }).to_string()
+        let port =
+            json!({ "TargetPort": 80, "PublishedPort": 8000 + self.kind as u16, "PublishMode": "host" });
+        json!({
+            "Name": self.name,
+            "Labels": self.labels(),
+            "Mode": mode,
+            "TaskTemplate": template,
+            "UpdateConfig": update,
+            "RollbackConfig": rollback,
+            "EndpointSpec": only_if(self.has_host_port, json!({ "Ports": [port] })),
+        })
+        .to_string()
     }
 }

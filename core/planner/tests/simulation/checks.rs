@@ -40,7 +40,7 @@ pub fn require(condition: bool, problem: impl FnOnce() -> String) -> Checked {
     if condition { Ok(()) } else { Err(problem()) }
 }
 
-fn image_of(service: &Service, version: Revision) -> String {
+pub fn image_of(service: &Service, version: Revision) -> String {
     TaskTemplate::parse(&service.spec_of(version).unwrap().template).unwrap().container.image
 }
 
@@ -142,6 +142,7 @@ impl World {
         if status.state == TaskState::Complete
             && (task.wanted || state.has_slots())
             && service.spec.mode.is_job()
+            && !is_step_job(&service.spec.labels)
             && task.version == service.version
         {
             self.seen.insert("job completed".into());
@@ -190,6 +191,7 @@ impl World {
         let can_lack_room = others().any(|other| !other.volumes.is_empty())
             || app.max_per_node > 0
             || app.has_network
+            || app.has_host_port
             || others().any(|other| !service.spec_of(other.version).unwrap().reserved.is_none());
         require(app.order != Some("start-first") || can_lack_room, || {
             format!("O1: {name} was stopped first, and that made no room")
@@ -211,11 +213,13 @@ impl World {
     ) -> Checked {
         let (Some(before), Some(service)) = (before, service) else { return Ok(()) };
         self.ledger.attempts.retain(|((id, _), _), _| *id != service.id);
-        let Some(update) = service
-            .update
-            .as_ref()
-            .filter(|update| Some(*update) != before.update.as_ref() || before.version != service.version)
-        else {
+        // A gate changes the message of a rollout that continues.
+        let without_message = |service: &Service| {
+            service.update.clone().map(|update| ServiceUpdate { message: String::new(), ..update })
+        };
+        let has_changed =
+            without_message(before) != without_message(service) || before.version != service.version;
+        let Some(update) = service.update.as_ref().filter(|_| has_changed) else {
             return Ok(());
         };
         self.note(format!(
@@ -393,13 +397,21 @@ impl World {
                     waiting(&self.state, service, self.wall_ms())
                 )
             })?;
-            let later = Now { wall_ms: self.wall_ms() + 3_600_000, steady_ms: 0 };
+        }
+        self.check_quiet()?;
+        self.check_step_jobs()?;
+        require(self.state.tasks().all(|task| self.state.service(&task.service).is_some()), || {
+            "tasks of removed services are left".into()
+        })
+    }
+
+    /// O8: a new leader writes nothing an hour later.
+    pub fn check_quiet(&self) -> Checked {
+        let later = Now { wall_ms: self.wall_ms() + 3_600_000, steady_ms: 0 };
+        self.state.services().try_for_each(|service| {
             let commands =
                 plan(&self.state, service, later, &mut Timers::default(), &mut || [0; 16]).commands;
-            require(commands.is_empty(), || format!("O8: {commands:?} without a change"))?;
-        }
-        require(self.state.tasks().all(|task| self.apps.contains_key(&task.service)), || {
-            "tasks of removed services are left".into()
+            require(commands.is_empty(), || format!("O8: {commands:?} without a change"))
         })
     }
 }

@@ -108,7 +108,20 @@ impl World {
             Data::None | Data::Anonymous => Ok(()),
             Data::Bind | Data::Shared => self.check_shared_writers(host, container, &task),
             Data::Local(name) => {
-                let is_user = |other: &SimContainer| other.data == container.data;
+                // A step shares the volume with the tasks of its own service.
+                let may_share = |other: &SimContainer| {
+                    other.step_of == Some(container.service) || container.step_of == Some(other.service)
+                };
+                if self.runs_beside(host, container, |other| other.data == container.data && may_share(other))
+                {
+                    self.seen.insert("step shared a volume".into());
+                }
+                // O11 has the rule for two steps.
+                let is_sibling =
+                    |other: &SimContainer| other.step_of.is_some() && other.step_of == container.step_of;
+                let is_user = |other: &SimContainer| {
+                    other.data == container.data && !may_share(other) && !is_sibling(other)
+                };
                 require(!self.runs_beside(host, container, is_user), || {
                     format!("O9: {task} starts beside another user of volume {name}")
                 })?;

@@ -4,7 +4,7 @@ use crate::app::{Behavior, Data};
 use crate::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use swarm_model::{AssignedTask, FailureReason, NodeId, ServiceId, TaskId, TaskStatus};
+use swarm_model::{AssignedTask, FailureReason, JobOrigin, NodeId, ServiceId, TaskId, TaskStatus};
 use swarm_services::{Action, Container, ContainerState, ExitCause, Health, TaskHistory, TaskTemplate};
 
 const PULL_MS: u64 = 1_500;
@@ -15,6 +15,8 @@ const RECHECK_DATA: Duration = Duration::from_secs(2);
 pub struct SimContainer {
     pub id: String,
     pub service: ServiceId,
+    /// Set for the container of a step: the service that has the hook.
+    pub step_of: Option<ServiceId>,
     pub slot: u32,
     pub image: String,
     pub data: Data,
@@ -43,6 +45,7 @@ pub struct Host {
     pub node: NodeId,
     pub is_member: bool,
     pub is_connected: bool,
+    pub daemon_restarts: u32,
     /// When each image is, or will be, on the host.
     images: BTreeMap<String, u64>,
     /// The last container of each task.
@@ -69,6 +72,7 @@ impl Host {
             node,
             is_member: true,
             is_connected: true,
+            daemon_restarts: 0,
             images,
             containers,
             runners,
@@ -99,6 +103,7 @@ impl Host {
 
     /// The daemon forgets everything but its assignment.
     pub fn restart_daemon(&mut self) {
+        self.daemon_restarts += 1;
         self.runners.values_mut().for_each(|runner| (runner.history, runner.status) = Default::default());
     }
 
@@ -160,6 +165,8 @@ impl Host {
                                 SimContainer {
                                     id: format!("{}-{now_ms}", task.id.short()),
                                     service: task.service,
+                                    step_of: JobOrigin::of_step(&task.service_labels)
+                                        .map(|origin| origin.service),
                                     slot: task.slot,
                                     image: image.clone(),
                                     data,

@@ -1,4 +1,4 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O10 of ARCHITECTURE.md.
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 of ARCHITECTURE.md.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
 //! and clocks are models. A seed always gives the same run.
@@ -12,11 +12,12 @@ mod checks;
 mod data;
 mod disk;
 mod drains;
+mod gates;
 mod host;
 mod rebalance;
 mod world;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::thread;
 use world::World;
 
@@ -24,8 +25,16 @@ use world::World;
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 18] = [
+const EXPECTED: [&str; 27] = [
+    "canaries promoted",
+    "canaries waited at rest",
+    "canary started",
+    "hook failed",
+    "hook lost its node",
+    "hook succeeded",
+    "hook timed out",
     "job completed",
+    "late promotion rejected",
     "level raised",
     "restart limit reached",
     "rollout Completed",
@@ -33,6 +42,7 @@ const EXPECTED: [&str; 18] = [
     "rollout RolledBack",
     "second writer on request",
     "slot taken down",
+    "step shared a volume",
     "task adopted",
     "task rebalanced",
     "task stayed in a rebalance",
@@ -51,10 +61,10 @@ fn number(variable: &str) -> Option<u64> {
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text:?} is not a number")))
 }
 
-fn run(seed: u64) -> Result<BTreeSet<String>, (u64, String)> {
+fn run(seed: u64) -> Result<Vec<String>, (u64, String)> {
     let mut world = World::new(seed);
     match (0..STEPS).try_for_each(|_| world.random_step()).and_then(|()| world.converge()) {
-        Ok(()) => Ok(world.seen),
+        Ok(()) => Ok(world.seen.into_iter().chain(world.gate_ledger.outcomes).collect()),
         Err(problem) => Err((seed, format!("{}\nseed {seed}: {problem}", world.recent_events()))),
     }
 }
@@ -71,7 +81,11 @@ fn every_seed_keeps_the_invariants() {
     if let Some((seed, problem)) = shares.iter().filter_map(|share| share.as_ref().err()).min() {
         panic!("{problem}\nreproduce: SIM_SEED={seed} cargo test -p swarm-planner --test simulation");
     }
-    let seen: BTreeSet<String> = shares.into_iter().flatten().flatten().flatten().collect();
-    let missing = EXPECTED.into_iter().find(|what| !seen.contains(*what));
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for event in shares.into_iter().flatten().flatten().flatten() {
+        *counts.entry(event).or_default() += 1;
+    }
+    println!("{counts:#?}");
+    let missing = EXPECTED.into_iter().find(|what| !counts.contains_key(*what));
     assert!(seeds.count() < 100 || missing.is_none(), "over all seeds this never happened: {missing:?}");
 }

@@ -4,6 +4,7 @@ use crate::app::App;
 use crate::checks::Ledger;
 use crate::data::DataLedger;
 use crate::drains::DrainLedger;
+use crate::gates::GateLedger;
 use crate::host::Host;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
@@ -39,6 +40,7 @@ pub struct World {
     pub ledger: Ledger,
     pub data_ledger: DataLedger,
     pub drain_ledger: DrainLedger,
+    pub gate_ledger: GateLedger,
     pub seen: BTreeSet<String>,
     events: Vec<String>,
 }
@@ -56,6 +58,7 @@ impl World {
             ledger: Ledger::default(),
             data_ledger: DataLedger::default(),
             drain_ledger: DrainLedger::default(),
+            gate_ledger: GateLedger::default(),
             seen: BTreeSet::new(),
             events: Vec::new(),
         };
@@ -134,6 +137,7 @@ impl World {
         let entry = Entry { request: None, now_ms: self.wall_ms(), command };
         let Applied { reply, events } = apply(&mut self.state, before.revision() + 1, &entry);
         self.check_change(&before, &entry.command, &events)?;
+        self.count_hook_result(&before, &entry.command);
         self.note_reported_data(&before, &entry.command);
         self.check_given_up(&before, &entry.command).map(|()| reply)
     }
@@ -179,8 +183,9 @@ impl World {
     pub fn lead(&mut self, twice: bool) -> Checked {
         for id in self.state.services().map(|service| service.id).collect::<Vec<_>>() {
             let now = Now { wall_ms: self.wall_ms(), steady_ms: self.now_ms };
-            let (schedule, service) =
-                (self.schedules.entry(id).or_default(), self.state.service(&id).unwrap());
+            // A new hook removes the jobs of the last one.
+            let Some(service) = self.state.service(&id) else { continue };
+            let schedule = self.schedules.entry(id).or_default();
             if schedule.planned == self.state.revision()
                 && schedule.due_ms.is_none_or(|due_ms| due_ms > self.now_ms)
             {
@@ -202,18 +207,21 @@ impl World {
                 }
             }
         }
+        self.schedules.retain(|id, _| self.state.service(id).is_some());
         Ok(())
     }
 
     /// The host gets its assignment, works and reports, as far as it is connected.
     pub fn work(&mut self, number: usize) -> Checked {
         let (node, is_connected) = (self.hosts[number].node, self.hosts[number].is_connected);
+        self.note_finished_steps(number);
         if is_connected {
             self.hosts[number].assign(self.state.assigned(&node).tasks);
         }
         for attempt in self.hosts[number].work(self.now_ms) {
             self.check_attempt(number, &attempt)?;
             self.check_data(number, &attempt)?;
+            self.check_gates(number, &attempt)?;
         }
         let tasks = self.hosts[number].reports(self.state.feature_level());
         if is_connected && !tasks.is_empty() {
