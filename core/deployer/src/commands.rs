@@ -44,6 +44,9 @@ impl CommandCheck<'_> {
             Command::RemoveFile { file } => self.own_file(file).map(drop),
             Command::AddImage(image) => self.add_image(image),
             Command::RemoveImage { reference, .. } => self.check_own_image(reference),
+            Command::ChangeHistory(change) if change.stack == self.grants.stack => Ok(()),
+            Command::ChangeHistory(change) => Err(Violation::OtherStack(excerpt(&change.stack))),
+            Command::Promote(promote) => self.controlled_service(&promote.service).map(drop),
             _ => Err(Violation::Command),
         }
     }

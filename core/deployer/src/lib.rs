@@ -12,6 +12,7 @@ mod aliases;
 mod allow_list;
 mod collisions;
 mod commands;
+mod history;
 mod read_socket;
 mod scope;
 #[cfg(test)]

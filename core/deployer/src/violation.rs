@@ -12,6 +12,8 @@ pub enum Violation {
     Command,
     #[error("{kind} {reference:?} is not in your stack")]
     Outside { kind: &'static str, reference: String },
+    #[error("{0:?} is not your stack")]
+    OtherStack(String),
     #[error("a deployer may not use the name {name:?}; it must begin with \"{stack}_\"")]
     Prefix { name: String, stack: String },
     #[error("the name {0:?} is not available to your stack; choose another one")]

@@ -1,6 +1,7 @@
 //! What the deployer of `shop` may do next to the stack `shop_a`, whose names have the same prefix.
 
 mod cluster;
+mod history;
 mod images;
 mod read_socket;
 mod routes;
