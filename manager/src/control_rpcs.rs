@@ -267,6 +267,33 @@ macro_rules! control_rpcs {
                 handler: |call| cluster_images::remove(call.ctx, call.permit, &call.object).await,
             }
 
+            // ---- The history of stacks
+            BeginRelease begin_release(BeginReleaseRequest) -> BeginReleaseResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Any,
+                action: "record releases",
+                handler: |call| releases::begin(call.ctx, call.permit, &call.caller_name).await,
+            }
+            FailRelease fail_release(FailReleaseRequest) -> FailReleaseResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Any,
+                action: "record releases",
+                handler: |call| releases::fail(call.ctx, call.permit).await,
+            }
+            RemoveRelease remove_release(RemoveReleaseRequest) -> RemoveReleaseResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Any,
+                action: "remove releases",
+                handler: |call| releases::remove(call.ctx, call.permit).await,
+            }
+            ListReleases list_releases(ListReleasesRequest) -> ListReleasesResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view releases",
+                handler: |call| releases::list(call.ctx, &call.permit),
+            }
+            GetRelease get_release(GetReleaseRequest) -> GetReleaseResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view releases",
+                handler: |call| release_contents::get(call.ctx, &call.permit),
+            }
+
             // ---- HTTP routes
             ListRoutes list_routes(ListRoutesRequest) -> ListRoutesResponse {
                 roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,

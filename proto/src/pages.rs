@@ -39,6 +39,22 @@ impl Paged for v1::ListTasksRequest {
     }
 }
 
+impl Paged for v1::GetReleaseRequest {
+    type Response = v1::GetReleaseResponse;
+
+    fn with_page(self, page: String) -> Self {
+        Self { page: Some(page), ..self }
+    }
+
+    fn append(list: &mut Self::Response, page: Self::Response) -> String {
+        list.release = list.release.take().or(page.release);
+        list.services.extend(page.services);
+        list.files.extend(page.files);
+        list.networks.extend(page.networks);
+        page.next_page
+    }
+}
+
 /// Calls `fetch` for each page, and returns the whole list.
 pub async fn all_pages<R: Paged, E, F: Future<Output = Result<R::Response, E>>>(
     request: R,

@@ -102,6 +102,10 @@ impl PendingRecord {
         self.object.clone()
     }
 
+    pub fn caller_name(&self) -> String {
+        self.record.as_ref().map(|record| record.who.who.clone()).unwrap_or_default()
+    }
+
     /// Like [`Self::close`], for a call that starts something long. If it succeeds, a second record is begun for the end.
     pub async fn close_and_continue<T>(
         self,

@@ -127,6 +127,27 @@ impl AuditSummary for v1::RemoveImageRequest {
     }
 }
 
+impl AuditSummary for v1::BeginReleaseRequest {
+    fn audit_summary(&self) -> String {
+        match self.restores {
+            0 => format!("stack {}", self.stack),
+            number => format!("stack {} back to release {number}", self.stack),
+        }
+    }
+}
+
+impl AuditSummary for v1::FailReleaseRequest {
+    fn audit_summary(&self) -> String {
+        format!("release {} of stack {}", self.number, self.stack)
+    }
+}
+
+impl AuditSummary for v1::RemoveReleaseRequest {
+    fn audit_summary(&self) -> String {
+        format!("release {} of stack {}", self.number, self.stack)
+    }
+}
+
 impl AuditSummary for v1::RotateRootRequest {
     fn audit_summary(&self) -> String {
         if self.ca_cert.is_empty() { "a new root CA".into() } else { "a root CA that was given".into() }
@@ -381,16 +402,24 @@ fn file_kind(number: i32) -> &'static str {
     }
 }
 
+/// Has a leading space, or is empty.
+fn data_source(released: Option<&v1::ReleasedData>) -> String {
+    released.map(|from| format!(" from release {} of stack {}", from.number, from.stack)).unwrap_or_default()
+}
+
 impl AuditSummary for v1::CreateFileRequest {
     fn audit_summary(&self) -> String {
-        format!("{} {}", file_kind(self.kind), swarm_services::name_in(self.document.as_bytes()))
+        let source = data_source(self.released_data.as_ref());
+        format!("{} {}{source}", file_kind(self.kind), swarm_services::name_in(self.document.as_bytes()))
     }
 }
 
 impl AuditSummary for v1::UpdateFileRequest {
     fn audit_summary(&self) -> String {
-        let part = if self.data.is_empty() { "labels" } else { "labels and data" };
-        format!("the {part} of {} {}", file_kind(self.kind), self.reference)
+        let source = data_source(self.released_data.as_ref());
+        let part =
+            if self.data.is_empty() && self.released_data.is_none() { "labels" } else { "labels and data" };
+        format!("the {part} of {} {}{source}", file_kind(self.kind), self.reference)
     }
 }
 

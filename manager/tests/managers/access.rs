@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 23] = [
+const VIEWER_METHODS: [&str; 25] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -47,8 +47,10 @@ const VIEWER_METHODS: [&str; 23] = [
     "Control/CheckRoutes",
     "Control/ListCertificates",
     "Control/ListImages",
+    "Control/ListReleases",
+    "Control/GetRelease",
 ];
-const DEPLOYER_METHODS: [&str; 31] = [
+const DEPLOYER_METHODS: [&str; 36] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -80,6 +82,11 @@ const DEPLOYER_METHODS: [&str; 31] = [
     "Control/ListImages",
     "Control/ReuseImage",
     "Control/RemoveImage",
+    "Control/BeginRelease",
+    "Control/FailRelease",
+    "Control/RemoveRelease",
+    "Control/ListReleases",
+    "Control/GetRelease",
 ];
 const OPERATOR_METHODS: [&str; 7] = [
     "Control/UpdateNode",

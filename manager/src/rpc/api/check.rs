@@ -130,7 +130,7 @@ impl StateCopy {
                 let id =
                     change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
                 result.has_new_data = true;
-                Command::CreateFile(secrets_and_configs::create_command(id, params)?)
+                Command::CreateFile(secrets_and_configs::create_command(state, scope, id, params)?)
             }
             Request::UpdateFile(params) => {
                 let before = secrets_and_configs::find(state, scope, params.kind, &params.reference)?;

@@ -27,6 +27,8 @@ mod policy_counts;
 mod rebalance;
 mod records;
 mod rollback_help;
+mod release_contents;
+mod releases;
 mod root;
 mod routes;
 mod secrets_and_configs;
@@ -68,6 +70,8 @@ struct Call<'a, R> {
     ctx: &'a Arc<ManagerContext>,
     permit: Authorized<R>,
     object: AuditObject,
+    /// As in the audit log.
+    caller_name: String,
 }
 
 impl ControlService {
@@ -104,10 +108,10 @@ macro_rules! serve {
             $(async fn $function(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 let rule = AuditRule::$audit(request.get_ref());
                 let record = self.ctx.audit.open_with(self.listener, Method::$method, &request, rule);
-                let object = record.object();
+                let (object, caller_name) = (record.object(), record.caller_name());
                 let respond = async {
                     let (permit, staleness) = self.admit(Method::$method, Freshness::$freshness, request).await?;
-                    let $call = Call { ctx: &self.ctx, permit, object };
+                    let $call = Call { ctx: &self.ctx, permit, object, caller_name };
                     staleness.respond($handler)
                 };
                 record.close(respond).await

@@ -1,6 +1,7 @@
 //! Creates, changes, removes and lists secrets and configs.
 
 use super::certificate_secrets;
+use super::freshness::barrier;
 use super::records::Records;
 use crate::access::Authorized;
 use crate::audit::AuditObject;
@@ -21,7 +22,10 @@ pub async fn create(
 ) -> Result<v1::CreateFileResponse, Status> {
     let (permit, params) = permit.split();
     let request = request_id(&params.request_id)?;
-    let create = create_command(random::new_id(), params)?;
+    if params.released_data.is_some() {
+        barrier(ctx).await?;
+    }
+    let create = create_command(&*ctx.replica, permit.scope(), random::new_id(), params)?;
     let name_object = naming(format!("{} {:?}", create.kind, create.name));
     let command = permit.map(|()| Command::CreateFile(create));
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
@@ -30,11 +34,36 @@ pub async fn create(
     }
 }
 
-pub fn create_command(id: SecretOrConfigId, params: v1::CreateFileRequest) -> Result<CreateFile, Status> {
+pub fn create_command(
+    records: &impl Records,
+    scope: &StackScope,
+    id: SecretOrConfigId,
+    params: v1::CreateFileRequest,
+) -> Result<CreateFile, Status> {
     let kind = enum_field("kind", params.kind)?;
     let SecretOrConfigSpec { name, document, is_template } = read(kind, &params.document)?;
-    let data = Arc::new(SecretOrConfigData(params.data));
+    let data = read_data(records, scope, (kind, &name), params.data, params.released_data)?;
     Ok(CreateFile { id, kind, name, document: document.into(), data, is_template })
+}
+
+/// Returns the given data, or the data that the object of this kind and name had in a release.
+fn read_data(
+    records: &impl Records,
+    scope: &StackScope,
+    (kind, name): (SecretOrConfigKind, &str),
+    given: Vec<u8>,
+    released: Option<v1::ReleasedData>,
+) -> Result<Arc<SecretOrConfigData>, Status> {
+    let Some(v1::ReleasedData { stack, number }) = released else {
+        return Ok(Arc::new(SecretOrConfigData(given)));
+    };
+    if !given.is_empty() {
+        return Err(Status::invalid_argument("data and released_data cannot be combined"));
+    }
+    records.read(|state| {
+        let file = scope.released_file(state, (&stack, number), kind, name).map_err(|e| refusal(&e))?;
+        Ok(Arc::clone(&file.data))
+    })
 }
 
 fn read(kind: SecretOrConfigKind, document: &str) -> Result<SecretOrConfigSpec, Status> {
@@ -74,8 +103,9 @@ pub fn update_command(
     if name != before.name {
         return Err(Status::invalid_argument("only updates to Labels and Data are allowed"));
     }
+    let data = read_data(records, scope, (before.kind, &name), params.data, params.released_data)?;
     // A request without data changes only the labels.
-    let data = if params.data.is_empty() { None } else { Some(Arc::new(SecretOrConfigData(params.data))) };
+    let data = Some(data).filter(|data| !data.0.is_empty());
     let deferred = params.deferred_services.iter().map(|id| id.parse()).collect::<Result<_, _>>();
     let deferred =
         deferred.map_err(|_| Status::invalid_argument("deferred_services must be IDs of services"))?;

@@ -1,0 +1,105 @@
+//! Changes and lists the history of a stack.
+
+use crate::access::Authorized;
+use crate::rpc::failure::{refusal, unexpected};
+use crate::rpc::{ManagerContext, request_id};
+use swarm_model::{DnsName, Release, ReleaseResult};
+use swarm_proto::{parse_all, required, v1};
+use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State};
+use tonic::Status;
+
+/// `user` is the caller's name in the audit log. The manager that has authenticated the caller sets it, also if another one leads.
+pub async fn begin(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::BeginReleaseRequest>,
+    user: &str,
+) -> Result<v1::BeginReleaseResponse, Status> {
+    let (permit, params) = permit.split();
+    let names = |field: &str, given: &[String]| parse_all::<DnsName>(field, given, "the name of a service");
+    let release = NewRelease {
+        user: user.to_owned(),
+        message: params.message,
+        restores: Some(params.restores).filter(|number| *number != 0),
+        changes: params.changes,
+        changed: names("changed_services", &params.changed_services)?,
+        kept: names("kept_services", &params.kept_services)?,
+        removed: names("removed_services", &params.removed_services)?,
+    };
+    let change = permit.map(|()| HistoryChange::Begin(release));
+    match propose(ctx, &params.stack, change, &params.request_id).await? {
+        Reply::Release(number) => Ok(v1::BeginReleaseResponse { number }),
+        other => Err(unexpected(&other)),
+    }
+}
+
+pub async fn fail(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::FailReleaseRequest>,
+) -> Result<v1::FailReleaseResponse, Status> {
+    let (permit, v1::FailReleaseRequest { stack, number, reason, request_id }) = permit.split();
+    match propose(ctx, &stack, permit.map(|()| HistoryChange::Fail { number, reason }), &request_id).await? {
+        Reply::Done => Ok(v1::FailReleaseResponse {}),
+        other => Err(unexpected(&other)),
+    }
+}
+
+pub async fn remove(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RemoveReleaseRequest>,
+) -> Result<v1::RemoveReleaseResponse, Status> {
+    let (permit, v1::RemoveReleaseRequest { stack, number, request_id }) = permit.split();
+    match propose(ctx, &stack, permit.map(|()| HistoryChange::Remove { number }), &request_id).await? {
+        Reply::Done => Ok(v1::RemoveReleaseResponse {}),
+        other => Err(unexpected(&other)),
+    }
+}
+
+async fn propose(
+    ctx: &ManagerContext,
+    stack: &str,
+    change: Authorized<HistoryChange>,
+    request: &str,
+) -> Result<Reply, Status> {
+    let (stack, request) = (required_stack(stack)?.to_owned(), request_id(request)?);
+    let command = change.map(|change| Command::ChangeHistory(Box::new(ChangeHistory { stack, change })));
+    Ok(ctx.proposer.propose(command, request).await?.reply)
+}
+
+pub fn required_stack(stack: &str) -> Result<&str, Status> {
+    Ok(required("stack", Some(stack).filter(|stack| !stack.is_empty()))?)
+}
+
+/// A stack without a history has an empty list.
+pub fn list(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::ListReleasesRequest>,
+) -> Result<v1::ListReleasesResponse, Status> {
+    let stack = required_stack(&permit.request().stack)?;
+    ctx.replica.read(|state| {
+        let history = permit.scope().history(state, stack).map_err(|e| refusal(&e))?;
+        let releases = history.into_iter().flat_map(|history| &history.releases);
+        let releases = releases.map(|release| to_message(state, stack, release)).collect();
+        Ok(v1::ListReleasesResponse { releases })
+    })
+}
+
+pub fn to_message(state: &State, stack: &str, release: &Release) -> v1::Release {
+    let (progress, error) = match &release.result {
+        None if state.awaits_promotion(release) => (v1::ReleaseState::AwaitingPromotion, ""),
+        None => (v1::ReleaseState::Deploying, ""),
+        Some(ReleaseResult::Succeeded) => (v1::ReleaseState::Succeeded, ""),
+        Some(ReleaseResult::Failed(error)) => (v1::ReleaseState::Failed, error.as_str()),
+        Some(ReleaseResult::Superseded) => (v1::ReleaseState::Superseded, ""),
+    };
+    v1::Release {
+        number: release.number,
+        started_ms: release.started_ms,
+        user: release.user.clone(),
+        message: release.message.clone(),
+        restores: release.restores.unwrap_or_default(),
+        changes: release.changes.clone(),
+        state: progress.into(),
+        error: error.to_owned(),
+        stack: stack.to_owned(),
+    }
+}
