@@ -69,10 +69,18 @@ fn select(
 ) -> Result<(v1::Release, BTreeMap<String, ReleasedObject>), Refusal> {
     let (request, scope) = (permit.request(), permit.scope());
     let (history, release) = scope.release(state, &request.stack, request.number)?;
+    // A client would take the missing contents for a stack without services, and prune them all.
+    if release.is_too_large {
+        return Err(Refusal::Invalid(format!(
+            "release {} of stack {:?} was too large for the history, which has only its plan",
+            release.number, request.stack
+        )));
+    }
     let mut objects = BTreeMap::new();
     // Viewers may not list secrets and configs, and `is_current` would tell them when a secret has its old data again.
     if permit.spec_view() == SpecView::Whole {
-        for file in history.files_of(release) {
+        let used = release.file_versions();
+        for file in history.files.iter().filter(|file| used.contains(&file.key())) {
             let key = format!("{FILE_KEY}{}/{}", file.id, file.version);
             objects.insert(key, ReleasedObject::File(file_message(state, scope, file)));
         }
