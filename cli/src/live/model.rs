@@ -8,6 +8,7 @@ use crate::render::info::InfoObject;
 use crate::render::job::JobRow;
 use crate::render::network::NetworkObject;
 use crate::render::node::NodeObject;
+use crate::render::release::ReleaseRow;
 use crate::render::service::{ServiceRow, TaskRow};
 use crate::render::sort::natural;
 use crate::render::usage::Usage;
@@ -53,6 +54,8 @@ pub struct Model {
     traffic: Traffic,
     /// By the ID of a task, service or node.
     pub usage: BTreeMap<String, Usage>,
+    /// By the name of a stack, oldest first.
+    releases: BTreeMap<String, Vec<v1::Release>>,
 }
 
 /// Bytes per second received and sent, by endpoint ID. Idle endpoints are omitted.
@@ -87,6 +90,9 @@ pub struct Patch {
     traffic: Option<Traffic>,
     #[serde(skip_serializing_if = "Option::is_none")]
     usage: Option<BTreeMap<String, Usage>>,
+    /// The releases of all stacks, if one has changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    releases: Option<BTreeMap<String, Vec<ReleaseRow>>>,
 }
 
 fn is_false(value: &bool) -> bool {
@@ -154,6 +160,7 @@ impl Model {
             events: self.events.iter().cloned().map(EventObject::new).collect(),
             traffic: Some(self.traffic.clone()),
             usage: Some(self.usage.clone()),
+            releases: Some(self.release_rows()),
         }
     }
 
@@ -213,6 +220,18 @@ impl Model {
         let changed = self.usage != usage;
         self.usage = usage;
         changed.then(|| Patch { usage: Some(self.usage.clone()), ..Patch::default() })
+    }
+
+    pub fn set_releases(&mut self, releases: BTreeMap<String, Vec<v1::Release>>) -> Option<Patch> {
+        let changed = self.releases != releases;
+        self.releases = releases;
+        changed.then(|| Patch { releases: Some(self.release_rows()), ..Patch::default() })
+    }
+
+    fn release_rows(&self) -> BTreeMap<String, Vec<ReleaseRow>> {
+        // The current time only gives a row its age, which the JSON leaves out.
+        let row = |release: &v1::Release| ReleaseRow::new(release.clone(), 0);
+        self.releases.iter().map(|(stack, list)| (stack.clone(), list.iter().map(row).collect())).collect()
     }
 
     /// The services with their tasks, both sorted by name.
@@ -373,6 +392,21 @@ mod tests {
         assert_eq!(ids(changed), [("b".into(), false), ("d".into(), true)]);
         assert_eq!(ids(Some(model.snapshot())), [("a".into(), true), ("c".into(), true), ("d".into(), true)]);
         assert_eq!(ids(model.set_endpoints(Some("n2"), Vec::new())), [("c".into(), false)]);
+    }
+
+    #[test]
+    fn page_gets_releases_only_when_they_change() {
+        let mut model = Model::default();
+        let stacks = |state: v1::ReleaseState| {
+            BTreeMap::from([(
+                "shop".to_owned(),
+                vec![v1::Release { state: state.into(), ..Default::default() }],
+            )])
+        };
+        assert!(model.set_releases(stacks(v1::ReleaseState::Deploying)).is_some());
+        assert!(model.set_releases(stacks(v1::ReleaseState::Deploying)).is_none());
+        let patch = serde_json::to_value(model.set_releases(stacks(v1::ReleaseState::Failed))).unwrap();
+        assert_eq!(patch["Releases"]["shop"][0]["Result"], "failed");
     }
 
     #[test]

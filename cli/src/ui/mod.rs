@@ -4,6 +4,7 @@
 
 mod gate;
 mod logs;
+mod releases;
 mod site;
 
 use crate::args::ui::UiArgs;
@@ -31,6 +32,7 @@ pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
         never = follower.run(target) => match never {},
         never = site.serve() => match never {},
         never = poll_usage(&model, || model.has_subscribers()) => match never {},
+        never = releases::poll_releases(&model) => match never {},
         never = read_traffic(&model) => match never {},
     }
 }

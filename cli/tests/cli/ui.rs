@@ -371,7 +371,7 @@ async fn services(browser: &mut Browser) {
             "{cells}.map(cell => cell.innerText).join() == 'shop_web,1/2,–,–,host1\\nn2 is down,'"
         ))
         .await;
-    browser.value("document.querySelector('#services a').click()").await;
+    browser.value("document.querySelector('#services tr:not(.stack) a').click()").await;
     browser
         .until("document.querySelector('#details').textContent.includes('non-zero exit (3): no licence')")
         .await;

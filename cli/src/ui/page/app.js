@@ -167,7 +167,7 @@ function listen() {
   find('#search').addEventListener('submit', event => {
     event.preventDefault();
     if (view.tab === 'topology') map.focusFirst();
-    else find('#services').querySelector('a')?.focus();
+    else /** @type {HTMLElement | null} */ (find('#services').querySelector('tr:not(.stack) a'))?.focus();
   });
   for (const button of tabs) button.addEventListener('click', () => { view.tab = button.value; drawTab(); });
   groupMenu.addEventListener('change', () => { view.group = groupMenu.value; drawMap(); });

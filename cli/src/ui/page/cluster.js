@@ -28,6 +28,8 @@ export class Cluster {
   traffic = {};
   /** @type {Record<string, Usage | undefined>} */
   usage = {};
+  /** By the name of a stack as a URL has it, oldest first. @type {Map<string, Release[]>} */
+  releases = new Map();
 
   /** @type {(patch: Patch) => void} */
   apply(patch) {
@@ -42,6 +44,7 @@ export class Cluster {
     if (patch.Services) this.services = new Map(patch.Services.map(service => [service.ID, service]));
     this.traffic = patch.Traffic ?? this.traffic;
     this.usage = patch.Usage ?? this.usage;
+    if (patch.Releases) this.releases = new Map(Object.entries(patch.Releases).map(([stack, list]) => [encodeURIComponent(stack), list]));
   }
 
   /** What `swarmctl doctor` would say. Managers of an older release do not have it. @returns {Finding[]} */

@@ -43,7 +43,10 @@ function list(title, links) {
 const heading = (kind, name) => h('header', {}, h('h2', {}, h('small', {}, kind), ' ', name),
   h('a', { href: '#', class: 'close', 'aria-label': 'Close the details' }, '×'));
 
-/** `place`: host/ID, network/ID, endpoint/ID, service/ID or host/ID/network/ID. @type {(cluster: Cluster, place: string) => Elements} */
+/**
+ * `place`: host/ID, network/ID, endpoint/ID, service/ID, stack/NAME or host/ID/network/ID.
+ * @type {(cluster: Cluster, place: string) => Elements}
+ */
 export function details(cluster, place) {
   const [kind, id, , network] = place.split('/');
   /** @type {<T>(objects: Map<string, T>, render: (cluster: Cluster, id: string, object: T) => Elements) => Elements} */
@@ -55,7 +58,8 @@ export function details(cluster, place) {
   const found = kind === 'host' && panel(cluster.nodes, hostDetails)
     || kind === 'network' && panel(cluster.networks, networkDetails)
     || kind === 'endpoint' && panel(cluster.endpoints, endpointDetails)
-    || kind === 'service' && panel(cluster.services, serviceDetails);
+    || kind === 'service' && panel(cluster.services, serviceDetails)
+    || kind === 'stack' && panel(cluster.releases, stackDetails);
   if (found) return found;
   return place ? [heading(kind, 'is gone'), h('p', {}, 'It is no longer in the cluster.')] : overview(cluster);
 }
@@ -192,6 +196,19 @@ function serviceDetails(cluster, id, service) {
     command(`swarmctl service logs --tail 100 ${Name}`),
     list('Tasks', Tasks.map(task)),
   ];
+}
+
+/** @type {(release: Release) => Child} */
+const releaseEntry = release => [
+  h('p', {}, h('b', {}, `${release.Number} ${release.Result}`), release.RollbackTo && ` (rollback to ${release.RollbackTo})`),
+  h('small', {}, when(release.StartedAt), ' · ', release.User),
+  release.Message && h('p', {}, release.Message),
+  release.Error && h('p', { class: 'warning' }, release.Error),
+];
+
+/** @type {(cluster: Cluster, id: string, releases: Release[]) => Elements} */
+function stackDetails(_, id, releases) {
+  return [heading('Stack', decodeURIComponent(id)), list('Releases', releases.map(releaseEntry).reverse())];
 }
 
 /** @type {(cluster: Cluster, host: string, network: string) => Elements} */

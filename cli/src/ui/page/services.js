@@ -38,10 +38,17 @@ export function serviceTable(cluster, search) {
     h('thead', {}, h('tr', {}, COLUMNS.map(title => h('th', { scope: 'col' }, title)))),
     [...stacks].map(([stack, members]) => h('tbody', {},
       h('tr', { class: 'stack' }, h('th', { scope: 'rowgroup', colspan: COLUMNS.length },
-        stack || 'Without a stack', ' ', h('small', {}, count(members.length, 'service')))),
+        stack || 'Without a stack', ' ', h('small', {}, count(members.length, 'service')), releaseLink(cluster, stack))),
       members.map(service => row(service, cluster.usage[service.ID])))),
     !services.length && h('tbody', {}, h('tr', {}, h('td', { colspan: COLUMNS.length }, hint))),
   ];
+}
+
+/** Names the latest release, and opens the list. @type {(cluster: Cluster, stack: string) => Child} */
+function releaseLink(cluster, stack) {
+  const id = encodeURIComponent(stack);
+  const latest = cluster.releases.get(id)?.at(-1);
+  return latest && h('small', {}, ' · ', h('a', { href: `#stack/${id}` }, `release ${latest.Number}: ${latest.Result}`));
 }
 
 /** @type {(service: Service, usage?: Usage) => HTMLElement} */

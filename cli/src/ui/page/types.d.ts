@@ -16,6 +16,8 @@ interface Patch {
   Events?: ClusterEvent[];
   Traffic?: Record<string, Rate>;
   Usage?: Record<string, Usage | undefined>;
+  /** By the name of a stack, oldest first. */
+  Releases?: Record<string, Release[]>;
 }
 
 /** `Link`. The page sets `ended` itself when it loses the stream. */
@@ -129,6 +131,17 @@ interface Service {
   Tasks: Task[];
   /** `null` if the service is not a job, or the manager has an older release. */
   Job: Job | null;
+}
+
+/** `ReleaseRow` */
+interface Release {
+  Number: number;
+  StartedAt: string;
+  User: string;
+  Result: string;
+  Error: string;
+  Message: string;
+  RollbackTo: number | null;
 }
 
 /** `JobRow` */
