@@ -19,14 +19,24 @@ pub struct ImageRow {
     pub kept: bool,
     pushed_at: String,
     pub services: Vec<String>,
+    /// The releases that need it for a rollback.
+    releases: Vec<ImageRelease>,
     copies: u32,
     managers: u32,
     #[serde(skip)]
     age_ms: u64,
 }
 
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ImageRelease {
+    stack: String,
+    number: u32,
+}
+
 impl ImageRow {
     pub fn new(image: v1::ListedImage, managers: u32, now_ms: u64) -> Self {
+        let release = |v1::ImageRelease { stack, number }| ImageRelease { stack, number };
         Self {
             reference: image.reference,
             stack: image.stack,
@@ -36,16 +46,28 @@ impl ImageRow {
             kept: image.is_kept,
             pushed_at: rfc3339(image.pushed_ms),
             services: image.services,
+            releases: image.releases.into_iter().map(release).collect(),
             copies: image.copies,
             managers,
             age_ms: now_ms.saturating_sub(image.pushed_ms),
+        }
+    }
+
+    /// Its services, or else the releases that keep it.
+    fn users(&self) -> String {
+        let name = |release: &ImageRelease| format!("{} release {}", release.stack, release.number);
+        let releases: Vec<String> = self.releases.iter().map(name).collect();
+        match (self.services.is_empty(), releases.is_empty()) {
+            (false, _) => some_of(&self.services),
+            (true, false) => format!("({})", some_of(&releases)),
+            (true, true) => "-".into(),
         }
     }
 }
 
 impl View for ImageRow {
     fn example() -> Self {
-        Self::default()
+        Self { releases: vec![ImageRelease::default()], ..Self::default() }
     }
 }
 
@@ -56,7 +78,7 @@ impl Row for ImageRow {
         vec![
             short_image(&self.reference),
             binary_size(self.size),
-            if self.services.is_empty() { "-".into() } else { some_of(&self.services) },
+            self.users(),
             format!("{}/{}", self.copies, self.managers),
             duration::age_ms(self.age_ms),
             if self.kept { "yes" } else { "no" }.into(),
@@ -79,4 +101,12 @@ pub fn short_image(image: &str) -> String {
 /// An image of the cluster has no tag, so it keeps its digest.
 pub fn listed_image(image: &str) -> String {
     String::from(if ImageRef::is_meant_by(image) { image } else { swarm_spec::image::without_digest(image) })
+}
+
+#[cfg(test)]
+#[test]
+fn image_without_services_names_the_releases_that_keep_it() {
+    let releases = vec![v1::ImageRelease { stack: "shop".into(), number: 3 }];
+    let row = ImageRow::new(v1::ListedImage { releases, ..Default::default() }, 1, 0);
+    assert_eq!(row.users(), "(shop release 3)");
 }

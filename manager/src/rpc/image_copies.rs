@@ -103,9 +103,7 @@ pub async fn check_images(ctx: &ManagerContext) -> Vec<Finding> {
         let users = state.image_users();
         let images: Vec<ImageFacts<'_>> = state
             .images()
-            .map(|image| {
-                image_facts(image, users.get(&image.reference).map(Vec::as_slice).unwrap_or_default())
-            })
+            .map(|image| image_facts(image, users.get(&image.reference).map(Vec::as_slice)))
             .collect();
         let stacks = std::iter::once(None).chain(state.deployer_stacks().into_iter().map(Some));
         let storage: Vec<StorageFacts<'_>> = stacks.map(|stack| storage_facts(state, stack)).collect();
@@ -113,9 +111,12 @@ pub async fn check_images(ctx: &ManagerContext) -> Vec<Finding> {
     })
 }
 
-fn image_facts<'s>(image: &'s ClusterImage, users: &[&'s Service]) -> ImageFacts<'s> {
+/// `users` is empty if only releases need the image, and `None` if nothing does.
+fn image_facts<'s>(image: &'s ClusterImage, users: Option<&[&'s Service]>) -> ImageFacts<'s> {
+    let (is_used, users) = (users.is_some(), users.unwrap_or_default());
     ImageFacts {
         image,
+        is_used,
         services: users.iter().copied().map(|service| service.spec.name.as_str()).collect(),
         is_current: users.iter().any(|service| service.spec.images.contains(&image.reference)),
     }

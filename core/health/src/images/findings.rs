@@ -19,6 +19,8 @@ pub struct ImageFacts<'a> {
     pub services: Vec<&'a str>,
     /// True if the current spec of a service names it.
     pub is_current: bool,
+    /// True if a service or a release in the history of a stack needs it.
+    pub is_used: bool,
 }
 
 /// The usage of the cluster's image storage, or of the quota of a stack that has a deployer.
@@ -40,7 +42,7 @@ pub fn image_findings(
     for facts in images {
         if copies.copies(&facts.image.reference) > 0 {
             available.push(facts.image);
-        } else if facts.image.is_kept || !facts.services.is_empty() {
+        } else if facts.image.is_kept || facts.is_used {
             lost.entry(facts.image.stack.as_deref()).or_default().push(facts);
         }
     }
@@ -65,12 +67,21 @@ fn lost_images(stack: Option<&str>, lost: &[&ImageFacts<'_>]) -> Finding {
             Severity::Broken,
             format!("Tasks of {services} can start only on nodes that already have the image."),
         )
+    } else if services.is_empty() && lost.iter().any(|facts| facts.is_used) {
+        (
+            Severity::Risk,
+            "A rollback to an earlier release works only on nodes that still have the image.".into(),
+        )
     } else if services.is_empty() {
         (Severity::Risk, "Nodes cannot fetch a missing image for a new service.".into())
     } else {
         (Severity::Risk, format!("A rollback of {services} works only on nodes that still have the image."))
     };
     let upload = match stack {
+        // A deploy would upload only the current images.
+        Some(_) if lost.iter().all(|facts| facts.is_used && facts.services.is_empty()) => {
+            "Remove the releases that `swarmctl image ls` names, or push each image again".into()
+        }
         Some(stack) => format!("Deploy stack \"{stack}\" again, or push each image"),
         None => "Push each image again".into(),
     };

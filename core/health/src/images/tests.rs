@@ -30,8 +30,8 @@ fn copies(managers: &str) -> ImageCopies {
     }
 }
 
-fn findings(copies: &ImageCopies, bytes: u64, now_ms: u64) -> Vec<Finding> {
-    let image = ClusterImage {
+fn image() -> ClusterImage {
+    ClusterImage {
         reference: reference(),
         stack: Some("shop".into()),
         platform: Platform { os: "linux".into(), architecture: "amd64".into() },
@@ -40,9 +40,22 @@ fn findings(copies: &ImageCopies, bytes: u64, now_ms: u64) -> Vec<Finding> {
         is_kept: false,
         pushed_ms: 0,
         revision: 1,
-    };
-    let facts = ImageFacts { image: &image, services: vec!["shop_web"], is_current: true };
+    }
+}
+
+fn findings(copies: &ImageCopies, bytes: u64, now_ms: u64) -> Vec<Finding> {
+    let image = image();
+    let facts = ImageFacts { image: &image, services: vec!["shop_web"], is_current: true, is_used: true };
     image_findings(copies, &[facts], &[StorageFacts { stack: None, bytes, limit: 100 }], now_ms)
+}
+
+#[test]
+fn lost_image_that_only_a_release_needs_is_a_risk() {
+    let image = image();
+    let facts = |is_used| [ImageFacts { image: &image, services: Vec::new(), is_current: false, is_used }];
+    assert!(image_findings(&copies("n"), &facts(false), &[], 0).is_empty());
+    let found = image_findings(&copies("n"), &facts(true), &[], 0);
+    assert!(found[0].severity == Severity::Risk && found[0].breaks.contains("earlier release"), "{found:?}");
 }
 
 #[test]

@@ -7,12 +7,12 @@ use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::image_copies::image_copies;
 use crate::rpc::image_records::{check_images_level, record_image};
 use crate::rpc::{ManagerContext, request_id};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_deployer::StackScope;
 use swarm_health::images::ImageCopies;
-use swarm_model::{Blob, ClusterImage, Platform};
+use swarm_model::{Blob, ClusterImage, ImageRef, Platform};
 use swarm_proto::{image_ref, v1};
 use swarm_state::{Command, Reply, State, Verb};
 use tokio::time::timeout;
@@ -35,7 +35,7 @@ pub async fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListImagesRes
 }
 
 fn listed_images(state: &State, scope: &StackScope, copies: &ImageCopies) -> Vec<v1::ListedImage> {
-    let users = state.image_users();
+    let (users, mut releases) = (state.image_users(), releases_by_image(state, scope));
     let mut listed = Vec::new();
     for image in state.images().filter(|image| scope.includes(&image.stack)) {
         let services = users.get(&image.reference).into_iter().flatten();
@@ -53,10 +53,27 @@ fn listed_images(state: &State, scope: &StackScope, copies: &ImageCopies) -> Vec
             is_kept: image.is_kept,
             pushed_ms: image.pushed_ms,
             services,
+            releases: releases.remove(&image.reference).unwrap_or_default(),
             copies: count(copies.copies(&image.reference)),
         });
     }
     listed
+}
+
+fn releases_by_image<'s>(
+    state: &'s State,
+    scope: &StackScope,
+) -> BTreeMap<&'s ImageRef, Vec<v1::ImageRelease>> {
+    let mut releases: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for history in state.histories().filter(|history| scope.includes(&Some(Arc::clone(&history.stack)))) {
+        for release in &history.releases {
+            for image in release.images().collect::<BTreeSet<_>>() {
+                let user = v1::ImageRelease { stack: history.stack.to_string(), number: release.number };
+                releases.entry(image).or_default().push(user);
+            }
+        }
+    }
+    releases
 }
 
 fn count(managers: usize) -> u32 {
