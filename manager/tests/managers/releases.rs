@@ -62,7 +62,7 @@ async fn deploy(admin: &mut Control, stack: &str, services: usize, value: &str) 
         let document = json!({
             "Name": format!("{stack}_web{number}"),
             "Labels": { STACK_LABEL: stack, PRE_START_LABEL: steps },
-            "TaskTemplate": { "ContainerSpec": container },
+            "TaskTemplate": { "ContainerSpec": container, "Networks": [{ "Target": "none" }] },
         });
         let request = v1::CreateServiceRequest { document: document.to_string(), ..Default::default() };
         admin.create_service(request).await.unwrap();
