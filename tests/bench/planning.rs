@@ -167,8 +167,15 @@ impl Cluster {
             login: None,
             routes: Vec::new(),
             images: Vec::new(),
+            hook_steps: 0,
+            canaries: 0,
         };
-        self.apply(Command::CreateService(Box::new(CreateService { id: id(number), spec }))).map(drop)
+        self.apply(Command::CreateService(Box::new(CreateService {
+            id: id(number),
+            spec,
+            release: Default::default(),
+        })))
+        .map(drop)
     }
 
     fn service(&self, number: u32) -> Result<&Service> {

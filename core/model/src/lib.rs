@@ -78,6 +78,7 @@ pub mod typed;
 mod volume;
 mod volume_move;
 mod wipe;
+mod zero;
 
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
 pub use address::{MacAddr, ParseMacError, mac_for_id, mac_for_ip};
@@ -190,8 +191,3 @@ pub use time::rfc3339;
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};
 pub use volume_move::{MovePhase, OutdatedCopy, VolumeMove};
-
-/// For `skip_serializing_if`.
-fn is_zero(number: &u32) -> bool {
-    *number == 0
-}

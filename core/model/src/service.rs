@@ -5,7 +5,7 @@
 //! all managers use the same values even if their releases parse a document differently.
 
 use crate::node::text_enum;
-use crate::is_zero;
+use crate::zero::is_zero;
 use crate::{
     DnsName, Gates, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork, NetworkId,
     PlacementRules, Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId,

@@ -1,9 +1,9 @@
 //! Tasks: each is one placement of a service's container on a node. The node restarts the container without asking a manager. A task that
 //! moves to another node, or needs another container, is replaced by another task.
 
-use crate::is_zero;
 use crate::node::text_enum;
 use crate::reported_text::one_line;
+use crate::zero::is_zero;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
     RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId,

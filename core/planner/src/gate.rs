@@ -85,5 +85,6 @@ pub fn is_step_running(view: &ServiceView<'_>) -> bool {
     let (state, service) = (view.state, view.service);
     let hook = service.current_hook().filter(|_| service.hook_failure().is_none());
     let job = hook.and_then(|hook| state.service(hook.jobs.last()?));
-    job.is_some_and(|job| job.runs.open().is_some()) || state.step_tasks(service).any(|task| !view.is_lost(task))
+    job.is_some_and(|job| job.runs.open().is_some())
+        || state.step_tasks(service).any(|task| !view.is_lost(task))
 }

@@ -104,18 +104,24 @@ fn judge_at_gate(
     timers: &mut Timers,
 ) -> Judgment {
     let service = view.service;
-    let is_settled = tally.open == 0 && (tally.stable > 0 || tally.skipped.is_none());
     // Without replicas, the hook runs when the service is scaled up.
     let awaits_hook = service.awaits_hook() && !view.wanted.is_empty();
+    let is_promotable = service.promotable_since_ms().is_some();
+    // A single slot keeps the stable version, so there is no canary to wait for.
+    let needs_no_canary = view.wanted.len() <= 1
+        && tally.skipped.is_none()
+        && !view.surplus.iter().flat_map(SlotView::live).any(|task| service.is_canary(task));
+    let is_settled = tally.open == 0 && (tally.stable > 0 || is_promotable || needs_no_canary);
     match tally {
         Tally { open: 0, stable: 0, failed: 1.., .. } if !is_step_running(view) => {
             fail(view, RolloutCause::TaskFailed, first_failure(view))
         }
         _ if awaits_hook || !is_settled => judge_progress(view, steps, tally, timers),
         _ if !service.awaits_promotion() => Verdict::Untested.into(),
+        _ if !is_promotable => Verdict::CanariesStable.into(),
         _ => {
             timers.reset_stall();
-            service.promotable_since_ms().map_or(Verdict::CanariesStable.into(), |_| Judgment::default())
+            Judgment::default()
         }
     }
 }

@@ -136,7 +136,7 @@ pub struct ListImagesResponse {
     #[prost(uint64, tag = "5")]
     pub limit_bytes: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListedImage {
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
@@ -161,6 +161,16 @@ pub struct ListedImage {
     /// the managers that have all of it
     #[prost(uint32, tag = "10")]
     pub copies: u32,
+    /// those that need it for a rollback; since feature level 11
+    #[prost(message, repeated, tag = "11")]
+    pub releases: ::prost::alloc::vec::Vec<ImageRelease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageRelease {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveImageRequest {
@@ -4994,7 +5004,7 @@ pub struct GetReleaseRequest {
     #[prost(string, optional, tag = "3")]
     pub page: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Only the first page has `release`, `files` and `networks`.
+/// Only the first page has `release`. Each list can continue on the next page. Viewers get no `files`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetReleaseResponse {
     #[prost(message, optional, tag = "1")]

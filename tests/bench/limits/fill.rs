@@ -128,10 +128,20 @@ fn add_service(seed: &mut SeedState, number: usize) -> Result<()> {
     let spec = read_service(&document.to_string(), None, &name, None, &|_| None)?.spec;
     let (service, placed) = (id(SERVICE, number.try_into()?, 0), seed.state.tasks().len());
     let unscaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..spec.clone() };
-    seed.apply(Command::CreateService(Box::new(CreateService { id: service, spec: unscaled })))?;
+    seed.apply(Command::CreateService(Box::new(CreateService {
+        id: service,
+        spec: unscaled,
+        release: Default::default(),
+    })))?;
     let change = ServiceChange::To(Box::new(spec));
-    let scale =
-        UpdateService { service, change, if_revision: None, same_container: Vec::new(), is_redeploy: false };
+    let scale = UpdateService {
+        service,
+        change,
+        if_revision: None,
+        same_container: Vec::new(),
+        is_redeploy: false,
+        release: Default::default(),
+    };
     seed.apply(Command::UpdateService(Box::new(scale)))?;
     let version = seed.state.service(&service).context("the service")?.version;
     let task = |slot: usize| {

@@ -81,7 +81,13 @@ async fn create(
     let labels: BTreeMap<String, String> = args.labels.into_iter().collect();
     let document = json!({ "Name": args.name, "Labels": labels }).to_string();
     let client = Client::connect(target).await?;
-    let request = v1::CreateFileRequest { kind: kind.into(), document, data, request_id: request_id()? };
+    let request = v1::CreateFileRequest {
+        kind: kind.into(),
+        document,
+        data,
+        request_id: request_id()?,
+        released_data: None,
+    };
     let help = "use a new name, or edit the file that a stack reads it from and deploy again";
     let created =
         call(with_next_step(client.control().create_file(request), Code::AlreadyExists, help)).await?;

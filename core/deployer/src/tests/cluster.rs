@@ -57,7 +57,11 @@ fn read(document: &Value, previous: Option<&ServiceSpec>) -> ServiceSpec {
 
 pub fn create(document: &Value) -> Command {
     let spec = read(document, None);
-    Command::CreateService(Box::new(CreateService { id: id(spec.name.as_str()), spec }))
+    Command::CreateService(Box::new(CreateService {
+        id: id(spec.name.as_str()),
+        spec,
+        release: Default::default(),
+    }))
 }
 
 pub fn change(name: &str, change: ServiceChange) -> Command {
@@ -67,6 +71,7 @@ pub fn change(name: &str, change: ServiceChange) -> Command {
         if_revision: None,
         same_container: Vec::new(),
         is_redeploy: false,
+        release: Default::default(),
     }))
 }
 

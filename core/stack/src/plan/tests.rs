@@ -274,7 +274,7 @@ fn conflicts_with_the_cluster_are_reported_together() {
         .files
         .iter_mut()
         .filter_map(|file| file.contents.as_mut())
-        .for_each(|big| big.data.resize(1 << 20, 0));
+        .for_each(|big| big.data = crate::ContentData::Bytes(vec![0; 1 << 20]));
     let conflicts = texts(&plan("shop", &stack, &deployed, false).unwrap_err());
     let causes: BTreeSet<&str> = conflicts.iter().filter_map(|text| text.split(';').next()).collect();
     let expected = [

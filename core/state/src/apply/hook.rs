@@ -103,12 +103,12 @@ fn start(step: &mut Step<'_>, service: &Service, mut hook: HookRun, create: &Cre
     hook
 }
 
-/// A step that has no task yet must not begin after its hook has ended.
+/// A step that has had no container must not get one after its hook has ended.
 fn cancel_unstarted_step(step: &mut Step<'_>, service: ServiceId) {
     let hook = step.state.service(&service).and_then(|service| service.gates.hook.as_ref());
     if let Some(job) =
         hook.filter(|hook| hook.state != HookState::Running).and_then(|hook| hook.jobs.last().copied())
-        && step.state.tasks_of(&job).all(|task| task.is_held)
+        && step.state.tasks_of(&job).all(|task| !task.status.has_had_container())
     {
         job::stop_run(step, job);
     }

@@ -1,6 +1,6 @@
 //! Checks the free text that a command brings into the state.
 
-use crate::{AdmitNode, ChangeHistory, Command, HistoryChange, Refusal, RegisterNode, State};
+use crate::{AdmitNode, Command, HistoryChange, Refusal, RegisterNode, State};
 use alloc::string::ToString;
 use swarm_model::{TEXT_LEVEL, TextError, check_host_name, check_pairs, check_text};
 
@@ -19,9 +19,12 @@ impl State {
             }
             Command::UpdateNode(update) => check_pairs("label", &update.update.labels_add),
             Command::CreateToken(create) => check_pairs("label", &create.labels),
-            Command::ChangeHistory(ChangeHistory { stack, change: HistoryChange::Begin(new) }) => {
-                check_text("stack", stack).and_then(|()| check_text("message", &new.message))
-            }
+            Command::ChangeHistory(history) => match &history.change {
+                HistoryChange::Begin(new) => {
+                    check_text("stack", &history.stack).and_then(|()| check_text("message", &new.message))
+                }
+                HistoryChange::Fail { .. } | HistoryChange::Remove { .. } => Ok(()),
+            },
             // The other commands have no free text except names, and the messages that managers write about a node. These
             // messages must not be rejected, because the record of a lost node would then still say that it is ready.
             _ => Ok(()),

@@ -10,7 +10,7 @@ use crate::{ReassignVolumes, Refusal, Reply};
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{NodeId, NodeState, Service, TENANT_LEVEL, Task, TaskId, Volume};
+use swarm_model::{NodeId, NodeState, Service, ServiceMode, TENANT_LEVEL, Task, TaskId, Volume};
 
 /// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
@@ -126,7 +126,11 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         global_volume::note_data(step, task);
     }
     let service = step.state.tables.services.get(&task.service).cloned();
-    if has_first_container
+    if let Some(owner) = service.as_ref().and_then(|job| step.state.step_owner(job)).cloned() {
+        if has_first_container {
+            task.volumes.iter().for_each(|name| note_data_of_step(step, &owner, task, name));
+        }
+    } else if has_first_container
         && task.wanted
         && let Some(service) = service
     {
@@ -137,6 +141,28 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         // The task is on its way out, so only its own reservations are settled, and no record moves.
         let may_have_run = has_first_container;
         step.state.settle_volume_claims(task, may_have_run, &mut step.events);
+    }
+}
+
+/// A step writes to the volume of its service, whose held task may have given up the reservation meanwhile.
+fn note_data_of_step(step: &mut Step<'_>, owner: &Service, task: &Task, name: &str) {
+    let of_owner =
+        |slot| Task { service: owner.id, service_name: owner.spec.name.clone(), slot, ..task.clone() };
+    let ServiceMode::Replicated { replicas } = owner.spec.mode else {
+        return global_volume::note_data(step, &of_owner(0));
+    };
+    let mut here: Vec<Volume> =
+        step.state.volumes_named(name).filter(|volume| volume.node == task.node).cloned().collect();
+    if here.is_empty() {
+        let lacks_volume = |slot: &u32| {
+            owner.volumes_of(owner.version, *slot).iter().any(|used| used == name)
+                && step.state.volume_for(owner, *slot, name).is_none()
+        };
+        let slot = (1..=replicas.max(1)).find(lacks_volume).filter(|_| step.state.room_for_volumes() > 0);
+        here.extend(slot.map(|slot| record(step, &of_owner(slot), name, false)));
+    }
+    for volume in here.into_iter().filter(|volume| !volume.has_data) {
+        step.state.put_volume(Volume { has_data: true, ..volume }, &mut step.events);
     }
 }
 

@@ -18,10 +18,16 @@ pub struct AdvanceHook {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HookChange {
     /// Creates the job of the next step, and starts its run.
-    Start { job: Box<CreateService>, node: NodeId },
+    Start {
+        job: Box<CreateService>,
+        node: NodeId,
+    },
     /// The last step has succeeded.
     Succeed,
-    Fail { failure: HookFailure, node: NodeId },
+    Fail {
+        failure: HookFailure,
+        node: NodeId,
+    },
 }
 
 /// Lets all slots get the version of the canaries.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     BOUND_PORTS_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
-    SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
 };
 
 /// A command's name without its content. Used in logs, and to notice that a request id is used again for another command.
@@ -90,7 +90,9 @@ impl Command {
             Self::Confined(confined) => confined.command.level().max(DEPLOYER_LEVEL),
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
             Self::JudgeVersion(judge) if judge.verdict == Verdict::CanariesStable => RELEASES_LEVEL,
-            Self::CreateService(create) if create.spec.has_gates() || !create.release.is_none() => RELEASES_LEVEL,
+            Self::CreateService(create) if create.spec.has_gates() || !create.release.is_none() => {
+                RELEASES_LEVEL
+            }
             Self::UpdateService(update) if !update.release.is_none() => RELEASES_LEVEL,
             Self::UpdateService(update) if matches!(&update.change, ServiceChange::To(spec) if spec.has_gates()) => {
                 RELEASES_LEVEL

@@ -46,7 +46,7 @@ impl Log {
         match &mut command {
             Command::CreateService(create) => create.release.number = Some(number),
             Command::UpdateService(update) => update.release.number = Some(number),
-            _ => unreachable!(),
+            _ => panic!(),
         }
         assert!(matches!(self.ask(command), Reply::Service { .. }));
     }

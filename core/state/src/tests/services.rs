@@ -34,6 +34,8 @@ pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
         login: None,
         routes: Vec::new(),
         images: Vec::new(),
+        hook_steps: 0,
+        canaries: 0,
     }
 }
 
@@ -47,7 +49,7 @@ pub fn on_every_node(published: Option<u16>) -> ServicePort {
 }
 
 pub fn service(n: u64, spec: ServiceSpec) -> Command {
-    Command::CreateService(Box::new(CreateService { id: id(n), spec }))
+    Command::CreateService(Box::new(CreateService { id: id(n), spec, release: Default::default() }))
 }
 
 pub fn change(n: u64, spec: ServiceSpec) -> Command {
@@ -57,6 +59,7 @@ pub fn change(n: u64, spec: ServiceSpec) -> Command {
         if_revision: None,
         same_container: Vec::new(),
         is_redeploy: false,
+        release: Default::default(),
     }))
 }
 
@@ -69,6 +72,7 @@ pub fn back(n: u64) -> Command {
         if_revision: None,
         same_container: Vec::new(),
         is_redeploy: false,
+        release: Default::default(),
     }))
 }
 
@@ -303,6 +307,7 @@ fn a_decision_about_an_earlier_version_is_rejected() {
         if_revision: Some(version),
         same_container: Vec::new(),
         is_redeploy: false,
+        release: Default::default(),
     };
     let refused = log.refused(Command::UpdateService(Box::new(stale))).to_string();
     assert!(refused.starts_with("update out of sequence"), "{refused}");
@@ -432,6 +437,7 @@ fn only_the_completion_of_a_rollout_keeps_a_read_revision_valid() {
             if_revision: Some(read.revision),
             same_container: Vec::new(),
             is_redeploy: false,
+            release: Default::default(),
         }));
         if stays_valid {
             assert!(matches!(log.ask(scale.clone()), Reply::Service { .. }));

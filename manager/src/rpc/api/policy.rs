@@ -151,7 +151,7 @@ fn verdict_below_the_policy_level_comes_with_a_warning() {
             r#"{"Labels": {"swarm.allow-from": "web"}, "TaskTemplate": {"ContainerSpec": {"Image": "db"}}}"#;
         let name = "db".parse().unwrap();
         let spec = swarm_services::read_service(document, None, &name, None, &|_| None).unwrap().spec;
-        let create = CreateService { id: ServiceId::from_random([1; 16]), spec };
+        let create = CreateService { id: ServiceId::from_random([1; 16]), spec, release: Default::default() };
         apply(&mut state, Command::CreateService(create.into()));
         let protocol = v1::Protocol::Tcp.into();
         let request = v1::TestPolicyRequest { from: "db".into(), to: "db".into(), port: 80, protocol };

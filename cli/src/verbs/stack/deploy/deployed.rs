@@ -145,6 +145,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             spec,
             previous,
             has_unfinished_update: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::Paused)),
+            is_gated: service.gates.as_ref().is_some_and(|gates| gates.awaits_hook || gates.awaits_promotion),
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,

@@ -4,10 +4,10 @@ use super::ServiceLogins;
 use crate::client::request_id;
 use crate::error::CliError;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::SecretOrConfigKind;
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL, RELEASES_LEVEL, SecretOrConfigKind};
 use swarm_proto::v1::{self, planned_change::Request};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
-use swarm_stack::plan::{Action, Comparison, Deployed, Plan, Step};
+use swarm_stack::plan::{Action, Comparison, Deployed, DeployedService, Plan, Step};
 use swarm_stack::{ContentData, Contents};
 
 pub struct Requests<'d> {
@@ -18,6 +18,8 @@ pub struct Requests<'d> {
     new_services: Vec<String>,
     /// The services whose last step changes nothing.
     kept_services: BTreeSet<String>,
+    /// The services that have a hook or canaries, and whose current container has passed them.
+    past_gates: BTreeSet<String>,
     /// Its number is 0 until the release has begun.
     pub release: v1::ReleasePart,
 }
@@ -27,7 +29,16 @@ impl<'d> Requests<'d> {
         let creations = plan.steps.iter().filter(|step| matches!(step.action, Action::CreateService(_)));
         let file_ids = deployed.files.iter().map(|(key, file)| (key.clone(), file.id.clone())).collect();
         let kept = plan.steps.iter().filter(|step| step.action == Action::KeepService);
+        let has_passed = |known: &DeployedService| {
+            !known.is_gated
+                && [PRE_START_LABEL, CANARY_LABEL].iter().any(|label| known.spec.labels.contains_key(*label))
+        };
+        let passed = deployed
+            .services
+            .iter()
+            .filter(|(_, known)| deployed.feature_level >= RELEASES_LEVEL && has_passed(known));
         Self {
+            past_gates: passed.map(|(name, _)| name.clone()).collect(),
             file_ids,
             logins,
             new_services: creations.map(|step| step.name.clone()).collect(),
@@ -104,8 +115,15 @@ impl<'d> Requests<'d> {
 
     /// The history records only the last change of each service.
     fn release_of(&self, step: &Step) -> Option<v1::ReleasePart> {
-        let is_last = !step.is_release() || self.kept_services.contains(&step.name);
-        (is_last && self.release != v1::ReleasePart::default()).then_some(self.release)
+        let mut part = self.release;
+        if step.is_release() {
+            // The step gives the running program other ports. Canaries would keep the old ones from the next service.
+            part.is_rollback = self.past_gates.contains(&step.name);
+            if !self.kept_services.contains(&step.name) {
+                part.number = 0;
+            }
+        }
+        (part != v1::ReleasePart::default()).then_some(part)
     }
 
     /// Only a policy can name a service that does not exist yet.
