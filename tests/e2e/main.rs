@@ -72,6 +72,7 @@ mod partitions;
 mod policies;
 mod ports;
 mod recovery;
+mod releases;
 mod repair;
 mod restored_disks;
 mod roles;

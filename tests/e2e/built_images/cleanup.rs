@@ -23,16 +23,19 @@ fn cleanup_spares_kept_images_and_the_image_of_a_rollback() {
         manager.ctl("update --image-retention 5s --task-history-limit 1")?.ok()?;
         let project = web_project(w, client, DATA)?.connect(manager, ADMIN)?;
         let kept = project.ctl(&format!("image push {IMAGE}"))?.ok()?;
-        for page in ["one", "two", "three"] {
+        for page in ["one", "two", "three", "four"] {
             project.write("page", page)?;
             project.write_random("data", DATA)?;
             project.ctl(DEPLOY)?.ok()?;
         }
-        // The kept image, the current one and the previous one stay.
-        wait_for_records(manager, 3)?;
+        // Only the history holds the first image, which has been unused for longer than the second.
+        manager.ctl("stack history --remove 2 shop")?.ok()?;
+        wait_for_records(manager, 4)?;
         remove_other_images(&engine)?;
         manager.ctl("service rollback shop_web")?.ok()?;
-        wait_for_page(node, "shop_web", "two")?;
+        wait_for_page(node, "shop_web", "three")?;
+        manager.ctl("stack rollback --to 1 shop")?.ok()?;
+        wait_for_page(node, "shop_web", "one")?;
 
         engine.import_image()?;
         manager.ctl("stack rm shop")?.ok()?;
