@@ -19,8 +19,20 @@ impl Client {
 
     /// All tasks if `service` is empty, or else those of the service that it names.
     pub async fn tasks(&self, service: &str) -> Result<Vec<v1::Task>, CliError> {
+        self.list_tasks(service, false).await
+    }
+
+    /// The tasks of the service's last hook, also if a later change has superseded that hook.
+    pub async fn step_tasks(&self, service: &str) -> Result<Vec<v1::Task>, CliError> {
+        let mut tasks = self.list_tasks(service, true).await?;
+        tasks.retain(|task| !task.step_of.is_empty());
+        Ok(tasks)
+    }
+
+    async fn list_tasks(&self, service: &str, with_steps: bool) -> Result<Vec<v1::Task>, CliError> {
         let request = v1::ListTasksRequest {
             service: service.to_owned(),
+            with_steps,
             without_templates: true,
             ..Default::default()
         };

@@ -7,7 +7,7 @@ mod paused;
 mod status;
 
 use super::poll::through_outage;
-use super::stopping::{Nodes, grace_period, warn_unconfirmed};
+use super::stopping::{Nodes, grace_period, is_active, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::{CliError, exit};
 use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook};
@@ -19,7 +19,7 @@ use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
 use hook::HookOutput;
 pub use paused::has_paused_update;
 pub use status::MAX_FAILURES;
-use status::{Status, has_started, on_down_nodes, status, task_warnings};
+use status::{Status, has_started, hide_running_hook, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
@@ -123,6 +123,10 @@ impl<'c> Watch<'c> {
         loop {
             let (mut service, mut tasks) = self.fetch(name).await?;
             let prints_hook = self.print_hook(&service).await?;
+            let is_step_running = self.is_step_running(&service).await?;
+            if !is_step_running {
+                hide_running_hook(&mut service);
+            }
             let before = self.before.entry(service.name.clone()).or_default();
             before.hide_earlier_results(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
@@ -143,9 +147,11 @@ impl<'c> Watch<'c> {
                     return Ok(self.fail_hook(&service, &error, &details));
                 }
                 // The managers enforce the timeout of a step.
-                Status::Waiting(text) if running_hook(&service).is_some() => {
+                Status::Waiting(text) if is_step_running => {
                     poller.note_progress();
-                    if !prints_hook {
+                    if running_hook(&service).is_none() {
+                        self.print_if_changed(name, "waiting for a step of an earlier hook".to_owned())?;
+                    } else if !prints_hook {
                         self.print_if_changed(name, text)?;
                     }
                 }
@@ -184,6 +190,16 @@ impl<'c> Watch<'c> {
             Err(error) if error.exit_code() != exit::UNAVAILABLE => Err(error),
             _ => Ok((service, tasks)),
         }
+    }
+
+    /// True while the service waits for a step. A step of a superseded hook counts too, because the next hook begins after it.
+    async fn is_step_running(&self, service: &v1::Service) -> Result<bool, CliError> {
+        if !awaits_hook(service) || failed_hook(service).is_some() {
+            return Ok(false);
+        }
+        let client = self.client;
+        let steps = through_outage(|| client.step_tasks(&service.id)).await?;
+        Ok(steps.iter().any(|task| is_active(task) && self.nodes.can_report(&task.node)))
     }
 
     /// Returns false if the service has no hook that began after the command did.

@@ -54,6 +54,15 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
     }
 }
 
+/// Call this while no step runs. The hook's next step may never begin, so the rollout and the tasks then decide the status.
+pub fn hide_running_hook(service: &mut v1::Service) {
+    if running_hook(service).is_some()
+        && let Some(gates) = &mut service.gates
+    {
+        gates.hook = None;
+    }
+}
+
 /// `None` unless a hook or stable canaries decide the status.
 fn gate_status(
     service: &v1::Service,

@@ -206,6 +206,15 @@ fn running_hook_names_its_step_and_nothing_counts_as_started() {
 }
 
 #[test]
+fn rollout_that_pauses_between_two_steps_fails_the_wait() {
+    let mut update = v1::ServiceUpdate { message: "no suitable node".into(), ..Default::default() };
+    update.set_state(RolloutPhase::Paused);
+    let mut service = v1::Service { update: Some(update), ..with_hook(7, v1::HookState::Running, true) };
+    hide_running_hook(&mut service);
+    assert_eq!(of(&service, &[]), Status::Failed("no suitable node".into()));
+}
+
+#[test]
 fn failed_hook_fails_a_new_service_and_one_that_was_rolled_back() {
     for is_current in [true, false] {
         let service = with_hook(7, v1::HookState::Failed, is_current);
