@@ -122,7 +122,10 @@ pub enum Removal {
 
 /// With `prune`, services that are no longer in the files are removed. The errors are the conflicts between the stack and the cluster.
 pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Result<Plan, Vec<Problem>> {
-    let conflicts = conflicts::find(name, stack, deployed);
+    let mut conflicts = conflicts::find(name, stack, deployed);
+    if stack.restores.is_some() && !prune {
+        conflicts.extend(orphans::second_writers(name, stack, deployed));
+    }
     if !conflicts.is_empty() {
         return Err(conflicts);
     }

@@ -5,10 +5,10 @@
 
 use super::claims::{Claim, blocking_routes_of, ports_and_routes};
 use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
-use crate::{Stack, StackService};
+use crate::{Problem, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::is_derived_job;
-use swarm_spec::ServiceSpec;
+use swarm_model::{ServiceMode, is_derived_job};
+use swarm_spec::{Mount, ServiceSpec};
 
 /// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.
 pub fn find<'d>(
@@ -39,6 +39,38 @@ pub fn blocking(orphans: &[String], stack: &Stack, deployed: &Deployed) -> BTree
         }
     }
     blocked
+}
+
+/// The conflicts of a rollback that does not prune. After a rename, it would start a second server on the files of the first.
+pub fn second_writers(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
+    let mut writers = BTreeMap::new();
+    for (orphan, known) in find(name, stack, deployed) {
+        if !matches!(known.spec.mode.resolve(), Some(ServiceMode::Replicated { replicas: 0 })) {
+            writers.extend(served_data(&known.spec).map(|source| (source, orphan)));
+        }
+    }
+    let mut conflicts = Vec::new();
+    for service in stack.services.iter().filter(|service| !deployed.services.contains_key(&service.name)) {
+        if let Some((source, orphan)) =
+            served_data(&service.spec).find_map(|source| writers.get_key_value(source))
+        {
+            let text = format!(
+                "service \"{}\" would write to \"{source}\" while service \"{orphan}\", which is not in the release, still does; \
+                 add `--prune`, or scale that service to 0 first",
+                service.name
+            );
+            conflicts.push(Problem::new(service.at, text));
+        }
+    }
+    conflicts
+}
+
+/// The volumes and directories that a server writes to. A job has none.
+fn served_data(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
+    let is_written =
+        |mount: &&Mount| !mount.read_only && !mount.source.is_empty() && mount.data_kind().is_some();
+    let mounts = spec.task.container.mounts.iter().filter(move |_| !spec.mode.is_job());
+    mounts.filter(is_written).map(|mount| &mount.source)
 }
 
 fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {

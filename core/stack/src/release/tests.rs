@@ -115,3 +115,16 @@ fn diff_has_old_and_new_values() {
     assert!(lines.contains(&"    environment A: \"1\" → \"2\"".to_owned()), "{lines:?}");
     assert_eq!(diff(&release(OLD), &release(OLD)), [""; 0]);
 }
+
+#[test]
+fn rollback_over_a_rename_starts_no_second_writer_on_a_volume() {
+    let file = |name: &str, replicas: u32| {
+        let service = format!("{{image: d, volumes: ['data:/data'], deploy: {{replicas: {replicas}}}}}");
+        format!("services: {{{name}: {service}}}\nvolumes: {{data: {{}}}}")
+    };
+    for (replicas, prune, is_allowed) in [(1, false, false), (1, true, true), (0, false, true)] {
+        let deployed = cluster(&file("postgres", replicas));
+        let stack = restore(&release(&file("db", 1)), &deployed).stack;
+        assert_eq!(plan("shop", &stack, &deployed, prune).is_ok(), is_allowed, "{replicas} {prune}");
+    }
+}
