@@ -34,7 +34,7 @@ pub struct Release {
     /// From 1.
     pub number: u32,
     pub started_ms: u64,
-    /// As in the audit log.
+    /// The user's name, or `local uid N`.
     pub user: String,
     pub message: String,
     /// The release to which this one has rolled back.

@@ -79,7 +79,7 @@ async fn release_through_a_follower_names_the_calling_user() {
     assert_eq!(list(&mut deployer, "shop").await.unwrap().len(), 1);
     assert_eq!(begin(&mut deployer, "shop").await.unwrap(), 2);
     let releases = list(&mut deployer, "shop").await.unwrap();
-    assert!(releases[1].user.starts_with("user ci "), "{releases:?}");
+    assert_eq!(releases[1].user, "ci");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

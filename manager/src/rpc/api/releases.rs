@@ -1,6 +1,6 @@
 //! Changes and lists the history of a stack.
 
-use crate::access::Authorized;
+use crate::access::{Authorized, Caller};
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_model::{DnsName, Release, ReleaseResult};
@@ -8,16 +8,22 @@ use swarm_proto::{parse_all, required, v1};
 use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State};
 use tonic::Status;
 
-/// `user` is the caller's name in the audit log. The manager that has authenticated the caller sets it, also if another one leads.
+/// `audit_name` stands for a caller that is not a user. The manager that has authenticated the caller names it, also if another one leads.
 pub async fn begin(
     ctx: &ManagerContext,
     permit: Authorized<v1::BeginReleaseRequest>,
-    user: &str,
+    audit_name: &str,
 ) -> Result<v1::BeginReleaseResponse, Status> {
+    let user = match permit.caller() {
+        Caller::User(caller) => {
+            ctx.replica.read(|state| state.user(&caller.user).map(|user| user.name.clone()))
+        }
+        _ => None,
+    };
     let (permit, params) = permit.split();
     let names = |field: &str, given: &[String]| parse_all::<DnsName>(field, given, "the name of a service");
     let release = NewRelease {
-        user: user.to_owned(),
+        user: user.unwrap_or_else(|| audit_name.to_owned()),
         message: params.message,
         restores: Some(params.restores).filter(|number| *number != 0),
         changes: params.changes,
