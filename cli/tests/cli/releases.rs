@@ -15,14 +15,18 @@ pub fn listed(stack: &str) -> v1::ListReleasesResponse {
     };
     let states = match stack {
         "shop" => vec![(2, ReleaseState::Succeeded), (3, ReleaseState::Succeeded), (4, ReleaseState::Failed)],
+        "large" => vec![(6, ReleaseState::Succeeded), (7, ReleaseState::Succeeded)],
         "new" => vec![(1, ReleaseState::Succeeded)],
         _ => Vec::new(),
     };
     v1::ListReleasesResponse { releases: states.into_iter().map(release).collect() }
 }
 
-/// Release 3 has the services of `service_data::add_services`.
+/// Release 3 has the services of `service_data::add_services`. Release 6 was too large.
 pub fn get(number: u32) -> v1::GetReleaseResponse {
+    if number == 6 {
+        return v1::GetReleaseResponse::default();
+    }
     let mut cluster = data::Cluster::default();
     service_data::add_services(&mut cluster);
     let released = |service: v1::Service| v1::ReleasedService {
@@ -86,6 +90,8 @@ async fn commands_that_change_nothing_say_why_and_make_no_release() {
         ("stack rollback --to 1 shop", 3, "is no longer kept"),
         ("stack rollback --to 9 shop", 3, "does not exist"),
         ("stack rollback --to 4 shop", 1, "never succeeded"),
+        ("stack rollback --prune large", 1, "none of its specs"),
+        ("stack history --diff 7 large", 0, "this is the plan of release 7"),
         ("stack rollback new", 1, "no successful release"),
         ("stack rollback blog", 3, "has no history"),
         (long_message.as_str(), 2, "at most 256 bytes"),

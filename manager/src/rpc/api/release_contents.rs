@@ -62,20 +62,13 @@ fn push<M: Message>(list: &mut Vec<M>, message: M) -> usize {
     bytes
 }
 
-/// Returns the release and, by their keys, the objects that the caller may see.
+/// Returns the release and, by their keys, the objects that the caller may see. A release that was too large has none.
 fn select(
     state: &State,
     permit: &Authorized<v1::GetReleaseRequest>,
 ) -> Result<(v1::Release, BTreeMap<String, ReleasedObject>), Refusal> {
     let (request, scope) = (permit.request(), permit.scope());
     let (history, release) = scope.release(state, &request.stack, request.number)?;
-    // A client would take the missing contents for a stack without services, and prune them all.
-    if release.is_too_large {
-        return Err(Refusal::Invalid(format!(
-            "release {} of stack {:?} was too large for the history, which has only its plan",
-            release.number, request.stack
-        )));
-    }
     let mut objects = BTreeMap::new();
     // Viewers may not list secrets and configs, and `is_current` would tell them when a secret has its old data again.
     if permit.spec_view() == SpecView::Whole {
