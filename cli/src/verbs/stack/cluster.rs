@@ -1,6 +1,6 @@
 //! Reads the cluster's networks, secrets, configs and services, for the commands about stacks.
 
-use crate::client::{Client, call};
+use crate::client::Client;
 use crate::error::CliError;
 use crate::render::service::labels;
 use std::collections::BTreeMap;
@@ -19,7 +19,8 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn read(client: &Client) -> Result<Self, CliError> {
-        let networks = call(client.control().list_networks(v1::ListNetworksRequest {})).await?.networks;
+        let list_networks = |request| async move { client.control().list_networks(request).await };
+        let networks = client.read(v1::ListNetworksRequest {}, list_networks).await?.networks;
         let name =
             |network: &v1::Network| network.spec.as_ref().map(|spec| spec.name.clone()).unwrap_or_default();
         let mut files = BTreeMap::new();
@@ -28,7 +29,8 @@ impl Cluster {
                 kind: v1::SecretOrConfigKind::from(kind).into(),
                 reference: String::new(),
             };
-            let listed = call(client.control().list_files(request)).await?.files;
+            let list_files = |request| async move { client.control().list_files(request).await };
+            let listed = client.read(request, list_files).await?.files;
             files.extend(listed.into_iter().map(|file| ((kind, file.name.clone()), file)));
         }
         let services = client.services("").await?;

@@ -93,7 +93,7 @@ impl Deployment<'_> {
         let number = record::begin(self.client, plan, self.options.message.unwrap_or_default()).await?;
         execution.set_release(number);
         let result = execution.run(self.options.detach).await;
-        if let Some(reason) = result.as_ref().err().and_then(|error| execution.failure_reason(error)) {
+        if let Some(reason) = execution.failure_reason() {
             record::fail(self.client, &plan.stack, number, reason).await;
         }
         result

@@ -6,6 +6,7 @@ use super::requests::update_file;
 use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::stdio::say;
+use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +66,7 @@ pub async fn check_plan_is_current(
     stack: &str,
     planned_for: &Cluster,
 ) -> Result<(), CliError> {
-    let current = Cluster::read(client).await?;
+    let current = through_outage(|| Cluster::read(client)).await?;
     let before = planned_for.services_of(stack).map(|service| &service.document);
     if before.eq(current.services_of(stack).map(|service| &service.document)) {
         return Ok(());
@@ -77,7 +78,7 @@ pub async fn check_plan_is_current(
 
 /// Fails if another command has changed a service during the deploy. The version that converged is then not the one in the files.
 pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliError> {
-    let services = services(&Cluster::read(client).await?)?;
+    let services = services(&through_outage(|| Cluster::read(client)).await?)?;
     for service in &stack.services {
         let name = &service.name;
         let removed = || CliError::NotFound(format!("service \"{name}\" was removed during the deploy"));

@@ -4,6 +4,7 @@ use super::requests::Requests;
 use crate::client::{Client, call};
 use crate::error::{CliError, exit};
 use crate::stdio::{print_error, say};
+use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
 use crate::verbs::service::wait::{Goal, Outcome, Watch};
 use crate::verbs::stack::cluster::Cluster;
@@ -74,13 +75,12 @@ impl<'e> Execution<'e> {
         self.requests.release.number = number;
     }
 
-    /// Describes a failed run for the history, which viewers can read. `None` if the client has only lost its connection after the last
-    /// step, because the release then continues.
-    pub fn failure_reason(&self, error: &CliError) -> Option<String> {
+    /// Describes a failed run for the history, which viewers can read. `None` if the client has stopped after the last step
+    /// without seeing a service fail, because the release then continues.
+    pub fn failure_reason(&self) -> Option<String> {
         match self.current {
             Some(step) => Some(format!("the deploy stopped at {}", step.object())),
-            None if error.exit_code() == exit::UNAVAILABLE && !self.watch.has_failed() => None,
-            None => Some("a service did not converge".to_owned()),
+            None => self.watch.has_failed().then(|| "a service did not converge".to_owned()),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'e> Execution<'e> {
     }
 
     async fn has_canaries(&self) -> Result<bool, CliError> {
-        let (names, listed) = (services(self.plan), self.client.services("").await?);
+        let (names, listed) = (services(self.plan), through_outage(|| self.client.services("")).await?);
         let mut deployed = listed.iter().filter(|service| names.contains(&service.name.as_str()));
         Ok(deployed.any(|service| service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion)))
     }
@@ -214,7 +214,7 @@ impl<'e> Execution<'e> {
     }
 
     async fn version(&self, name: &str) -> Result<Option<u64>, CliError> {
-        Ok(self.client.services(name).await?.first().map(|service| service.version))
+        Ok(through_outage(|| self.client.services(name)).await?.first().map(|service| service.version))
     }
 
     fn skip(&mut self, step: &'e Step, failed: &'e str) {
@@ -278,7 +278,8 @@ impl<'e> Execution<'e> {
         let services = take(&mut self.stopping);
         let may_have_leftovers = take(&mut self.may_have_leftovers);
         if may_have_leftovers || !services.is_empty() {
-            wait_until_removed(self.client, &self.plan.stack, &services, DownNodes::Warn).await?;
+            let (client, stack) = (self.client, self.plan.stack.as_str());
+            through_outage(|| wait_until_removed(client, stack, &services, DownNodes::Warn)).await?;
         }
         Ok(())
     }
