@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 /// Releases that a stack keeps.
 pub const MAX_RELEASES: usize = 10;
 pub const MAX_RELEASE_MESSAGE_BYTES: usize = 256;
+/// This is longer than a deploy waits for the containers of a removed service.
+const ABANDONED_AFTER_MS: u64 = 15 * 60 * 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackHistory {
@@ -136,6 +138,14 @@ impl Release {
     /// True if the deploy has yet to create or update a service.
     pub fn awaits_change(&self) -> bool {
         self.awaited.values().any(Option::is_none)
+    }
+
+    /// A service that the deploy has left unchanged, although it is old and has nothing to wait for. Its client has probably died.
+    pub fn abandoned_at(&self, now_ms: u64) -> Option<&DnsName> {
+        let is_idle = self.awaited.values().flatten().all(|awaited| awaited.was_stable);
+        let is_old = now_ms.saturating_sub(self.started_ms) > ABANDONED_AFTER_MS;
+        let (name, _) = self.awaited.iter().find(|(_, awaited)| awaited.is_none())?;
+        (is_idle && is_old).then_some(name)
     }
 
     /// Sets the result, unless it has one.

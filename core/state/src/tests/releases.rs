@@ -187,3 +187,18 @@ fn long_plan_is_cut_and_a_bad_message_is_rejected() {
     assert_eq!(lines[0], "  a\\nb");
     assert_eq!(lines[lines.len() - 1], format!("… and {} more", 5001 - lines.len()));
 }
+
+#[test]
+fn release_of_a_dead_client_is_abandoned_and_ends_with_its_stack() {
+    let (mut log, kind) = (Log::new(), SecretOrConfigKind::Secret);
+    log.ask(file(5, kind, "own", 7));
+    Arc::make_mut(log.state.tables.files.get_mut(&id(5)).unwrap()).stack = Some("stack0".into());
+    log.deploy_stable(ServiceSpec { files: [used(kind, 5)].into(), ..app(1, 1) });
+    log.ask(history_change(HistoryChange::Begin(new_release(&["s1"], &[]))));
+    let release = log.stack_release(2);
+    assert_eq!(release.abandoned_at(release.started_ms), None);
+    assert_eq!(release.abandoned_at(u64::MAX), Some(&name("s1")));
+    log.ask(Command::RemoveService { service: id(1) });
+    log.ask(Command::RemoveFile { file: id(5) });
+    assert!(log.state.history("stack0").is_none());
+}

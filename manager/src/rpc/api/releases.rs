@@ -90,7 +90,11 @@ pub fn list(
 }
 
 pub fn to_message(state: &State, stack: &str, release: &Release) -> v1::Release {
-    let (progress, error) = match &release.result {
+    // This result is not stored, so a client that was only slow can still complete its release.
+    let abandoned = release
+        .abandoned_at(swarm_os::now_ms())
+        .map(|name| ReleaseResult::Failed(format!("the deploy stopped before it changed service {name}")));
+    let (progress, error) = match release.result.as_ref().or(abandoned.as_ref()) {
         None if state.awaits_promotion(release) => (v1::ReleaseState::AwaitingPromotion, ""),
         None => (v1::ReleaseState::Deploying, ""),
         Some(ReleaseResult::Succeeded) => (v1::ReleaseState::Succeeded, ""),

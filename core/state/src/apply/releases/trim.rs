@@ -6,6 +6,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use swarm_model::{
     ClusterImage, Digest, ImageRef, MAX_RELEASES, Release, ReleaseResult, ReleasedFile, StackHistory,
+    stack_name,
 };
 
 /// The images that only releases need can fill each limit of the image storage, divided by this.
@@ -119,8 +120,14 @@ pub fn drop_removed_stacks(state: &mut State) {
     let owners = services.chain(networks).chain(state.files().map(|file| &file.stack));
     let stacks: BTreeSet<Arc<str>> = owners.flatten().cloned().collect();
     state.tables.histories.retain(|stack, history| {
-        stacks.contains(stack) || history.releases.last().is_some_and(|latest| latest.awaits_change())
+        stacks.contains(stack) || history.releases.last().is_some_and(|latest| may_continue(latest, stack))
     });
+}
+
+/// For a stack that has nothing left. A deploy removes no network, secret or config, so it was `stack rm` if the release had one.
+fn may_continue(release: &Release, stack: &str) -> bool {
+    let had_network = release.networks.values().any(|network| stack_name(&network.labels) == Some(stack));
+    release.awaits_change() && !had_network && release.file_versions().is_empty()
 }
 
 /// If there are too many histories for a new one, drops the oldest one whose stack has no service.
