@@ -75,6 +75,7 @@ pub fn follow(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     let state = &*step.state;
     let mut stacks: BTreeSet<Arc<str>> =
         step.events.iter().flat_map(|event| stacks_of(state, event)).collect();
+    stacks.extend(stacks_decided_by_tasks(state, &step.events));
     // The image storage may have shrunk.
     if matches!(command, Command::UpdateSettings(_)) && step.events.contains(&Event::ImagesChanged) {
         stacks.extend(state.tables.histories.keys().cloned());
@@ -105,31 +106,34 @@ fn release_of(command: &Command) -> Option<u32> {
     }
 }
 
-/// The stacks whose history the event may affect. A removed object no longer names its stack.
+/// The stacks whose history a changed service may affect. A removed service no longer names its stack.
 fn stacks_of(state: &State, event: &Event) -> Vec<Arc<str>> {
-    let matching = |is_affected: &dyn Fn(&StackHistory) -> bool| -> Vec<Arc<str>> {
-        state
-            .histories()
-            .filter(|history| is_affected(history))
-            .map(|history| Arc::clone(&history.stack))
-            .collect()
-    };
-    let is_open = |stack: &Arc<str>| state.history(stack).is_some_and(StackHistory::is_open);
-    match event {
-        Event::ServiceChanged(id) => match state.service(id) {
-            Some(service) => service.stack.iter().cloned().collect(),
-            None => matching(&|history| history.is_open() || has_service(history, *id)),
-        },
-        // The slot of a task that has ended may have given up.
-        Event::TaskChanged { task, .. } => match state.task(task) {
-            Some(task) if task.status.state.is_final() => {
-                task.stack.clone().filter(is_open).into_iter().collect()
-            }
-            Some(_) => Vec::new(),
-            None => matching(&StackHistory::is_open),
-        },
-        _ => Vec::new(),
+    let Event::ServiceChanged(id) = event else { return Vec::new() };
+    if let Some(service) = state.service(id) {
+        return service.stack.iter().cloned().collect();
     }
+    let affected = state.histories().filter(|history| history.is_open() || has_service(history, *id));
+    affected.map(|history| Arc::clone(&history.stack)).collect()
+}
+
+/// The stacks with a release that ends because a slot has given up. Task reports are frequent, so they do no other work here.
+fn stacks_decided_by_tasks(state: &State, events: &[Event]) -> Vec<Arc<str>> {
+    let (mut stacks, mut has_removed_task) = (BTreeSet::new(), false);
+    for event in events {
+        let Event::TaskChanged { task, .. } = event else { continue };
+        match state.task(task) {
+            Some(task) if task.status.state.is_final() => stacks.extend(task.stack.clone()),
+            Some(_) => {}
+            None => has_removed_task = true,
+        }
+    }
+    if stacks.is_empty() && !has_removed_task {
+        return Vec::new();
+    }
+    let affected = state.histories().filter(|history| has_removed_task || stacks.contains(&history.stack));
+    let decided =
+        affected.filter(|history| history.releases.iter().any(|release| result::has_failure(state, release)));
+    decided.map(|history| Arc::clone(&history.stack)).collect()
 }
 
 fn has_service(history: &StackHistory, id: ServiceId) -> bool {

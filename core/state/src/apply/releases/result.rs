@@ -39,6 +39,14 @@ pub fn review(state: &State, release: &mut Arc<Release>) {
     }
 }
 
+/// True if [`review`] would find that a service has failed. Unlike it, this copies nothing.
+pub fn has_failure(state: &State, release: &Release) -> bool {
+    let has_failed = |awaited: &AwaitedService| {
+        state.service(&awaited.id).is_some_and(|service| failure(state, service, awaited).is_some())
+    };
+    release.awaited.values().flatten().any(has_failed)
+}
+
 fn has_just_passed_hook(state: &State, released: &ReleasedService) -> bool {
     let has_passed = |service: &Service| {
         !service.awaits_hook()
