@@ -26,7 +26,10 @@ impl GateStatus {
         if let Some(since_ms) = promotable_since_ms(service) {
             return Some(Self::new("awaiting_promotion", "waiting for promotion".to_owned(), since_ms));
         }
-        if let Some(hook) = running_hook(service) {
+        // No further step begins while the update is paused.
+        let is_paused =
+            service.update.as_ref().is_some_and(|update| update.state() == v1::RolloutPhase::Paused);
+        if let Some(hook) = running_hook(service).filter(|_| !is_paused) {
             return Some(Self::new("hook_running", running_step(hook, hook.jobs.len()), hook.started_ms));
         }
         // After an automatic rollback, the hook belongs to another version.

@@ -5,6 +5,7 @@
 use crate::classify::is_evicted;
 use crate::obstacle::unavailability;
 use crate::slots::{ServiceView, SlotView};
+use crate::volumes;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{SlotId, Task};
@@ -21,6 +22,8 @@ enum Claim {
     /// Its task is down, or its node takes no new one.
     IsDown,
     IsNew,
+    /// The node that holds its volume takes no task.
+    IsStranded,
 }
 
 impl Claim {
@@ -34,10 +37,16 @@ impl Claim {
             _ if slot.live().any(|task| is_gated(task.version) && !view.is_lost(task)) => Self::Holds,
             Some(record) if is_gated(record.version) || record.failure.is_some() => Self::WasCanary,
             Some(_) if slot.live().any(|task| task.is_running() && is_available(task)) => Self::Serves,
+            _ if is_stranded(view, slot) => Self::IsStranded,
             Some(_) => Self::IsDown,
             None => Self::IsNew,
         }
     }
+}
+
+fn is_stranded(view: &ServiceView<'_>, slot: &SlotView<'_>) -> bool {
+    let home = volumes::home(view, slot.id, view.service.version);
+    !home.is_ok_and(|home| home.is_none_or(|home| !home.is_binding || unavailability(home.node).is_none()))
 }
 
 /// The slots that may run an unpromoted container. A canary remains one even beyond the limit, so that it is not replaced twice.

@@ -132,6 +132,13 @@ impl std::fmt::Debug for Contents {
 }
 
 impl Stack {
+    /// The deploy neither changes nor prunes this service. Its key must be its name, as in a release.
+    pub fn leave_out(&mut self, name: String) {
+        self.services.retain(|service| service.name != name);
+        self.services.iter_mut().for_each(|service| service.depends_on.retain(|other| other.service != name));
+        self.inactive_services.push(name);
+    }
+
     /// True if a service has a hook or canaries.
     pub fn has_gates(&self) -> bool {
         let mut labels = self.services.iter().flat_map(|service| service.spec.labels.keys());

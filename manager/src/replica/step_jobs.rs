@@ -5,5 +5,6 @@ use swarm_state::State;
 
 /// The service whose step this job runs. `None` for any other service, and for a job that was removed.
 pub fn step_owner(state: &State, job: &ServiceId) -> Option<JobOrigin> {
-    JobOrigin::of_step(&state.service(job)?.spec.labels)
+    let owner = state.step_owner(state.service(job)?)?;
+    Some(JobOrigin { service_name: owner.spec.name.clone(), service: owner.id })
 }

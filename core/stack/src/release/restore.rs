@@ -3,8 +3,8 @@
 use super::{RecordedRelease, newest};
 use crate::plan::{Deployed, DeployedService, files_of};
 use crate::{
-    At, ContentData, Contents, ImageSource, Stack, StackNetwork, StackSecretOrConfig, StackService,
-    route_labels,
+    At, Condition, ContentData, Contents, Dependency, ImageSource, Stack, StackNetwork, StackSecretOrConfig,
+    StackService, route_labels,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind};
@@ -28,6 +28,7 @@ pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
             keep_current_values(&mut service.spec, known);
         }
     }
+    create_first(&mut stack.services, deployed);
     let job_note = |name| format!("job \"{name}\" is not rolled back, because that would run it again");
     let mut notes: Vec<String> = stack.inactive_services.iter().map(job_note).collect();
     let mut warnings = Vec::new();
@@ -110,6 +111,21 @@ fn file(key: (SecretOrConfigKind, String), release: &RecordedRelease) -> StackSe
     });
     let (kind, name) = key;
     StackSecretOrConfig { at: NOWHERE, kind, name, contents }
+}
+
+/// A release does not record `depends_on`. The services that have been removed since start first, because the others may need them.
+fn create_first(services: &mut [StackService], deployed: &Deployed) {
+    services.sort_by_key(|service| deployed.services.contains_key(&service.name));
+    let created = services.partition_point(|service| !deployed.services.contains_key(&service.name));
+    let (created, others) = services.split_at_mut(created);
+    let dependency = |service: &StackService| Dependency {
+        service: service.key.clone(),
+        condition: Condition::Healthy,
+        is_required: false,
+    };
+    for service in others {
+        service.depends_on = created.iter().map(dependency).collect();
+    }
 }
 
 /// A rollback undoes neither scaling nor restarts.

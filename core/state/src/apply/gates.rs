@@ -6,7 +6,7 @@ use super::version::IN_PROGRESS;
 use crate::{Promote, Refusal, Reply, State};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use swarm_model::{HookState, Revision, Service, SlotId, Task};
+use swarm_model::{HookState, Revision, Service, ServiceMode, ServiceSpec, SlotId, Task};
 
 const AWAITS_PROMOTION: &str = "waiting for promotion of the canaries";
 
@@ -66,8 +66,19 @@ pub fn end_waits(before: &Service, service: &mut Service, is_new_rollout: bool) 
     {
         hook.state = HookState::Superseded;
     }
-    if is_new_rollout || !service.awaits_promotion() || service.spec.canaries != before.spec.canaries {
+    if is_new_rollout
+        || !service.awaits_promotion()
+        || canary_count(&service.spec) != canary_count(&before.spec)
+    {
         set_canaries_stable(service, None);
+    }
+}
+
+/// One replica keeps the stable version.
+fn canary_count(spec: &ServiceSpec) -> u32 {
+    match spec.mode {
+        ServiceMode::Replicated { replicas } => spec.canaries.min(replicas.saturating_sub(1)),
+        _ => spec.canaries,
     }
 }
 

@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, Readiness,
-    Revision, RouteTarget, Service, ServiceMode, ServiceSpec, TASKS_PREFIX, Task,
+    Revision, RouteTarget, Service, ServiceMode, ServicePort, ServiceSpec, TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -168,12 +168,18 @@ fn endpoints_for(
     endpoints
 }
 
-/// A task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too.
+/// A task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too. At a gate,
+/// such tasks serve for a long time, so they also keep a published port whose target has changed.
 fn ingress_ports(service: &Service, spec: &ServiceSpec) -> Vec<PublishedPort> {
-    let is_in_spec = |open: &PublishedPort| {
-        spec.ports.iter().any(|port| port.protocol == open.protocol && port.target == open.target)
+    let own_port = |open: PublishedPort| {
+        let ports = || spec.ports.iter().filter(move |port| port.protocol == open.protocol);
+        let has_number =
+            |port: &&ServicePort| port.mode == PublishMode::Ingress && port.published == Some(open.published);
+        let at_gate = || ports().find(has_number).filter(|_| service.is_gated());
+        let own = ports().find(|port| port.target == open.target).or_else(at_gate)?;
+        Some(PublishedPort { target: own.target, ..open })
     };
-    service.ports.iter().map(|open| open.port).filter(is_in_spec).collect()
+    service.ports.iter().filter_map(|open| own_port(open.port)).collect()
 }
 
 /// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.

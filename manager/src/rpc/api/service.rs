@@ -122,6 +122,7 @@ fn read_spec(
     records.read(|state| service_gates::check_level(state, &mut accepted, previous))?;
     certificate_secrets::check_service(records, scope, &accepted.spec, previous)?;
     accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
+    accepted.warnings.extend(records.read(|state| service_gates::older_node_warning(state, &accepted.spec)));
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
     Ok(accepted)

@@ -34,6 +34,17 @@ pub fn check_level(
     Ok(())
 }
 
+/// A global service loses its tasks on such a node, and no status would say so.
+pub fn older_node_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let node = state
+        .nodes()
+        .find(|node| spec.hook_steps > 0 && node.engine.is_some() && node.features < RELEASES_LEVEL)?;
+    Some(format!(
+        "nodes with an older swarmd, such as \"{}\", get no tasks of a service with pre_start steps; upgrade them",
+        node.hostname
+    ))
+}
+
 /// Checks only numbers that the request chooses. A rollback of a stack combines an earlier spec with the current replicas.
 pub fn check_canary_count(
     spec: &ServiceSpec,

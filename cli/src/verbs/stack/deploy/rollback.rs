@@ -9,7 +9,9 @@ use crate::error::CliError;
 use crate::stdio::{print_warnings, say};
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::releases::{History, is_redacted};
+use swarm_model::ServiceMode;
 use swarm_proto::v1;
+use swarm_spec::ServiceSpec;
 use swarm_stack::release::{Restored, recorded_stack, restore};
 
 pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
@@ -18,6 +20,8 @@ pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let number = choose(&history, &args)?;
     let response = history.fetch(number).await?;
     check_restorable(&response, number).map_err(|error| error.with_help(history.list_help()))?;
+    let unmigrated = response.services.iter().filter(|service| service.awaits_hook);
+    let unmigrated: Vec<String> = unmigrated.map(|service| service.name.clone()).collect();
     let release = history.parse(number, response)?;
 
     let cluster = &Cluster::read(client).await?;
@@ -25,7 +29,13 @@ pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let logins = &if args.with_registry_auth { read_logins(&recorded)? } else { ServiceLogins::new() };
     let mut deployed = deployed::read(client, cluster, &recorded, logins).await?;
     deployed::read_rollback_targets(client, cluster, &recorded, &mut deployed).await?;
-    let Restored { stack, notes, warnings } = restore(&release, &deployed);
+    let Restored { mut stack, notes, warnings } = restore(&release, &deployed);
+    for name in unmigrated {
+        say(&format!(
+            "note: service \"{name}\" is not rolled back, because it had no replicas, and so never ran its pre_start steps"
+        ));
+        stack.leave_out(name);
+    }
     notes.iter().for_each(|note| say(&format!("note: {note}")));
 
     let RollbackArgs { dry_run, prune, detach, .. } = args;
@@ -75,11 +85,16 @@ fn check_restorable(release: &v1::GetReleaseResponse, number: u32) -> Result<(),
         )));
     }
     // A rollback runs no hook, so the service would start without its migration.
-    match release.services.iter().find(|service| service.awaits_hook) {
+    match release.services.iter().find(|service| service.awaits_hook && has_replicas(service)) {
         Some(service) => Err(CliError::Failed(format!(
             "cannot roll back to release {number}: the pre_start steps of service \"{}\" never succeeded",
             service.name
         ))),
         None => Ok(()),
     }
+}
+
+fn has_replicas(service: &v1::ReleasedService) -> bool {
+    let mode = ServiceSpec::parse(&service.document).ok().and_then(|spec| spec.mode.resolve());
+    mode != Some(ServiceMode::Replicated { replicas: 0 })
 }
