@@ -33,6 +33,7 @@ mod state;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod volume_claims;
 mod volume_conflict;
 mod wipe;
 

@@ -351,31 +351,6 @@ impl State {
         }
     }
 
-    /// Handles the records that only reserved a node for a task that is now gone: they become permanent if it may have written data,
-    /// and are removed otherwise.
-    pub(crate) fn settle_volume_claims(&mut self, task: &Task, may_have_run: bool, events: &mut Vec<Event>) {
-        for name in &task.volumes {
-            let key = (task.service_name.clone(), task.slot, name.clone());
-            let claim =
-                self.tables.volumes.get(&key).filter(|volume| !volume.has_data && volume.node == task.node);
-            let Some(claim) = claim else { continue };
-            // The task's service may have been removed, and another one may have its name.
-            let services = [Some(&task.service), self.indices.service_names.get(&task.service_name)];
-            let still_claims = |other: &Task| {
-                !other.status.state.is_final() && other.node == task.node && other.volumes.contains(name)
-            };
-            let is_claimed = services
-                .into_iter()
-                .flatten()
-                .any(|service| self.tasks_in(service, task.slot_id()).any(still_claims));
-            if may_have_run {
-                self.put_volume(Volume { has_data: true, ..Volume::clone(claim) }, events);
-            } else if !is_claimed {
-                self.remove_volume(&key, events);
-            }
-        }
-    }
-
     /// Frees each virtual IP that `before` had and that no endpoint has now, after the endpoint was removed or renamed. From
     /// `READINESS_LEVEL` on, the alias keeps the address for its next endpoint. Below it the address rests, as on older managers.
     fn free_virtuals(&mut self, before: &Endpoint) {

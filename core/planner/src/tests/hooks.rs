@@ -279,7 +279,10 @@ fn new_leaders_neither_repeat_nor_skip_a_step() {
 #[test]
 fn step_on_a_lost_node_fails_with_an_unknown_result() {
     for lose in [Cluster::lose, Cluster::lose_engine, Cluster::remove_node] {
-        let mut cluster = migrating();
+        // The manager cannot be removed, so the step must run elsewhere.
+        let off_manager = |image| constrained(hooked(image), "node.hostname != h0");
+        let mut cluster = Cluster::serving(off_manager("v1"));
+        cluster.deploy(off_manager("v2"));
         let step = cluster.step().unwrap();
         let node = cluster.node_number(&step);
         lose(&mut cluster, node);

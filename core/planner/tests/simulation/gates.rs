@@ -126,7 +126,10 @@ impl World {
         let tag = |version: Revision| tag_of(&image_of(service.unwrap(), version));
         let started = || self.state.tasks_of(&id).filter(|task| task.is_live() && !task.is_held);
         let is_current = service.is_some_and(|service| tag(service.version) == app.tag);
-        let mut in_use = started().map(|task| task.version).chain(service.and_then(Service::stable_version));
+        let stable = service.and_then(|service| {
+            service.stable_version().filter(|version| service.spec_of(*version).is_some())
+        });
+        let mut in_use = started().map(|task| task.version).chain(stable);
         let is_new = !is_current && !in_use.any(|version| tag(version) == app.tag);
         // There are canaries only beside a task of a promoted container.
         let has_stable_task = started().any(|task| {

@@ -126,10 +126,10 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         global_volume::note_data(step, task);
     }
     let service = step.state.tables.services.get(&task.service).cloned();
-    if let Some(owner) = service.as_ref().and_then(|job| step.state.step_owner(job)).cloned() {
-        if has_first_container {
-            task.volumes.iter().for_each(|name| note_data_of_step(step, &owner, task, name));
-        }
+    if has_first_container
+        && let Some(owner) = service.as_ref().and_then(|job| step.state.step_owner(job)).cloned()
+    {
+        task.volumes.iter().for_each(|name| note_data_of_step(step, &owner, task, name));
     } else if has_first_container
         && task.wanted
         && let Some(service) = service
@@ -156,7 +156,7 @@ fn note_data_of_step(step: &mut Step<'_>, owner: &Service, task: &Task, name: &s
     if here.is_empty() {
         let lacks_volume = |slot: &u32| {
             owner.volumes_of(owner.version, *slot).iter().any(|used| used == name)
-                && step.state.volume_for(owner, *slot, name).is_none()
+                && step.state.volume_for(owner, *slot, name).is_none_or(|home| !home.has_data)
         };
         let slot = (1..=replicas.max(1)).find(lacks_volume).filter(|_| step.state.room_for_volumes() > 0);
         here.extend(slot.map(|slot| record(step, &of_owner(slot), name, false)));

@@ -1,13 +1,19 @@
 //! Relates services to the jobs of their `pre_start` steps.
 
 use crate::State;
-use swarm_model::{JobOrigin, Service, Task};
+use swarm_model::{JobOrigin, Service, ServiceSpec, Task};
 
 impl State {
     /// The service whose step this job runs. The label alone proves nothing, because older releases have not reserved it.
     pub fn step_owner(&self, job: &Service) -> Option<&Service> {
         let owner = self.service(&JobOrigin::of_step(&job.spec.labels)?.service)?;
         owner.step_jobs().contains(&job.id).then_some(owner)
+    }
+
+    /// True if the task may start without its data. The job of a step has that flag only to follow its constraint, so its service decides.
+    pub(crate) fn leaves_volumes(&self, task: &Task, spec: &ServiceSpec) -> bool {
+        let owner = self.service(&task.service).and_then(|job| self.step_owner(job));
+        owner.map_or(spec.leaves_volumes, |owner| owner.spec.leaves_volumes)
     }
 
     /// The tasks of a service's steps that may have a container.

@@ -242,7 +242,7 @@ impl State {
             checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
             macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
             expected_volumes: match spec {
-                Some(spec) if spec.leaves_volumes || !task.is_live() => Vec::new(),
+                Some(spec) if self.leaves_volumes(task, spec) || !task.is_live() => Vec::new(),
                 _ => task.expected_volumes.clone(),
             },
         })

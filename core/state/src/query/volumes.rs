@@ -74,7 +74,7 @@ impl State {
         self.volumes_of_others(service, slot, name).filter(applies).min_by_key(preference)
     }
 
-    pub(super) fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
+    pub(crate) fn volume(&self, service: &DnsName, slot: u32, name: &str) -> Option<&Volume> {
         self.tables.volumes.get(&(service.clone(), slot, name.to_string())).map(|volume| &**volume)
     }
 
