@@ -21,7 +21,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["down"], "use `swarmctl stack rm STACK`"),
     (TOP, &["logs", "log"], "use `swarmctl service logs SERVICE` or `swarmctl stack logs STACK`"),
     (&["", "stack"], &["scale"], "use `swarmctl service scale SERVICE=NUMBER`"),
-    (&["", "stack"], &["rollback"], "use `swarmctl service rollback SERVICE`"),
+    (&[""], &["rollback"], "use `swarmctl stack rollback STACK` or `swarmctl service rollback SERVICE`"),
     (&["", "stack"], &["services"], "use `swarmctl service ls --filter stack=STACK`"),
     (&["", "service"], &["task", "tasks"], "use `swarmctl service ps SERVICE`"),
     (&["", "stack"], &["restart"], "use `swarmctl service restart SERVICE`"),
