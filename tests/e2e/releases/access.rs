@@ -83,7 +83,7 @@ fn deployer_rolls_back_its_stack_and_gets_no_privileged_step() {
         as_user(&shop, "ci", "stack rollback shop")?.ok()?;
         shop.wait_for_versions("1")?;
         shop.wait_for_results(&["succeeded"; 3])?;
-        ensure_contains(&as_user(&shop, "ci", "stack history shop")?.ok()?, &["user ci"])?;
+        ensure_contains(&as_user(&shop, "ci", "stack history shop")?.ok()?, &[" ci "])?;
         as_user(&shop, "ci", "stack history bank")?.refused(&[code::REFUSED]).map(drop)
     });
 }

@@ -339,6 +339,41 @@ fn step_runs_beside_the_old_task_on_the_node_of_its_volume() {
 }
 
 #[test]
+fn slot_whose_volume_is_away_does_not_hold_up_the_hook() {
+    let volume = VOLUME.replace(r#""data""#, r#""data-{{.Task.Slot}}""#);
+    let database = |image| read(image, TWO_STEPS, THREE, &volume);
+    let mut cluster = Cluster::serving(database("v1"));
+    let first = cluster.live(1).into_iter().find(|task| task.slot == 1).unwrap();
+    assert_eq!(cluster.ask(Command::RemoveService { service: id(1) }), Reply::Done);
+    cluster.run_for(1_000);
+    cluster.set_availability(cluster.node_number(&first), Availability::Drain);
+    cluster.create(1, database("v2"));
+    assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (2, "v2 v2"));
+}
+
+#[test]
+fn stable_task_keeps_a_published_port_whose_target_changes() {
+    let port = |target| ServicePort {
+        protocol: Protocol::Tcp,
+        target,
+        published: Some(80),
+        mode: PublishMode::Ingress,
+        ip: None,
+    };
+    let listening = |image, target| ServiceSpec { ports: vec![port(target)], ..hooked(image) };
+    let mut cluster = Cluster::serving(listening("v1", 3000));
+    cluster.deploy(listening("v2", 8080));
+    cluster.scale(1, 4);
+    cluster.run_for(1_000);
+    let endpoints = cluster.tasks_with("v1").into_iter().flat_map(|task| task.endpoints);
+    let targets: Vec<u16> = endpoints
+        .flat_map(|id| cluster.state.endpoint(&id).unwrap().ports.clone())
+        .map(|port| port.target)
+        .collect();
+    assert_eq!(targets, [3000; 4]);
+}
+
+#[test]
 fn rollback_runs_no_hook() {
     let mut cluster = migrating();
     cluster.pass_hook();

@@ -1,6 +1,6 @@
 use super::*;
 use crate::Stack;
-use crate::plan::{Action, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, Plan, plan};
+use crate::plan::{Action, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, Plan, Step, plan};
 use crate::tests::one;
 use swarm_model::{FEATURE_LEVEL, STACK_LABEL};
 
@@ -50,6 +50,15 @@ fn rollback_keeps_replicas_and_creates_removed_objects() {
         rollback(&release(OLD), &Deployed::default()).lines(),
         ["+ network shop_default", "+ service shop_web"]
     );
+}
+
+#[test]
+fn removed_service_returns_before_the_others_are_updated() {
+    let release = release("services: {web: {image: 'web:1'}, zoo: {image: z}}");
+    let steps = rollback(&release, &cluster(NEW)).steps;
+    let waits = |step: &Step| step.after.iter().map(|wait| wait.service.clone()).collect::<Vec<_>>();
+    let order: Vec<_> = steps.iter().map(|step| (step.name.as_str(), waits(step))).collect();
+    assert_eq!(order, [("shop_zoo", vec![]), ("shop_web", vec!["shop_zoo".to_owned()])]);
 }
 
 #[test]
