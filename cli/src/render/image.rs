@@ -53,7 +53,7 @@ impl ImageRow {
         }
     }
 
-    /// Its services, or else the releases that keep it.
+    /// The services that use it, or else the releases that keep it.
     fn users(&self) -> String {
         let name = |release: &ImageRelease| format!("{} release {}", release.stack, release.number);
         let releases: Vec<String> = self.releases.iter().map(name).collect();

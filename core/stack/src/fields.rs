@@ -170,12 +170,8 @@ impl<'n> Fields<'n> {
         {
             let is_rejected = self.section.row(key).is_some_and(|row| row.support == Support::Rejected);
             if key.starts_with("x-") && !is_rejected {
-                if resembles_x_ports(key) && !node.defines_anchor() {
-                    let why = "HTTP routes belong directly under a service, as `x-ports`";
+                if let Some(why) = intended_extension(key).filter(|_| !node.defines_anchor()) {
                     self.findings.note(*at, format!("`{key}` has no effect: {why}"));
-                } else if key == "x-canary" && !node.defines_anchor() {
-                    self.findings
-                        .note(*at, "`x-canary` has no effect: it belongs under `deploy.update_config`");
                 }
                 continue;
             }
@@ -273,11 +269,19 @@ impl<'n> Fields<'n> {
     }
 }
 
-/// A misspelled or misplaced `x-ports` would silently leave a site without its routes.
-fn resembles_x_ports(key: &str) -> bool {
-    const KEY: &str = "x-ports";
-    let is_near = key.len() <= KEY.len() + 1 && strsim::osa_distance(&key.to_ascii_lowercase(), KEY) <= 1;
-    is_near || matches!(key, "x-route" | "x-routes")
+/// Says how to write the extension that a key resembles. A misspelled or misplaced one would silently leave a site without its routes,
+/// or an update without its canaries.
+fn intended_extension(key: &str) -> Option<&'static str> {
+    let is_near = |known: &str| {
+        key.len() <= known.len() + 1 && strsim::osa_distance(&key.to_ascii_lowercase(), known) <= 1
+    };
+    if is_near("x-ports") || matches!(key, "x-route" | "x-routes") {
+        Some("HTTP routes belong directly under a service, as `x-ports`")
+    } else if is_near("x-canary") || key == "x-canaries" {
+        Some("canaries belong under `deploy.update_config`, as `x-canary`")
+    } else {
+        is_near("x-timeout").then_some("a timeout belongs in a step of `pre_start`, as `x-timeout`")
+    }
 }
 
 fn is_empty(node: &Node) -> bool {

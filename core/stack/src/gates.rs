@@ -122,6 +122,8 @@ mod tests {
         assert!(stack.has_gates() && stack.notes.is_empty());
         assert!(!one(&file("pre_start: [], deploy: {update_config: {x-canary: 0}}")).has_gates());
         assert!(notes(&one(&file("deploy: {x-canary: 1}"))).contains("under `deploy.update_config`"));
+        assert!(notes(&one(&file("deploy: {update_config: {x-canaries: 1}}"))).contains("as `x-canary`"));
+        assert!(notes(&one(&file("pre_start: [{command: a, x-timout: 1h}]"))).contains("as `x-timeout`"));
     }
 
     #[test]

@@ -69,7 +69,8 @@ fn check_newer_version_and_rollback(shop: &Shop<'_>, web: Web<'_>) -> Result<()>
     ensure!(shop.wait_for_versions("112")? == waiting, "the same file replaced a task");
 
     shop.deploy(Web { version: 3, ..web }, "")?.ok()?;
-    shop.ctl(&format!("service promote --version {former} shop_web"))?.refused(&code::BAD_INPUT)?;
+    shop.ctl(&format!("service promote --version {former} shop_web"))?
+        .refused_naming(&[code::FAILED], &["by now"])?;
     shop.wait_for_versions("113")?;
     run_as_operator(shop.manager, &commands::roll_service_back("shop_web"))?.ok()?;
     let restored = shop.wait_for_versions("111")?;

@@ -1,7 +1,7 @@
 //! `service promote`: lets updates continue after their canaries.
 
 use super::scale::{find_each, wait};
-use super::wait::Watch;
+use super::wait::{Watch, has_paused_update, undo_or_retry};
 use crate::args::service::PromoteArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
@@ -20,17 +20,28 @@ pub async fn run(target: &Target, args: PromoteArgs) -> Result<(), CliError> {
     level::require(&client, RELEASES_LEVEL, "`service promote`").await?;
     let services = find_each(&client, &args.services).await?;
     // All services are checked before the first one is changed.
-    services.iter().try_for_each(check_promotable)?;
+    services.iter().try_for_each(|service| check_promotable(service, args.version))?;
     promote(&client, &services, args.version, args.detach).await
 }
 
-fn check_promotable(service: &v1::Service) -> Result<(), CliError> {
-    if promotable_since_ms(service).is_some() {
+fn check_promotable(service: &v1::Service, version: Option<u64>) -> Result<(), CliError> {
+    let (name, current) = (&service.name, service.version);
+    let show_tasks = || format!("`swarmctl service ps {name}` shows its tasks");
+    let (cause, help) = if !service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion) {
+        ("no canaries are waiting".to_owned(), show_tasks())
+    } else if has_paused_update(service) {
+        ("its update has failed".to_owned(), undo_or_retry(service))
+    } else if version.is_some_and(|version| version != current) {
+        (
+            format!("it has version {current} by now"),
+            format!("check the new canaries, then pass `--version {current}`"),
+        )
+    } else if promotable_since_ms(service).is_none() {
+        ("its canaries are not stable yet".to_owned(), format!("try again once they are; {}", show_tasks()))
+    } else {
         return Ok(());
-    }
-    let name = &service.name;
-    Err(CliError::Failed(format!("service \"{name}\" has no stable canaries that wait for promotion"))
-        .with_help(format!("`swarmctl service ps {name}` shows its tasks")))
+    };
+    Err(CliError::Failed(format!("cannot promote service \"{name}\": {cause}")).with_help(help))
 }
 
 /// Without `version`, it promotes the version that each service had when it was read.
@@ -48,4 +59,18 @@ pub async fn promote(
         print(&format!("{}   promoted version {version}\n", service.name))?;
     }
     wait(watch, services, detach).await
+}
+
+#[cfg(test)]
+#[test]
+fn rejected_promotion_says_why() {
+    let cause = |awaits_promotion, promotable_since_ms, version| {
+        let gates = Some(v1::Gates { awaits_promotion, promotable_since_ms, ..Default::default() });
+        let service = v1::Service { version: 7, gates, ..Default::default() };
+        check_promotable(&service, version).err().map(|error| error.to_string()).unwrap_or_default()
+    };
+    assert!(cause(false, 0, None).contains("no canaries are waiting"));
+    assert!(cause(true, 0, None).contains("not stable yet"));
+    assert!(cause(true, 1, Some(5)).contains("version 7"));
+    assert_eq!(cause(true, 1, Some(7)), "");
 }

@@ -130,7 +130,8 @@ async fn remove(
         }
         let (kind, request_id) = (kind.into(), request_id()?);
         let request = v1::RemoveFileRequest { kind, reference: reference.clone(), request_id };
-        let in_use_help = "remove it from the services that use it, and deploy them again";
+        let in_use_help = "remove it from the services that use it, and deploy them again; `swarmctl service rm` removes the job \
+                           of a finished pre_start step (SERVICE-hook-ID)";
         let result =
             call(with_next_step(client.control().remove_file(request), Code::InvalidArgument, in_use_help))
                 .await;

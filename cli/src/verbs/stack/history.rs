@@ -41,7 +41,7 @@ async fn changes(history: &History<'_>, number: u32) -> Result<Vec<String>, CliE
         release.changes.clone()
     };
     let Some(earlier) = history.before(number).next().map(|earlier| earlier.number) else {
-        return Ok(stored_plan("no earlier release is kept"));
+        return Ok(stored_plan("the history has no earlier one"));
     };
     let (before, after) = (history.fetch(earlier).await?, history.fetch(number).await?);
     // Redacted specs would seem equal where they differ.

@@ -238,6 +238,7 @@ fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Itera
         ("placement", differs(&mut before.task.placement, &mut now.task.placement)),
         ("restart_policy", differs(&mut before.task.restart_policy, &mut now.task.restart_policy)),
         ("logging", differs(&mut before.task.log_driver, &mut now.task.log_driver)),
+        ("restart", differs(&mut before.task.force_update, &mut now.task.force_update)),
         ("other task settings", differs(&mut before.task, &mut now.task)),
         ("ports", differs(&mut before.endpoint.ports, &mut now.endpoint.ports)),
         ("endpoint_mode", differs(&mut before.endpoint, &mut now.endpoint)),

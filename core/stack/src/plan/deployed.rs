@@ -38,7 +38,7 @@ pub struct DeployedService {
     pub previous: Option<ServiceSpec>,
     /// An update is in progress or paused, so tasks of `previous` may still run.
     pub has_unfinished_update: bool,
-    /// Its current container has not passed its hook or its canaries.
+    /// The current container has not passed its hook or its canaries.
     pub is_gated: bool,
     pub registry_login: Comparison,
     /// The service has a registry login, and this deploy sends none.

@@ -12,11 +12,9 @@ pub fn diff(before: &RecordedRelease, after: &RecordedRelease) -> Vec<String> {
     let mut lines = Vec::new();
     for ((kind, name), old, new) in pairs(&before.files, &after.files) {
         let [old, new] = [old, new].map(|versions| Some(newest(versions?)?.version));
-        match (old, new) {
-            _ if old == new => {}
-            (None, _) => lines.push(format!("+ {kind} {name}")),
-            (_, None) => lines.push(format!("- {kind} {name}")),
-            _ => lines.push(format!("~ {kind} {name}: data")),
+        // A release has only the files that its services use, so a missing one may still exist. The service's lines show that change.
+        if old.zip(new).is_some_and(|(old, new)| old != new) {
+            lines.push(format!("~ {kind} {name}: data"));
         }
     }
     for (name, old, new) in pairs(&before.services, &after.services) {

@@ -122,7 +122,9 @@ fn diff_has_old_and_new_values() {
     let lines = diff(&release(OLD), &release(NEW));
     assert_eq!(lines[0], "~ service shop_web: image 1 → 2, replicas 2 → 5, environment A");
     assert!(lines.contains(&"    environment A: \"1\" → \"2\"".to_owned()), "{lines:?}");
-    assert_eq!(diff(&release(OLD), &release(OLD)), [""; 0]);
+    let mut with_secret = release(OLD);
+    with_secret.files.insert((SecretOrConfigKind::Secret, KEY.to_owned()), vec![RecordedFile::default()]);
+    assert_eq!(diff(&with_secret, &release(OLD)), [""; 0]);
 }
 
 #[test]

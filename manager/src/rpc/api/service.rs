@@ -142,13 +142,20 @@ pub async fn update(
     let name_object = naming(format!("service \"{}\"", before.spec.name));
     let is_back = params.rollback;
     let add_help = |status| if is_back { with_rollback_help(&*ctx.replica, &before, status) } else { status };
-    let has_canaries = matches!(&update.change, ServiceChange::To(spec) if spec.canaries > 0);
+    // `stack deploy` says so itself.
+    let has_canaries =
+        !params.is_redeploy && matches!(&update.change, ServiceChange::To(spec) if spec.canaries > 0);
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     let done = ctx.proposer.propose(command, request).await.map_err(name_object).map_err(add_help)?;
     // The update is committed, so a manager that stays behind only omits the warning.
     if has_canaries && ctx.linearizer.applied_here(done.index).await.is_ok() {
-        warnings.extend(ctx.replica.read(|state| state.service(&before.id).and_then(promotion_warning)));
+        warnings.extend(ctx.replica.read(|state| {
+            state
+                .service(&before.id)
+                .filter(|updated| updated.version != before.version)
+                .and_then(promotion_warning)
+        }));
     }
     match done.reply {
         Reply::Service { .. } => {

@@ -123,8 +123,9 @@ impl<'c> Watch<'c> {
         loop {
             let (mut service, mut tasks) = self.fetch(name).await?;
             let prints_hook = self.print_hook(&service).await?;
-            let is_step_running = self.is_step_running(&service).await?;
-            if !is_step_running {
+            let is_due = awaits_hook(&service) && failed_hook(&service).is_none();
+            let step = if is_due { self.running_step(&service).await? } else { None };
+            if step.is_none() {
                 hide_running_hook(&mut service);
             }
             let before = self.before.entry(service.name.clone()).or_default();
@@ -134,7 +135,11 @@ impl<'c> Watch<'c> {
             match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
                     self.print_if_changed(name, text)?;
-                    self.warn_once(&service, &tasks, is_still_paused);
+                    // A deploy may wait for a service several times.
+                    if self.converged.insert(service.name.clone()) {
+                        self.warn(&service, &tasks, is_still_paused);
+                        self.warn_of_running_step(&service).await?;
+                    }
                     return Ok(Outcome::Converged);
                 }
                 Status::Deferred => {
@@ -147,10 +152,13 @@ impl<'c> Watch<'c> {
                     return Ok(self.fail_hook(&service, &error, &details));
                 }
                 // The managers enforce the timeout of a step.
-                Status::Waiting(text) if is_step_running => {
+                Status::Waiting(text) if step.is_some() => {
                     poller.note_progress();
                     if running_hook(&service).is_none() {
-                        self.print_if_changed(name, "waiting for a step of an earlier hook".to_owned())?;
+                        // A step that is newer than the service's last change has begun since the service was read.
+                        if step.is_some_and(|step| step.version < service.revision) {
+                            self.print_if_changed(name, "waiting for a step of an earlier hook".to_owned())?;
+                        }
                     } else if !prints_hook {
                         self.print_if_changed(name, text)?;
                     }
@@ -192,14 +200,23 @@ impl<'c> Watch<'c> {
         }
     }
 
-    /// True while the service waits for a step. A step of a superseded hook counts too, because the next hook begins after it.
-    async fn is_step_running(&self, service: &v1::Service) -> Result<bool, CliError> {
-        if !awaits_hook(service) || failed_hook(service).is_some() {
-            return Ok(false);
-        }
+    /// A step of a superseded hook counts too, because the next hook begins after it.
+    async fn running_step(&self, service: &v1::Service) -> Result<Option<v1::Task>, CliError> {
         let client = self.client;
         let steps = through_outage(|| client.step_tasks(&service.id)).await?;
-        Ok(steps.iter().any(|task| is_active(task) && self.nodes.can_report(&task.node)))
+        Ok(steps.into_iter().find(|task| is_active(task) && self.nodes.can_report(&task.node)))
+    }
+
+    /// A rollback does not stop a migration, and an operator must not restore the database under it.
+    async fn warn_of_running_step(&self, service: &v1::Service) -> Result<(), CliError> {
+        if service.gates.is_some() && self.running_step(service).await?.is_some_and(|step| step.wanted) {
+            let (name, command) = (&service.name, self.client.command());
+            say(&format!(
+                "warning: a pre_start step of service \"{name}\" is still running, and continues until it ends or times out"
+            ));
+            say(&format!("help: `{command} service logs --follow {name}` shows its output"));
+        }
+        Ok(())
     }
 
     /// Returns false if the service has no hook that began after the command did.
@@ -224,11 +241,7 @@ impl<'c> Watch<'c> {
         Ok(())
     }
 
-    /// A deploy may wait for a service several times, but the warnings are printed once.
-    fn warn_once(&mut self, service: &v1::Service, tasks: &[v1::Task], is_still_paused: bool) {
-        if !self.converged.insert(service.name.clone()) {
-            return;
-        }
+    fn warn(&self, service: &v1::Service, tasks: &[v1::Task], is_still_paused: bool) {
         print_warnings(&task_warnings(service, tasks));
         warn_unconfirmed(&self.nodes, &on_down_nodes(tasks, &self.nodes));
         if promotable_since_ms(service).is_some() {

@@ -20,7 +20,7 @@ pub struct Requests<'d> {
     kept_services: BTreeSet<String>,
     /// The services that have a hook or canaries, and whose current container has passed them.
     past_gates: BTreeSet<String>,
-    /// Its number is 0 until the release has begun.
+    /// The number is 0 until the release has begun.
     pub release: v1::ReleasePart,
 }
 

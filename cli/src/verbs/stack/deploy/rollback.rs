@@ -18,6 +18,7 @@ pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let (client, name) = (&Client::connect(target).await?, args.stack.as_str());
     let history = History::read(client, target, name).await?;
     let number = choose(&history, &args)?;
+    warn_of_target(&history, &args, number)?;
     let response = history.fetch(number).await?;
     check_restorable(&response, number).map_err(|error| error.with_help(history.list_help()))?;
     let unmigrated = response.services.iter().filter(|service| service.awaits_hook);
@@ -70,8 +71,29 @@ fn choose(history: &History<'_>, args: &RollbackArgs) -> Result<u32, CliError> {
             "stack \"{}\" has no successful release before release {latest}",
             args.stack
         ))
-        .with_help(format!("{}, and `--to` selects one", history.list_help()))
+        .with_help(match history.before(latest).next() {
+            Some(_) => format!("{}, and `--to` selects one", history.list_help()),
+            None => "fix the stack's files, and deploy them again".to_owned(),
+        })
     })
+}
+
+fn warn_of_target(history: &History<'_>, args: &RollbackArgs, number: u32) -> Result<(), CliError> {
+    let target = history.find(number)?;
+    if target.state() == v1::ReleaseState::Failed {
+        say(&format!("warning: release {number} failed: {}", target.error));
+    }
+    if let Some(latest) = history
+        .releases
+        .last()
+        .filter(|latest| args.to.is_none() && latest.restores != 0 && latest.restores != number)
+    {
+        say(&format!(
+            "warning: this undoes the rollback to release {}; to go further back, pass `--to`",
+            latest.restores
+        ));
+    }
+    Ok(())
 }
 
 fn check_restorable(release: &v1::GetReleaseResponse, number: u32) -> Result<(), CliError> {
