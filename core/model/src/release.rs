@@ -27,7 +27,7 @@ pub struct StackHistory {
     pub releases: Vec<Arc<Release>>,
     /// Each version of the stack's own secrets and configs that a release needs, once.
     pub files: Vec<ReleasedFile>,
-    /// Its estimated size, which counts against the cluster's limit.
+    /// The estimated size, which counts against the cluster's limit.
     pub bytes: usize,
 }
 

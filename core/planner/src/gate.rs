@@ -16,10 +16,10 @@ enum Claim {
     IsCanary,
     /// It has a held task, so its old one may have stopped already.
     Holds,
-    /// Its canary has failed or ended.
+    /// The slot's canary has failed or ended.
     WasCanary,
     Serves,
-    /// Its task is down, or its node takes no new one.
+    /// The slot's task is down, or its node takes no new one.
     IsDown,
     IsNew,
     /// The node that holds its volume takes no task.

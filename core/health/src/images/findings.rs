@@ -80,7 +80,7 @@ fn lost_images(stack: Option<&str>, lost: &[&ImageFacts<'_>]) -> Finding {
     let upload = match stack {
         // A deploy would upload only the current images.
         Some(_) if lost.iter().all(|facts| facts.is_used && facts.services.is_empty()) => {
-            "Remove the releases that `swarmctl image ls` names, or push each image again".into()
+            "Remove the releases that need them from the stack's history, or push each image".into()
         }
         Some(stack) => format!("Deploy stack \"{stack}\" again, or push each image"),
         None => "Push each image again".into(),

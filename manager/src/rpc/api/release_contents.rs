@@ -23,7 +23,7 @@ const SERVICE_KEY: &str = "service/";
 enum ReleasedObject {
     File(v1::ReleasedFile),
     Network(Box<v1::ReleasedNetwork>),
-    /// Its document is parsed after the lock on the state is released, so that parsing does not delay writes.
+    /// The document is parsed after the lock on the state is released, so that parsing does not delay writes.
     Service(ReleasedService),
 }
 
