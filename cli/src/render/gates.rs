@@ -88,13 +88,15 @@ pub fn awaits_hook(service: &v1::Service) -> bool {
     service.gates.as_ref().is_some_and(|gates| gates.awaits_hook)
 }
 
+pub fn awaits_promotion(service: &v1::Service) -> bool {
+    service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion)
+}
+
 /// `None` unless the canaries are stable and the rollout waits.
 pub fn promotable_since_ms(service: &v1::Service) -> Option<u64> {
     Some(service.gates.as_ref()?.promotable_since_ms).filter(|since_ms| *since_ms > 0)
 }
 
 pub fn is_canary(service: &v1::Service, task: &v1::Task) -> bool {
-    let has_canaries =
-        service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion && !gates.awaits_hook);
-    has_canaries && task.wanted && task.version == service.version
+    awaits_promotion(service) && !awaits_hook(service) && task.wanted && task.version == service.version
 }

@@ -5,7 +5,7 @@ use super::wait::{Watch, has_paused_update, undo_or_retry};
 use crate::args::service::PromoteArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
-use crate::render::gates::promotable_since_ms;
+use crate::render::gates::{awaits_promotion, promotable_since_ms};
 use crate::stdio::print;
 use crate::verbs::level;
 use swarm_model::RELEASES_LEVEL;
@@ -27,7 +27,7 @@ pub async fn run(target: &Target, args: PromoteArgs) -> Result<(), CliError> {
 fn check_promotable(service: &v1::Service, version: Option<u64>) -> Result<(), CliError> {
     let (name, current) = (&service.name, service.version);
     let show_tasks = || format!("`swarmctl service ps {name}` shows its tasks");
-    let (cause, help) = if !service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion) {
+    let (cause, help) = if !awaits_promotion(service) {
         ("no canaries are waiting".to_owned(), show_tasks())
     } else if has_paused_update(service) {
         ("its update has failed".to_owned(), undo_or_retry(service))

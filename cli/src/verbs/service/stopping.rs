@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::CliError;
+use crate::render::gates::last_hook;
 use crate::render::words::some_of;
 use crate::stdio::say;
 use crate::verbs::poller::Poller;
@@ -94,7 +95,7 @@ pub async fn wait_until_removed(
         client.services("").await?.into_iter().map(|service| service.id).collect();
     // A task keeps its service's name, but not its labels.
     let prefix = format!("{stack}_");
-    let hooks = services.iter().filter_map(|service| service.gates.as_ref()?.hook.as_ref());
+    let hooks = services.iter().filter_map(|service| last_hook(service));
     let step_jobs = hooks.flat_map(|hook| &hook.jobs);
     let removed_ids: BTreeSet<&str> =
         services.iter().map(|service| &service.id).chain(step_jobs).map(String::as_str).collect();

@@ -4,7 +4,7 @@ use super::cluster::stack_of;
 use crate::args::service::StackPromoteArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
-use crate::render::gates::promotable_since_ms;
+use crate::render::gates::{awaits_promotion, promotable_since_ms};
 use crate::stdio::say;
 use crate::verbs::level;
 use crate::verbs::service::promote::promote;
@@ -27,7 +27,7 @@ pub async fn run(target: &Target, args: StackPromoteArgs) -> Result<(), CliError
             .with_help(format!("`swarmctl stack ps {stack}` shows its tasks")));
     }
     for service in &others {
-        if service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion) {
+        if awaits_promotion(service) {
             say(&format!("warning: service \"{}\" is not promoted: it has no stable canaries", service.name));
         }
     }

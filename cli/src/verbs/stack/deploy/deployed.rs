@@ -5,6 +5,7 @@ use super::check::check_changes;
 use super::requests::update_file;
 use crate::client::{Client, call};
 use crate::error::CliError;
+use crate::render::gates::{awaits_hook, awaits_promotion, failed_hook};
 use crate::stdio::say;
 use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::spec_of;
@@ -140,21 +141,19 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
         let spec = with_network_names(spec_of(service)?, cluster);
         let previous = earlier_spec(&service.previous, cluster);
         let phase = service.update.as_ref().map(v1::ServiceUpdate::rollout_phase);
-        let hook = service.gates.as_ref().and_then(|gates| gates.hook.as_ref());
         let deployed = DeployedService {
             id: service.id.clone(),
             spec,
             previous,
             has_unfinished_update: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::Paused)),
-            is_gated: service.gates.as_ref().is_some_and(|gates| gates.awaits_hook || gates.awaits_promotion),
+            is_gated: awaits_hook(service) || awaits_promotion(service),
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
             is_unrouted: service.urls.is_empty(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
-            has_failed_hook: hook
-                .is_some_and(|hook| hook.is_current && hook.state() == v1::HookState::Failed),
+            has_failed_hook: failed_hook(service).is_some_and(|hook| hook.is_current),
             is_backing_off: false,
             // A deployment does not retry the failed run of a scheduled job.
             has_given_up: service.schedule().is_none() && service.given_up.is_some_and(|slots| slots > 0),

@@ -3,6 +3,7 @@
 use super::requests::Requests;
 use crate::client::{Client, call};
 use crate::error::{CliError, exit};
+use crate::render::gates::awaits_promotion;
 use crate::stdio::{print_error, say};
 use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
@@ -138,7 +139,7 @@ impl<'e> Execution<'e> {
     async fn has_canaries(&self) -> Result<bool, CliError> {
         let (names, listed) = (services(self.plan), through_outage(|| self.client.services("")).await?);
         let mut deployed = listed.iter().filter(|service| names.contains(&service.name.as_str()));
-        Ok(deployed.any(|service| service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion)))
+        Ok(deployed.any(awaits_promotion))
     }
 
     /// Waits for the step's dependencies, and returns the first service that has failed.
