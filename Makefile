@@ -106,8 +106,8 @@ test-engines: full-packages $(NEXTEST) ## run the engine-sensitive tests on Dock
 
 # Works with the pinned compiler: coverage comes from LLVM, and safe code needs no sanitizer.
 fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_TARGETS="token csr" (default: all targets)
-	cd fuzz/run && ../../$(FUZZ) fuzz build --fuzz-dir . --target-dir ../../target/fuzz --release -s none
-	fuzz/fuzz.sh $(or $(MINUTES),10) $(FUZZ_TARGETS)
+	cd tests/fuzz/run && ../../../$(FUZZ) fuzz build --fuzz-dir . --target-dir ../../../target/fuzz --release -s none
+	tests/fuzz/fuzz.sh $(or $(MINUTES),10) $(FUZZ_TARGETS)
 
 # Installs QEMU and unpacks a Debian kernel, which only the virtual machines boot. Not part of `test`, because emulation
 # in software takes too long for every change.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Lists the key paths of the Compose specification's JSON schema, for the test of the table in core/stack/src/keys.
+"""Lists the key paths of the Compose specification's JSON schema, for the test of the table in cli/stack/src/keys.
 
-    scripts/compose-keys.py compose-spec.json "compose-go COMMIT" >core/stack/src/keys/compose-spec.txt
+    scripts/compose-keys.py compose-spec.json "compose-go COMMIT" >cli/stack/src/keys/compose-spec.txt
 
 The schema is `schema/compose-spec.json` in https://github.com/compose-spec/compose-go.
 """

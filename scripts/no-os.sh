@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the crates in core/, except core/stack and core/http, without an operating system: with a sysroot that contains only `core` and `alloc`. So neither
+# Builds the crates in core/ without an operating system: with a sysroot that contains only `core` and `alloc`. So neither
 # these crates nor their dependencies can use clocks, sockets, files or threads. The sysroot is made from the libraries of
 # the pinned toolchain, so nothing has to be downloaded.
 set -euo pipefail
@@ -22,4 +22,4 @@ fi
 # With --target, the flags apply to the crates, but not to their build scripts and procedural macros.
 RUSTFLAGS="--sysroot $bare" cargo check --locked --target "$target" \
   -p swarm-model -p swarm-state -p swarm-overlay -p swarm-gossip -p swarm-health -p swarm-spec -p swarm-services -p swarm-planner -p swarm-deployer
-echo "no-os: the crates in core/, except core/stack and core/http, build on core and alloc alone"
+echo "no-os: the crates in core/ build on core and alloc alone"

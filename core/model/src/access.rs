@@ -1,7 +1,7 @@
 //! Join tokens that operators create, and users with certificates of their own. This module has their records, and the rule for
 //! when a token stops admitting nodes.
 //!
-//! `identity/src/peer.rs` says why a user is a separate type from a node everywhere. Managers reject a user's certificate if the
+//! `lib/identity/src/peer.rs` says why a user is a separate type from a node everywhere. Managers reject a user's certificate if the
 //! user has no record, so no revocation lists are needed.
 
 use crate::node::text_enum;

@@ -1,7 +1,7 @@
 //! The cluster's root CA while it is being replaced: which roots are valid and which one issues certificates.
 //!
 //! During a rotation the new root issues certificates, and both roots are valid. Nodes can switch in any order, because the old
-//! root has signed the new one: see `identity/src/issue/root.rs`.
+//! root has signed the new one: see `lib/identity/src/issue/root.rs`.
 
 use crate::{NodeId, pem};
 use alloc::collections::BTreeSet;

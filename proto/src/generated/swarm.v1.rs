@@ -4210,7 +4210,7 @@ pub struct RenewExpiredRequest {
     /// PEM: the expired certificate and the CAs between it and a root
     #[prost(string, tag = "2")]
     pub certificate_chain: ::prost::alloc::string::String,
-    /// signature by the old key: see identity/src/proof.rs
+    /// signature by the old key: see lib/identity/src/proof.rs
     #[prost(bytes = "vec", tag = "3")]
     pub proof: ::prost::alloc::vec::Vec<u8>,
 }

@@ -29,7 +29,7 @@ fn from_hex(text: &str) -> Vec<u8> {
 
 /// Reads a golden file. Each line has a name and bytes (hexadecimal), or only bytes.
 fn golden(level: u32, file: &str) -> Vec<(String, Vec<u8>)> {
-    let path = root().join(format!("../manager/tests/golden/level-{level}/{file}"));
+    let path = root().join(format!("../../manager/tests/golden/level-{level}/{file}"));
     let text = fs::read_to_string(path).unwrap();
     let words = text.lines().map(|line| line.split(' ').collect::<Vec<_>>());
     words.map(|w| (w[0].to_owned(), from_hex(w.get(1).unwrap_or(&w[0])))).collect()
@@ -90,7 +90,7 @@ fn write_seed_corpora() {
     put("token", "spaced", format!(" {} ", token.to_uppercase()).as_bytes());
 
     put("csr", "ours", &new_key_and_csr().unwrap().1);
-    put("csr", "rsa", &fs::read(root().join("../identity/tests/identity/rsa-2048.csr.der")).unwrap());
+    put("csr", "rsa", &fs::read(root().join("../../lib/identity/tests/identity/rsa-2048.csr.der")).unwrap());
     let mut manager = rcgen::CertificateParams::new(vec!["manager.swarm".into()]).unwrap();
     manager.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "swarm-manager");
     manager.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];

@@ -3,7 +3,7 @@
 # target/fuzz/found/ and not into the corpus. If an input breaks a target, the script saves the input, names the target
 # and fails.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 minutes=$1
 shift
 programs=target/fuzz/$(rustc -vV | sed -n 's/^host: //p')/release
@@ -12,7 +12,7 @@ for target in "$@"; do
   found=target/fuzz/found/$target
   mkdir -p "$found"
   echo "== $target, $minutes minutes"
-  if ! "$programs/$target" "$found" "fuzz/corpus/$target" -max_total_time=$((minutes * 60)) -max_len=65536 -timeout=10 \
+  if ! "$programs/$target" "$found" "tests/fuzz/corpus/$target" -max_total_time=$((minutes * 60)) -max_len=65536 -timeout=10 \
     -rss_limit_mb=1024 -artifact_prefix="$found-" -print_final_stats=1 >"$found.log" 2>&1; then
     failed+=("$target")
     tail -n 30 "$found.log"

@@ -7,7 +7,7 @@ use super::{Row, Section, Support};
 
 const HEAD: &str = "# Compose support
 
-<!-- Generated from core/stack/src/keys by `UPDATE_GOLDEN=1 cargo test -p swarm-stack`. Change the table there, not this page. -->
+<!-- Generated from cli/stack/src/keys by `UPDATE_GOLDEN=1 cargo test -p swarm-stack`. Change the table there, not this page. -->
 
 What [`swarmctl stack deploy`](stack-files.md) does with each key of the [Compose specification](https://compose-spec.io):
 
