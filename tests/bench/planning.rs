@@ -9,7 +9,7 @@ use std::time::Instant;
 use swarm_identity::random;
 use swarm_model::{
     Availability, ClusterSettings, Discovery, Engine, FEATURE_LEVEL, Id, JoinSecrets, Labels, ManagerInfo,
-    MemberState, PlacementRules, Platform, Resources, Role, Service, ServiceId, ServiceMode, ServiceSpec,
+    MemberState, PlacementRules, Platform, Resources, Role, Service, ServiceId, ServiceMode, StoredSpec,
     UpdateRules,
 };
 use swarm_planner::{Now, Plan, Timers, plan};
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     fn create(&mut self, number: u32) -> Result<()> {
-        let spec = ServiceSpec {
+        let spec = StoredSpec {
             name: format!("service-{number}").parse().map_err(|e| anyhow::anyhow!("{e}"))?,
             labels: Default::default(),
             mode: ServiceMode::Replicated { replicas: REPLICAS },

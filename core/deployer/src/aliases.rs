@@ -6,11 +6,11 @@
 use crate::violation::{Violation, excerpt};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
-use swarm_model::{DnsName, Grants, NetworkId, ServiceId, ServiceSpec, short_name};
+use swarm_model::{DnsName, Grants, NetworkId, ServiceId, StoredSpec, short_name};
 use swarm_state::{ConflictCause, Hostname, NameChange, NameConflict, NameKind, State};
 
 /// Checks only the names that the stored service lacks, so a service keeps those that an admin gave it.
-pub fn check(state: &State, grants: &Grants, id: ServiceId, spec: &ServiceSpec) -> Result<(), Violation> {
+pub fn check(state: &State, grants: &Grants, id: ServiceId, spec: &StoredSpec) -> Result<(), Violation> {
     let networks: BTreeSet<NetworkId> = spec.networks.iter().map(|attachment| attachment.network).collect();
     for network in networks.into_iter().filter(|network| is_shared(state, grants, network)) {
         let kept = state.service(&id).map(|before| names_on(&before.spec, network)).unwrap_or_default();
@@ -28,7 +28,7 @@ pub fn check(state: &State, grants: &Grants, id: ServiceId, spec: &ServiceSpec) 
     }
 }
 
-fn may_choose(grants: &Grants, spec: &ServiceSpec, name: &str) -> bool {
+fn may_choose(grants: &Grants, spec: &StoredSpec, name: &str) -> bool {
     let has_prefix = !name.contains('.') && short_name(&grants.stack, name).is_some();
     has_prefix || short_name(&grants.stack, &spec.name.key()) == Some(name)
 }
@@ -40,7 +40,7 @@ fn is_harmless(grants: &Grants, conflict: &NameConflict) -> bool {
 }
 
 /// The aliases and the hostname of a service on a network, in lowercase.
-fn names_on(spec: &ServiceSpec, network: NetworkId) -> BTreeSet<String> {
+fn names_on(spec: &StoredSpec, network: NetworkId) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for attachment in spec.networks.iter().filter(|attachment| attachment.network == network) {
         names.extend(attachment.aliases.iter().map(DnsName::key));
@@ -50,7 +50,7 @@ fn names_on(spec: &ServiceSpec, network: NetworkId) -> BTreeSet<String> {
 }
 
 /// Restores the placeholders of a hostname for a message.
-fn as_written(spec: &ServiceSpec, name: &str) -> String {
+fn as_written(spec: &StoredSpec, name: &str) -> String {
     let hostname = Hostname::of(spec).filter(|hostname| hostname.pattern == name);
     excerpt(hostname.as_ref().map_or(name, |hostname| &hostname.template))
 }

@@ -10,7 +10,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use swarm_model::{
     Driver, Grants, HttpRoute, IpamConfig, Labels, Network, NetworkSpec, PortRange, PublishMode,
-    ROUTE_LABEL_PREFIX, STACK_LABEL, Service, ServiceSpec as StoredSpec,
+    ROUTE_LABEL_PREFIX, STACK_LABEL, Service, StoredSpec,
 };
 use swarm_services::parse_stored;
 use swarm_spec::{

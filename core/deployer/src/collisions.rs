@@ -6,7 +6,7 @@
 use crate::volumes::{NamePattern, known_uses};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use swarm_model::{ServiceSpec, TENANT_LEVEL, short_name, stack_name};
+use swarm_model::{StoredSpec, TENANT_LEVEL, short_name, stack_name};
 use swarm_spec::SecretOrConfigDocument;
 use swarm_state::{Command, CreateService, NameChange, Refusal, ServiceChange, State};
 
@@ -61,7 +61,7 @@ impl<'s> Rivals<'s> {
     }
 
     /// An admin may use the objects of a deployer's stack on purpose, so only those that look like the deployed stack's own are rejected.
-    fn check_service(&self, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Refusal> {
+    fn check_service(&self, spec: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), Refusal> {
         if self.stacks.is_empty() {
             return Ok(());
         }

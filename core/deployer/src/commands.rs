@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
     ClusterImage, DEPLOYER_LEVEL, FailureAction, Grants, ImageRef, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, ServiceSpec, is_derived_job, short_name,
+    ServiceId, StoredSpec, is_derived_job, short_name,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -81,7 +81,7 @@ impl CommandCheck<'_> {
     }
 
     /// A deployer can make its update fail. That must not bring back rights that an admin has just removed from the service.
-    fn check_automatic_rollback(&self, service: &Service, next: &ServiceSpec) -> Result<(), Violation> {
+    fn check_automatic_rollback(&self, service: &Service, next: &StoredSpec) -> Result<(), Violation> {
         // An unchanged spec retries a paused rollout and keeps `previous`, even if the service has become stable since the pause.
         let may_keep_previous = !service.is_good || service.is_paused();
         match &service.previous {
@@ -93,7 +93,7 @@ impl CommandCheck<'_> {
         }
     }
 
-    fn check_next_spec(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Violation> {
+    fn check_next_spec(&self, id: ServiceId, spec: &StoredSpec) -> Result<(), Violation> {
         let Self { state, grants } = *self;
         allow_list::check_service(state, grants, spec)?;
         if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {

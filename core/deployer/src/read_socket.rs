@@ -5,7 +5,7 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{NetworkId, NodeId, Revision, ServiceId, ServiceSpec, Task, TaskId, has_read_socket};
+use swarm_model::{NetworkId, NodeId, Revision, ServiceId, StoredSpec, Task, TaskId, has_read_socket};
 use swarm_state::State;
 
 pub struct SocketView<'s> {
@@ -19,7 +19,7 @@ impl<'s> SocketView<'s> {
     /// `None` if no task on the node has the socket. Without `client`, the view has only what every such task may see.
     pub fn new(state: &'s State, node: NodeId, client: Option<TaskId>) -> Option<Self> {
         // A task that is being replaced counts until it has exited, because it may still serve connections.
-        let readers: Vec<&ServiceSpec> = state
+        let readers: Vec<&StoredSpec> = state
             .tasks_on(&node)
             .filter(|task| !task.status.state.is_final())
             .filter_map(|task| spec_of(state, task))
@@ -65,12 +65,12 @@ impl<'s> SocketView<'s> {
     }
 }
 
-fn spec_of<'s>(state: &'s State, task: &Task) -> Option<&'s ServiceSpec> {
+fn spec_of<'s>(state: &'s State, task: &Task) -> Option<&'s StoredSpec> {
     state.service(&task.service)?.spec_of(task.version).map(|spec| &**spec)
 }
 
 /// Omits `ingress`, because every service with a port in the routing mesh is on it.
-fn networks_of(state: &State, spec: &ServiceSpec) -> BTreeSet<NetworkId> {
+fn networks_of(state: &State, spec: &StoredSpec) -> BTreeSet<NetworkId> {
     let ingress = state.ingress().map(|network| network.id);
     spec.networks.iter().map(|attachment| attachment.network).filter(|id| Some(*id) != ingress).collect()
 }

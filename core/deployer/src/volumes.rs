@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, Grants, STACK_LABEL, Service, ServiceSpec, Volume, is_plain_volume_name, short_name,
+    DnsName, Grants, STACK_LABEL, Service, StoredSpec, Volume, is_plain_volume_name, short_name,
 };
 use swarm_services::is_same_container;
 use swarm_spec::{Mount, MountType};
@@ -72,7 +72,7 @@ fn mounts(state: &State) -> impl Iterator<Item = (&str, &Service)> {
 }
 
 /// The `checked_volumes` of a deployer's spec. Scaling an admin's container adds none, or running tasks could fail at their next restart.
-pub fn checked_by_nodes(grants: &Grants, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Vec<String> {
+pub fn checked_by_nodes(grants: &Grants, spec: &StoredSpec, before: Option<&StoredSpec>) -> Vec<String> {
     let unchanged = before.filter(|before| is_same_container(before, spec));
     // The same container can spell a placeholder differently, and nodes look for the source as it is written.
     let was_exempt = |source: &String| {

@@ -169,7 +169,7 @@ pub use secrets_and_configs::{
 };
 pub use service::{
     Discovery, EarlierVersion, FailureAction, MAX_SERVICE_BYTES, RegistryLogin, RolloutCause, Service,
-    ServiceMode, ServiceNetwork, ServicePort, ServiceSpec, ServiceUpdate, UpdateOrder, UpdatePhase,
+    ServiceMode, ServiceNetwork, ServicePort, ServiceUpdate, StoredSpec, UpdateOrder, UpdatePhase,
     UpdateRules,
 };
 pub use settings_change::SettingsChange;

@@ -4,7 +4,7 @@
 
 use crate::{
     DnsName, ImageRef, NetworkId, NetworkSpec, Revision, SecretOrConfigData, SecretOrConfigId,
-    SecretOrConfigKind, ServiceId, ServiceSpec,
+    SecretOrConfigKind, ServiceId, StoredSpec,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -70,7 +70,7 @@ pub struct AwaitedService {
 pub struct ReleasedService {
     pub id: ServiceId,
     /// Without a registry login.
-    pub spec: Arc<ServiceSpec>,
+    pub spec: Arc<StoredSpec>,
     /// See [`crate::Service::container_of`].
     pub container: Revision,
     /// The IDs and versions of the stack's own secrets and configs that it mounts, or that its routes use as certificates.

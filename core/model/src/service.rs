@@ -26,7 +26,7 @@ pub const MAX_SERVICE_BYTES: usize = 256 * 1024;
 
 /// The parts that may be large are shared with the assignments of its tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServiceSpec {
+pub struct StoredSpec {
     pub name: DnsName,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: Arc<BTreeMap<String, String>>,
@@ -262,7 +262,7 @@ pub struct ServiceUpdate {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierVersion {
     pub version: Revision,
-    pub spec: Arc<ServiceSpec>,
+    pub spec: Arc<StoredSpec>,
 }
 
 /// A registry login as Docker's clients send it (`X-Registry-Auth`). Secret.
@@ -279,13 +279,13 @@ impl fmt::Debug for RegistryLogin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub id: ServiceId,
-    pub spec: Arc<ServiceSpec>,
+    pub spec: Arc<StoredSpec>,
     /// The revision at which the container or the placement changed last. Tasks of an earlier version are replaced, unless their
     /// container is the same and their node still fits.
     pub version: Revision,
     /// The specs of earlier versions, while tasks or slots of these versions exist.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub earlier: BTreeMap<Revision, Arc<ServiceSpec>>,
+    pub earlier: BTreeMap<Revision, Arc<StoredSpec>>,
     /// The target of a rollback: the last stable version before this one, if there was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<EarlierVersion>,
@@ -337,7 +337,7 @@ impl Service {
     }
 
     /// The current version, then the earlier ones that tasks or slots have, newest first.
-    pub fn versions(&self) -> impl Iterator<Item = (Revision, &Arc<ServiceSpec>)> {
+    pub fn versions(&self) -> impl Iterator<Item = (Revision, &Arc<StoredSpec>)> {
         let earlier = self.earlier.iter().rev().map(|(version, spec)| (*version, spec));
         core::iter::once((self.version, &self.spec)).chain(earlier)
     }
@@ -381,7 +381,7 @@ impl Service {
     }
 
     /// The spec that tasks of a version were made from.
-    pub fn spec_of(&self, version: Revision) -> Option<&Arc<ServiceSpec>> {
+    pub fn spec_of(&self, version: Revision) -> Option<&Arc<StoredSpec>> {
         if version == self.version { Some(&self.spec) } else { self.earlier.get(&version) }
     }
 
@@ -437,7 +437,7 @@ impl Service {
     }
 }
 
-impl ServiceSpec {
+impl StoredSpec {
     /// The networks on which its tasks have endpoints, without `ingress`.
     pub fn overlays(&self) -> impl Iterator<Item = &ServiceNetwork> {
         self.networks.iter().filter(|attachment| attachment.macvlan.is_none())

@@ -339,7 +339,7 @@ pub struct AssignedTask {
     /// As in [`Task`].
     #[serde(default)]
     pub earlier_attempts: u32,
-    /// As in [`crate::ServiceSpec`].
+    /// As in [`crate::StoredSpec`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checked_volumes: Vec<String>,
     /// The networks on which the engine gives it addresses.

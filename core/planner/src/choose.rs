@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, Revision, ServiceSpec, SlotId, Task, volume_name};
+use swarm_model::{Node, NodeId, NodeState, Revision, SlotId, StoredSpec, Task, volume_name};
 use swarm_services::describe_host_access;
 
 /// How long new tasks avoid a node on which a task of the service has kept failing.
@@ -20,7 +20,7 @@ const AVOID_MS: u64 = 5 * 60_000;
 pub struct Request<'r, 'a> {
     pub slot: SlotId,
     pub version: Revision,
-    pub spec: &'a ServiceSpec,
+    pub spec: &'a StoredSpec,
     /// The tasks that it replaces. Their ports and resources become free if they exit first.
     pub replaces: &'r [&'a Task],
     /// True if they exit first in any case.
@@ -127,11 +127,11 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// The best node on which no task of the service has kept failing.
-    pub fn choose_without_failures(&mut self, version: Revision, spec: &ServiceSpec) -> Option<&'a Node> {
+    pub fn choose_without_failures(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         self.best(version, spec).filter(|node| !self.failing.contains(&node.id))
     }
 
-    pub fn place(&mut self, spec: &ServiceSpec, node: &Node, replaces: &[&Task]) {
+    pub fn place(&mut self, spec: &StoredSpec, node: &Node, replaces: &[&Task]) {
         for old in replaces.iter().filter(|task| task.wanted) {
             let Some(old_node) = self.view.state.node(&old.node) else { continue };
             self.recount(old_node, |candidates| *candidates.leaving.entry(old_node.id).or_default() += 1);
@@ -140,7 +140,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// True if the node of a held task has the ports and resources for it and for all its other tasks.
-    pub fn has_room_for(&mut self, spec: &ServiceSpec, held: &Task) -> bool {
+    pub fn has_room_for(&mut self, spec: &StoredSpec, held: &Task) -> bool {
         let node = self.view.state.node(&held.node);
         node.is_some_and(|node| self.loads.shortage(spec, node, &[held]).is_none())
     }
@@ -180,7 +180,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         }
     }
 
-    fn obstacle(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
+    fn obstacle(&mut self, spec: &StoredSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         self.rejected_host_access(spec, node)
             .or_else(|| mismatch(self.view.state, spec, node))
             .or_else(|| self.unavailability(node))
@@ -198,7 +198,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// Only a name that all slots share matters here: a slot with a name of its own has a record that leads to the current copy.
-    fn outdated_copy(&self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+    fn outdated_copy(&self, spec: &StoredSpec, node: &Node) -> Option<Obstacle> {
         if spec.leaves_volumes {
             return None;
         }
@@ -214,7 +214,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     /// New tasks are checked against this release's allow-list, which the node applies too. Running tasks use the stored flag, so that
     /// an upgrade does not move them.
-    fn rejected_host_access(&mut self, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+    fn rejected_host_access(&mut self, spec: &StoredSpec, node: &Node) -> Option<Obstacle> {
         if !node.engine.as_ref()?.refuses_host_rights {
             return None;
         }
@@ -246,7 +246,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         rank_without_old_task(old.node) <= rank_without_old_task(best)
     }
 
-    fn ranking(&mut self, version: Revision, spec: &ServiceSpec) -> &Ranking {
+    fn ranking(&mut self, version: Revision, spec: &StoredSpec) -> &Ranking {
         if !self.rankings.contains_key(&version) {
             let mut ranking = Ranking::default();
             self.view.state.nodes().for_each(|node| self.add_to_ranking(&mut ranking, spec, node));
@@ -256,7 +256,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
-    fn best(&mut self, version: Revision, spec: &ServiceSpec) -> Option<&'a Node> {
+    fn best(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         let ranking = self.ranking(version, spec);
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
@@ -268,12 +268,12 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// True if any node can run a new task. It stops at the first such node.
-    pub fn has_suitable_node(&mut self, spec: &ServiceSpec) -> bool {
+    pub fn has_suitable_node(&mut self, spec: &StoredSpec) -> bool {
         let state = self.view.state;
         state.nodes().any(|node| self.obstacle(spec, node, &[]).is_none())
     }
 
-    pub fn why_none(&mut self, version: Revision, spec: &ServiceSpec) -> Blocked {
+    pub fn why_none(&mut self, version: Revision, spec: &StoredSpec) -> Blocked {
         if let Some(known) = self.rankings.get(&version).and_then(|ranking| ranking.exhausted.clone()) {
             return known;
         }
@@ -286,7 +286,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         blocked
     }
 
-    fn add_to_ranking(&mut self, ranking: &mut Ranking, spec: &ServiceSpec, node: &Node) {
+    fn add_to_ranking(&mut self, ranking: &mut Ranking, spec: &StoredSpec, node: &Node) {
         let (groups, rank) = (groups(spec, node), self.rank(node.id));
         for group in &groups {
             *ranking.spread.entry(group.clone()).or_default() += rank.tasks_of_service as usize;
@@ -337,7 +337,7 @@ impl Ranking {
     }
 }
 
-pub fn groups(spec: &ServiceSpec, node: &Node) -> Groups {
+pub fn groups(spec: &StoredSpec, node: &Node) -> Groups {
     let mut group: Vec<String> = Vec::new();
     let mut groups = Groups::new();
     for property in spec.placement.spread_over.iter() {

@@ -4,7 +4,7 @@ use crate::obstacle::Obstacle;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use swarm_model::{HostBinding, Node, NodeId, Resources, ServiceSpec, Task};
+use swarm_model::{HostBinding, Node, NodeId, Resources, StoredSpec, Task};
 use swarm_state::State;
 
 /// The resources and host ports of the unfinished tasks of all services on one node.
@@ -50,7 +50,7 @@ impl<'a> Loads<'a> {
     }
 
     /// Returns the resource that the node lacks for another task, once the tasks in `freed` have exited.
-    pub fn shortage(&mut self, spec: &ServiceSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
+    pub fn shortage(&mut self, spec: &StoredSpec, node: &Node, freed: &[&Task]) -> Option<Obstacle> {
         let state = self.state;
         let freed_here = || freed.iter().filter(|task| task.node == node.id);
         let leaving = freed_here().filter(|task| task.wanted).count();
@@ -87,7 +87,7 @@ impl<'a> Loads<'a> {
         (spec.reserved.memory_bytes > free.memory_bytes).then_some(Obstacle::Memory)
     }
 
-    pub fn place(&mut self, spec: &ServiceSpec, node: NodeId) {
+    pub fn place(&mut self, spec: &StoredSpec, node: NodeId) {
         *self.own.entry(node).or_default() += 1;
         *self.placed.entry(node).or_default() += 1;
         if uses_anything(spec) {
@@ -96,7 +96,7 @@ impl<'a> Loads<'a> {
     }
 
     /// Counts a task of `old` as one of `new`, the current version, if the node has room for that. Returns false if it has no room.
-    pub fn convert(&mut self, old: &ServiceSpec, new: &ServiceSpec, node: &Node) -> bool {
+    pub fn convert(&mut self, old: &StoredSpec, new: &StoredSpec, node: &Node) -> bool {
         let current = self.current.get(&node.id).copied().unwrap_or_default();
         if new.placement.most_on_node.is_some_and(|max| current >= max) {
             return false;
@@ -128,7 +128,7 @@ impl<'a> Loads<'a> {
     }
 }
 
-fn uses_anything(spec: &ServiceSpec) -> bool {
+fn uses_anything(spec: &StoredSpec) -> bool {
     !spec.reserved.is_none() || spec.fixed_host_ports().next().is_some()
 }
 

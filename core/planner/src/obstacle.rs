@@ -6,8 +6,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, IMAGES_LEVEL, Node, NodeState,
-    POLICY_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, Service, ServiceSpec,
-    SlotId, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
+    POLICY_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, Service, SlotId,
+    StoredSpec, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
 };
 use swarm_state::State;
 
@@ -324,7 +324,7 @@ fn no_node_message(obstacles: &[(&str, Obstacle)]) -> String {
 }
 
 /// The placement rule that a node breaks; `None` if it matches them all.
-pub fn mismatch(state: &State, spec: &ServiceSpec, node: &Node) -> Option<Obstacle> {
+pub fn mismatch(state: &State, spec: &StoredSpec, node: &Node) -> Option<Obstacle> {
     // Without an engine, its labels and platform are unknown. Such a node counts as lost, and may match again when it returns.
     let is_known = |constraint: &&Constraint| node.engine.is_some() || !constraint.property.is_of_engine();
     if let Some(broken) =

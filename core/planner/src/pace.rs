@@ -3,7 +3,7 @@
 use crate::slots::{ServiceView, SlotView};
 use crate::timers::Timers;
 use core::cell::OnceCell;
-use swarm_model::{ServiceSpec, Task, UpdateRules};
+use swarm_model::{StoredSpec, Task, UpdateRules};
 use swarm_services::{RESET_FAILURES_AFTER, has_update_config};
 
 /// Without an `update_config`, a rollout does not wait for `monitor` between tasks. It watches the first task for this long …
@@ -17,7 +17,7 @@ pub struct Pace<'t> {
     pub rules: UpdateRules,
     /// How long a task of a rollout runs before the next slot is replaced.
     between_tasks_ms: u64,
-    spec: &'t ServiceSpec,
+    spec: &'t StoredSpec,
     /// Read from the service's document when a drain first needs it.
     has_own_pace: OnceCell<bool>,
     /// The time until the earliest pending wait ends.
@@ -103,6 +103,6 @@ pub fn has_been_tried(task: &Task) -> bool {
 }
 
 /// True if the task runs, and its record says that it has for the spec's `monitor`. For callers without the leader's timers.
-pub fn has_recorded_monitor_run(task: &Task, spec: &ServiceSpec, now_ms: u64) -> bool {
+pub fn has_recorded_monitor_run(task: &Task, spec: &StoredSpec, now_ms: u64) -> bool {
     task.is_running() && now_ms.saturating_sub(task.status.since_ms) >= spec.update.monitor_ms
 }

@@ -11,7 +11,7 @@ use crate::volumes::{self, former_writer};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
-use swarm_model::{EndpointId, Id, Node, SLOTS_LEVEL, ServiceSpec, Task};
+use swarm_model::{EndpointId, Id, Node, SLOTS_LEVEL, StoredSpec, Task};
 use swarm_state::{NewTask, TaskChange, endpoints_of_task};
 
 /// A plan places at most this many tasks, so that other services get their turn.
@@ -105,7 +105,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         TaskChange::Place { task, is_held, after, instead_of, replaces_server }
     }
 
-    fn endpoint_ids(&mut self, spec: &ServiceSpec) -> Vec<EndpointId> {
+    fn endpoint_ids(&mut self, spec: &StoredSpec) -> Vec<EndpointId> {
         (0..endpoints_of_task(spec)).map(|_| Id::from_random((self.random)())).collect()
     }
 

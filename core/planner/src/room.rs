@@ -6,7 +6,7 @@ use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::ToString;
-use swarm_model::{NetworkId, Revision, Service, ServiceSpec, Task};
+use swarm_model::{NetworkId, Revision, Service, StoredSpec, Task};
 use swarm_state::{MAX_ENDPOINTS, MAX_SLOTS, MAX_TASKS, MAX_VOLUMES, Refusal, State, endpoints_of_task};
 
 /// The maximum number of addresses that are set aside for held tasks. It bounds the search for free ones.
@@ -66,7 +66,7 @@ impl<'a> Room<'a> {
     pub fn check_endpoints(
         &mut self,
         version: Revision,
-        spec: &ServiceSpec,
+        spec: &StoredSpec,
         for_task: ForTask,
         freed: &[&Task],
     ) -> Result<(), Blocked> {

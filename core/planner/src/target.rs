@@ -6,12 +6,12 @@ use crate::slots::{ServiceView, SlotView};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Revision, ServiceSpec, Task, TaskId};
+use swarm_model::{Revision, StoredSpec, Task, TaskId};
 
 pub struct Target<'v, 'a> {
     pub slot: &'v SlotView<'a>,
     pub version: Revision,
-    pub spec: &'a ServiceSpec,
+    pub spec: &'a StoredSpec,
     pub tasks: SlotTasks<'a>,
     pub stage: Stage,
     /// True if the slot may get a held task, but must not start it or stop another one for it.

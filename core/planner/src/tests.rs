@@ -156,13 +156,13 @@ impl Cluster {
         assert_eq!(self.ask(Command::UpdateSettings(change)), Reply::Done);
     }
 
-    fn create(&mut self, n: u64, spec: ServiceSpec) {
+    fn create(&mut self, n: u64, spec: StoredSpec) {
         let create = CreateService { id: id(n), spec, release: ReleasePart::default() };
         let reply = self.ask(Command::CreateService(Box::new(create)));
         assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
     }
 
-    fn update(&mut self, n: u64, change: impl FnOnce(&mut ServiceSpec)) {
+    fn update(&mut self, n: u64, change: impl FnOnce(&mut StoredSpec)) {
         let mut spec = (*self.service(n).spec).clone();
         change(&mut spec);
         let change = ServiceChange::To(Box::new(spec));
@@ -388,8 +388,8 @@ fn admission(n: u64, role: Role) -> AdmitNode {
     }
 }
 
-fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
-    ServiceSpec {
+fn spec(name: &str, mode: ServiceMode) -> StoredSpec {
+    StoredSpec {
         name: name.parse().unwrap(),
         labels: Default::default(),
         mode,
@@ -417,15 +417,15 @@ fn spec(name: &str, mode: ServiceMode) -> ServiceSpec {
 }
 
 /// Empty if the template is not JSON.
-fn image(spec: &ServiceSpec) -> String {
+fn image(spec: &StoredSpec) -> String {
     TaskTemplate::parse(&spec.template).unwrap_or_default().container.image
 }
 
-fn replicated(replicas: u32) -> ServiceSpec {
+fn replicated(replicas: u32) -> StoredSpec {
     spec("web", ServiceMode::Replicated { replicas })
 }
 
-fn constrained(mut spec: ServiceSpec, constraint: &str) -> ServiceSpec {
+fn constrained(mut spec: StoredSpec, constraint: &str) -> StoredSpec {
     spec.placement.constraints.push(constraint.parse().unwrap());
     spec
 }
@@ -483,7 +483,7 @@ fn bound_port_needs_a_new_node_on_which_its_address_is_free() {
     let bound = |name, ip: &str| {
         let (protocol, mode) = (Protocol::Tcp, PublishMode::Host);
         let port = ServicePort { protocol, target: 80, published: Some(80), mode, ip: ip.parse().ok() };
-        ServiceSpec { ports: vec![port], ..spec(name, ServiceMode::Replicated { replicas: 5 }) }
+        StoredSpec { ports: vec![port], ..spec(name, ServiceMode::Replicated { replicas: 5 }) }
     };
     for (n, name, ip, tasks) in
         [(1, "one", "127.0.0.1", 5), (2, "two", "::1", 5), (3, "three", "::1", 0), (4, "four", "all", 0)]
@@ -521,7 +521,7 @@ fn image_of_the_cluster_needs_a_new_node_of_its_platform() {
             pushed_ms: 0,
             revision: 0,
         })));
-        let spec = ServiceSpec { images: vec![reference], ..replicated(1) };
+        let spec = StoredSpec { images: vec![reference], ..replicated(1) };
         assert_eq!(mismatch(&cluster.state, &spec, node), expected);
     }
 }
@@ -530,7 +530,7 @@ fn image_of_the_cluster_needs_a_new_node_of_its_platform() {
 fn target_of_a_route_needs_a_new_node() {
     let cluster = Cluster::new();
     let old = Node { features: ROUTES_LEVEL - 1, ..cluster.state.nodes().next().unwrap().clone() };
-    let routed = ServiceSpec { routes: vec!["a.test:80".parse().unwrap()], ..replicated(1) };
+    let routed = StoredSpec { routes: vec!["a.test:80".parse().unwrap()], ..replicated(1) };
     assert_eq!(
         crate::obstacle::mismatch(&cluster.state, &routed, &old),
         Some(crate::obstacle::Obstacle::NoRoutes)
@@ -541,7 +541,7 @@ fn target_of_a_route_needs_a_new_node() {
 fn reservations_and_ports_of_a_host_are_not_given_twice() {
     let mut cluster = Cluster::new();
     let reserved = Resources { nano_cpus: 0, memory_bytes: 3 << 30 };
-    cluster.create(1, ServiceSpec { reserved, ..replicated(11) });
+    cluster.create(1, StoredSpec { reserved, ..replicated(11) });
     cluster.settle();
     assert_eq!(cluster.live(1).len(), 10, "two on each node");
     assert!(cluster.reasons(1)[0].contains("h0, h1, h2 and 2 more do not have enough unreserved memory"));
@@ -554,7 +554,7 @@ fn reservations_and_ports_of_a_host_are_not_given_twice() {
     };
     for (n, name) in [(2, "one"), (3, "two")] {
         let mode = ServiceMode::Replicated { replicas: 3 };
-        cluster.create(n, ServiceSpec { ports: vec![port(8080)], ..spec(name, mode) });
+        cluster.create(n, StoredSpec { ports: vec![port(8080)], ..spec(name, mode) });
     }
     cluster.settle();
     assert_eq!(cluster.live(2).len() + cluster.live(3).len(), 5);
@@ -569,7 +569,7 @@ fn a_node_can_refuse_tasks_with_rights_on_the_host() {
         engine.refuses_host_rights = true;
         cluster.ask(Command::NoteEngine(NoteEngine { node: id(n), session: id(n), engine: Some(engine) }));
     }
-    cluster.create(1, ServiceSpec { has_host_rights: true, ..replicated(2) });
+    cluster.create(1, StoredSpec { has_host_rights: true, ..replicated(2) });
     cluster.settle();
     assert_eq!(cluster.hosts(1), "h0 h0");
     cluster.set_availability(0, Availability::Drain);
@@ -586,7 +586,7 @@ fn older_privileged_spec_keeps_its_tasks_and_gets_no_new_ones() {
     let mut cluster = Cluster::new();
     let template = r#"{"Networks": [{"Target": "host"}]}"#;
     let older =
-        |name: &str| ServiceSpec { name: name.parse().unwrap(), template: template.into(), ..replicated(2) };
+        |name: &str| StoredSpec { name: name.parse().unwrap(), template: template.into(), ..replicated(2) };
     cluster.create(1, older("before"));
     cluster.settle();
     let hosts = cluster.hosts(1);
@@ -683,7 +683,7 @@ fn full_network_is_a_reason_and_causes_no_writes() {
     }));
     let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
     let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
-    cluster.create(1, ServiceSpec { networks, update, ..replicated(6) });
+    cluster.create(1, StoredSpec { networks, update, ..replicated(6) });
     cluster.settle();
     // Five addresses, one of which is the virtual IP.
     assert_eq!(
@@ -719,7 +719,7 @@ fn full_ingress_network_is_a_reason_and_causes_no_writes() {
     }));
     let (protocol, mode) = (Protocol::Tcp, PublishMode::Ingress);
     let ports = vec![ServicePort { protocol, target: 80, published: Some(80), mode, ip: None }];
-    cluster.create(1, ServiceSpec { ports, ..replicated(5) });
+    cluster.create(1, StoredSpec { ports, ..replicated(5) });
     cluster.settle();
     assert_eq!(
         (cluster.live(1).len(), cluster.reasons(1)),

@@ -6,9 +6,7 @@ use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{
-    DnsName, NetworkId, SecretOrConfigRef, ServicePort, ServiceSpec as StoredSpec, has_read_socket,
-};
+use swarm_model::{DnsName, NetworkId, SecretOrConfigRef, ServicePort, StoredSpec, has_read_socket};
 use swarm_spec::{
     Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image,
 };

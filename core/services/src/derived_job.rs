@@ -10,7 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use swarm_model::{
     ALLOW_FROM_LABEL, CANARY_LABEL, Discovery, JobOrigin, Labels, POLICY_MODE_LABEL, PRE_START_LABEL,
-    SOCKET_LABEL, STACK_LABEL, ServiceMode, ServiceSpec as StoredSpec, volume_name,
+    SOCKET_LABEL, STACK_LABEL, ServiceMode, StoredSpec, volume_name,
 };
 use swarm_spec::{Healthcheck, MountType, RestartCondition, RestartPolicy, ServiceSpec, is_built_in_network};
 

@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use base64::Engine;
 use base64::prelude::{BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
-use swarm_model::{ImageRef, RegistryLogin, Service, ServiceSpec as StoredSpec};
+use swarm_model::{ImageRef, RegistryLogin, Service, StoredSpec};
 use swarm_spec::image::{digest, without_digest};
 use swarm_spec::{Registry, TaskTemplate};
 

@@ -9,7 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use swarm_model::{JobOrigin, ONE_OFF_LABEL, OneOff, ServiceId, ServiceSpec as StoredSpec};
+use swarm_model::{JobOrigin, ONE_OFF_LABEL, OneOff, ServiceId, StoredSpec};
 use swarm_spec::{ContainerSpec, Driver, Mount, MountType};
 
 /// How the container differs from those of the service. Empty values change nothing.

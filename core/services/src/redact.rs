@@ -6,7 +6,7 @@
 use crate::document::{parse_stored, whole_document};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
-use swarm_model::{PRE_START_LABEL, ServiceSpec as StoredSpec};
+use swarm_model::{PRE_START_LABEL, StoredSpec};
 use swarm_spec::{ContainerSpec, Mount, NetworkAttachment, ServiceSpec, TaskTemplate};
 
 /// Labels with this prefix say which stack a service belongs to, and its image.

@@ -6,9 +6,7 @@ use crate::login::login_for;
 use crate::placeholders::INHERITED_SLOT_LABEL;
 use alloc::string::ToString;
 use alloc::{format, vec};
-use swarm_model::{
-    JobOrigin, JobSchedule, NodeId, STEP_JOB_LABEL, Service, ServiceId, ServiceSpec as StoredSpec,
-};
+use swarm_model::{JobOrigin, JobSchedule, NodeId, STEP_JOB_LABEL, Service, ServiceId, StoredSpec};
 use swarm_spec::{Placement, hook_steps};
 
 /// A step, and the held task that it runs next to.

@@ -2,7 +2,7 @@
 
 use crate::document::parse_stored;
 use alloc::vec::Vec;
-use swarm_model::{Service, ServiceSpec, Task};
+use swarm_model::{Service, StoredSpec, Task};
 use swarm_spec::{DataMount, TaskTemplate};
 
 /// See [`TaskTemplate::data_left_behind`].
@@ -12,6 +12,6 @@ pub fn data_left_behind(service: &Service, task: &Task) -> Vec<DataMount> {
 }
 
 /// See [`swarm_spec::ServiceSpec::moves_stop_first`].
-pub fn moves_stop_first(spec: &ServiceSpec) -> bool {
+pub fn moves_stop_first(spec: &StoredSpec) -> bool {
     parse_stored(spec).moves_stop_first()
 }

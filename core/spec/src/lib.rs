@@ -1,5 +1,5 @@
 //! Docker's `ServiceSpec` as Rust types, with its defaults. Stack files, the CLI, the Docker API socket, managers and nodes all use
-//! these types. The replicated state stores a spec as text, in `swarm_model::ServiceSpec`.
+//! these types. The replicated state stores a spec as text, in `swarm_model::StoredSpec`.
 //!
 //! Durations are in nanoseconds, as in Docker's API.
 #![no_std]

@@ -8,7 +8,7 @@ use alloc::string::String;
 use core::fmt::Display;
 use swarm_model::{
     Callers, DnsName, EarlierVersion, Engine, IpamConfig, NetworkLabels, NetworkSpec, PolicyRule, Release,
-    ReleasedFile, Service, ServiceSpec,
+    ReleasedFile, Service, StoredSpec,
 };
 
 /// Ids, numbers and field names of one object, with their encoding.
@@ -76,7 +76,7 @@ pub fn of_engine(engine: &Engine) -> usize {
     FIXED + engine.version.len() + platform + networks + of_map(&engine.labels)
 }
 
-pub fn of_service(spec: &ServiceSpec) -> usize {
+pub fn of_service(spec: &StoredSpec) -> usize {
     let texts =
         spec.document.len() + spec.template.len() + spec.login.as_ref().map_or(0, |login| login.0.len());
     let aliases = spec

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use swarm_model::{
     Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
-    SecretOrConfigKind, Service, ServiceId, ServiceMode, ServiceSpec, UpdatePhase, is_step_job,
+    SecretOrConfigKind, Service, ServiceId, ServiceMode, StoredSpec, UpdatePhase, is_step_job,
 };
 use swarm_proto::v1::ClusterEvent;
 use swarm_services::TaskTemplate;
@@ -125,7 +125,7 @@ pub fn leader_event(state: &State, node: Option<&str>, at_ms: u64) -> ClusterEve
 
 #[derive(Clone)]
 struct KnownService {
-    spec: Arc<ServiceSpec>,
+    spec: Arc<StoredSpec>,
     phase: Option<UpdatePhase>,
     revision: Revision,
 }
@@ -345,11 +345,11 @@ fn cluster_event(state: &State, action: &str) -> ClusterEvent {
 
 /// The changes that Docker's events report.
 fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String, String> {
-    let replicas = |spec: &ServiceSpec| match spec.mode {
+    let replicas = |spec: &StoredSpec| match spec.mode {
         ServiceMode::Replicated { replicas } => replicas.to_string(),
         ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => String::new(),
     };
-    let image = |spec: &ServiceSpec| Some(TaskTemplate::parse(&spec.template).ok()?.container.image);
+    let image = |spec: &StoredSpec| Some(TaskTemplate::parse(&spec.template).ok()?.container.image);
     let attributes_of = |known: &KnownService| {
         [
             ("replicas", replicas(&known.spec)),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use swarm_model::{
     Engine, Labels, Platform, Resources, Role, SecretOrConfigData, SecretOrConfigKind, ServiceMode,
-    ServiceSpec, UserRole,
+    StoredSpec, UserRole,
 };
 use swarm_services::read_service;
 use swarm_state::{
@@ -127,7 +127,7 @@ fn add_service(seed: &mut SeedState, number: usize) -> Result<()> {
     let name = name.parse().map_err(|e| anyhow::anyhow!("{e}"))?;
     let spec = read_service(&document.to_string(), None, &name, None, &|_| None)?.spec;
     let (service, placed) = (id(SERVICE, number.try_into()?, 0), seed.state.tasks().len());
-    let unscaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..spec.clone() };
+    let unscaled = StoredSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..spec.clone() };
     seed.apply(Command::CreateService(Box::new(CreateService {
         id: service,
         spec: unscaled,

@@ -47,7 +47,7 @@ pub fn with_secret(name: &str) -> Value {
     container("Secrets", json!([{ "SecretID": secret, "SecretName": "shop_key", "File": { "Name": "key" } }]))
 }
 
-fn read(document: &Value, previous: Option<&ServiceSpec>) -> ServiceSpec {
+fn read(document: &Value, previous: Option<&StoredSpec>) -> StoredSpec {
     let find = |name: &str| match swarm_services::is_built_in_network(name) {
         true => Some(FoundNetwork::BuiltIn),
         false => Some(FoundNetwork::Overlay(id(name))),

@@ -5,7 +5,7 @@ use super::*;
 
 const ONE_CANARY: &str = r#""swarm.canary": "1""#;
 
-fn staged(image: &str) -> ServiceSpec {
+fn staged(image: &str) -> StoredSpec {
     read(image, ONE_CANARY, THREE, "")
 }
 
@@ -150,14 +150,14 @@ fn newer_version_takes_the_canary_and_a_late_promotion_fails() {
 fn canaries_need_no_spare_node() {
     let (protocol, mode) = (Protocol::Tcp, PublishMode::Host);
     let port = ServicePort { protocol, target: 80, published: Some(80), mode, ip: None };
-    let five = ServiceSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..staged("v1") };
+    let five = StoredSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..staged("v1") };
     for first in [
-        ServiceSpec { mode: ServiceMode::Global, ..five.clone() },
-        ServiceSpec { ports: vec![port], ..five.clone() },
-        ServiceSpec { local_volumes: vec!["data{{.Task.Slot}}".into()], ..five },
+        StoredSpec { mode: ServiceMode::Global, ..five.clone() },
+        StoredSpec { ports: vec![port], ..five.clone() },
+        StoredSpec { local_volumes: vec!["data{{.Task.Slot}}".into()], ..five },
     ] {
         let mut cluster = Cluster::serving(first.clone());
-        cluster.deploy(ServiceSpec { template: staged("v2").template, ..first });
+        cluster.deploy(StoredSpec { template: staged("v2").template, ..first });
         cluster.assert_waits_with("v1 v1 v1 v1 v2");
         assert!(cluster.promote(cluster.service(1).version));
         assert_eq!(cluster.images(), "v2 v2 v2 v2 v2");

@@ -37,7 +37,7 @@ fn writer_of_a_bind_mount_stops_first_unless_it_says_start_first() {
 #[test]
 fn recreated_service_waits_for_the_former_writer_of_its_bind_mount() {
     let task = r#"{"ContainerSpec":{"Mounts":[{"Type":"bind","Source":"/mnt/share","Target":"/data"}]}}"#;
-    let (mut cluster, spec) = (Cluster::new(), ServiceSpec { template: task.into(), ..replicated(1) });
+    let (mut cluster, spec) = (Cluster::new(), StoredSpec { template: task.into(), ..replicated(1) });
     cluster.create(2, spec.clone());
     cluster.settle();
     cluster.ask(Command::RemoveService { service: id(2) });

@@ -6,7 +6,7 @@ pub(super) fn on_h1(replicas: u32, document: &str) -> Cluster {
     let mut cluster = Cluster::new();
     let others = || (0..NODES).filter(|n| *n != 1);
     others().for_each(|n| cluster.set_availability(n, Availability::Pause));
-    cluster.create(1, ServiceSpec { document: document.into(), ..replicated(replicas) });
+    cluster.create(1, StoredSpec { document: document.into(), ..replicated(replicas) });
     cluster.settle();
     others().for_each(|n| cluster.set_availability(n, Availability::Active));
     cluster
@@ -41,7 +41,7 @@ fn volume_is_named_before_the_drain_and_keeps_its_slot_stuck() {
     cluster.set_task_history(0);
     cluster.update(1, |spec| {
         *spec = constrained(
-            ServiceSpec { local_volumes: vec!["data".into()], template: "2".into(), ..spec.clone() },
+            StoredSpec { local_volumes: vec!["data".into()], template: "2".into(), ..spec.clone() },
             "node.hostname == h1",
         );
     });

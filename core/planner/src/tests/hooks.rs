@@ -10,7 +10,7 @@ const VOLUME: &str = r#""Mounts": [{"Type": "volume", "Source": "data", "Target"
 
 /// The scheduler derives a step's job from the documents, so these specs need real ones. `labels` are members of a JSON object, and
 /// `container` are further members of `ContainerSpec`, each with a comma after it.
-pub(super) fn read(image: &str, labels: &str, mode: &str, container: &str) -> ServiceSpec {
+pub(super) fn read(image: &str, labels: &str, mode: &str, container: &str) -> StoredSpec {
     let template = format!(r#"{{"ContainerSpec": {{{container} "Image": "{image}"}}}}"#);
     let document = format!(
         r#"{{"Name": "web", "Labels": {{{labels}}}, "Mode": {mode}, "TaskTemplate": {template},
@@ -19,13 +19,13 @@ pub(super) fn read(image: &str, labels: &str, mode: &str, container: &str) -> Se
     read_service(&document, None, &"web".parse().unwrap(), None, &|_: &str| None).unwrap().spec
 }
 
-fn hooked(image: &str) -> ServiceSpec {
+fn hooked(image: &str) -> StoredSpec {
     read(image, TWO_STEPS, THREE, "")
 }
 
 impl Cluster {
     /// Service 1 is stable with this spec.
-    pub(super) fn serving(spec: ServiceSpec) -> Self {
+    pub(super) fn serving(spec: StoredSpec) -> Self {
         let mut cluster = Self::new();
         cluster.create(1, spec);
         cluster.pass_hook();
@@ -34,11 +34,11 @@ impl Cluster {
     }
 
     /// Sends the spec as `stack deploy` does, and lets a second pass.
-    pub(super) fn deploy(&mut self, spec: ServiceSpec) {
+    pub(super) fn deploy(&mut self, spec: StoredSpec) {
         self.deploy_as(spec, ReleasePart::default());
     }
 
-    pub(super) fn deploy_as(&mut self, spec: ServiceSpec, release: ReleasePart) {
+    pub(super) fn deploy_as(&mut self, spec: StoredSpec, release: ReleasePart) {
         let service = self.service(1);
         let same = service.versions().filter(|(_, known)| is_same_container(known, &spec));
         let same_container = same.map(|(version, _)| version).collect();
@@ -321,7 +321,7 @@ fn version_that_cannot_run_starts_no_step() {
 fn hook_runs_although_reservations_fill_the_cluster() {
     let reserved = Resources { nano_cpus: 0, memory_bytes: 8 << 30 };
     let filling =
-        |image| ServiceSpec { reserved, mode: ServiceMode::Replicated { replicas: 5 }, ..hooked(image) };
+        |image| StoredSpec { reserved, mode: ServiceMode::Replicated { replicas: 5 }, ..hooked(image) };
     let mut cluster = Cluster::serving(filling("v1"));
     cluster.deploy(filling("v2"));
     assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (2, "v2 v2 v2 v2 v2"));
@@ -360,7 +360,7 @@ fn stable_task_keeps_a_published_port_whose_target_changes() {
         mode: PublishMode::Ingress,
         ip: None,
     };
-    let listening = |image, target| ServiceSpec { ports: vec![port(target)], ..hooked(image) };
+    let listening = |image, target| StoredSpec { ports: vec![port(target)], ..hooked(image) };
     let mut cluster = Cluster::serving(listening("v1", 3000));
     cluster.deploy(listening("v2", 8080));
     cluster.scale(1, 4);

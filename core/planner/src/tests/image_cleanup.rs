@@ -45,7 +45,7 @@ fn use_of_an_image_restarts_its_retention() {
     let image = push(&mut cluster, 1, 100, false);
     assert_eq!(clean(&mut cluster, &mut cleanup, 0), 1);
     let unused = cluster.state.clone();
-    cluster.create(1, ServiceSpec { images: vec![image], ..replicated(0) });
+    cluster.create(1, StoredSpec { images: vec![image], ..replicated(0) });
     assert_eq!(clean(&mut cluster, &mut cleanup, 100), 1);
     cluster.state = unused;
     assert_eq!([101, 160, 161].map(|minute| clean(&mut cluster, &mut cleanup, minute)), [1, 1, 0]);

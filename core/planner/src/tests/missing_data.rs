@@ -87,7 +87,7 @@ fn volumes_of_a_global_service_are_recorded_until_they_are_forgotten() {
         let holders = |cluster: &Cluster| -> Vec<String> {
             cluster.state.global_volumes().map(|volume| volume.hostname.clone()).collect()
         };
-        cluster.create(1, ServiceSpec { mode: ServiceMode::Global, ..with_volume("agent", 1, "data") });
+        cluster.create(1, StoredSpec { mode: ServiceMode::Global, ..with_volume("agent", 1, "data") });
         cluster.settle();
         assert_eq!(holders(&cluster).is_empty(), level < DATA_LEVEL);
         cluster.ask(Command::SetFeatureLevel { level: DATA_LEVEL, leader_records: None });

@@ -103,7 +103,7 @@ fn move_from_a_drained_node_to_a_full_one_is_no_success() {
     let mut cluster = database();
     let reserved = Resources { nano_cpus: 0, memory_bytes: 5 << 30 };
     cluster.update(1, |spec| spec.reserved = reserved);
-    cluster.create(2, constrained(ServiceSpec { reserved, ..replicated(1) }, "node.hostname == h3"));
+    cluster.create(2, constrained(StoredSpec { reserved, ..replicated(1) }, "node.hostname == h3"));
     cluster.settle();
     cluster.set_availability(2, Availability::Drain);
     cluster.settle();

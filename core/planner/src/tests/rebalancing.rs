@@ -4,7 +4,7 @@ use super::*;
 
 impl Cluster {
     /// The service was deployed while only h0 and h1, which are zone a, were up.
-    fn lopsided(spec: ServiceSpec) -> Self {
+    fn lopsided(spec: StoredSpec) -> Self {
         let mut cluster = Self::new();
         (2..NODES).for_each(|n| cluster.lose(n));
         cluster.create(1, spec);
@@ -25,8 +25,8 @@ impl Cluster {
     }
 }
 
-fn stopping_first(replicas: u32) -> ServiceSpec {
-    ServiceSpec { document: r#"{"UpdateConfig":{"Order":"stop-first"}}"#.into(), ..replicated(replicas) }
+fn stopping_first(replicas: u32) -> StoredSpec {
+    StoredSpec { document: r#"{"UpdateConfig":{"Order":"stop-first"}}"#.into(), ..replicated(replicas) }
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn moves_follow_constraints_and_preferences() {
 
 #[test]
 fn tasks_with_local_volumes_stay_even_if_they_may_leave_them() {
-    let spec = ServiceSpec { local_volumes: vec!["data".into()], leaves_volumes: true, ..replicated(4) };
+    let spec = StoredSpec { local_volumes: vec!["data".into()], leaves_volumes: true, ..replicated(4) };
     assert_eq!(Cluster::lopsided(spec).start_rebalance(), Err(Unmovable::LocalVolume));
 }
 

@@ -19,7 +19,7 @@ fn schedule(cron: &str) -> Option<JobSchedule> {
 impl Cluster {
     fn with_job(mode: ServiceMode, cron: &str) -> Self {
         let mut cluster = Self { now_ms: NEW_YEAR_MS, ..Self::new() };
-        cluster.create(1, ServiceSpec { schedule: schedule(cron), ..spec("dump", mode) });
+        cluster.create(1, StoredSpec { schedule: schedule(cron), ..spec("dump", mode) });
         cluster.let_pass(0);
         assert!(cluster.live(1).is_empty() && cluster.reasons(1).is_empty());
         cluster
@@ -229,7 +229,7 @@ fn job_without_a_suitable_node_has_an_obstacle_between_its_runs() {
     }
     let mut suspended = Cluster::new();
     let manual = schedule("@daily").map(|daily| JobSchedule { cron: None, ..daily });
-    suspended.create(1, ServiceSpec { schedule: manual, ..spec("dump", ONCE) });
+    suspended.create(1, StoredSpec { schedule: manual, ..spec("dump", ONCE) });
     (0..NODES).for_each(|node| suspended.set_availability(node, Availability::Drain));
     assert_eq!(obstacle(&suspended), None);
 }

@@ -5,8 +5,8 @@ use super::*;
 const PERIODIC: &str = r#"{"Delay":20000000000}"#;
 const ONE_SHOT: &str = r#"{"Condition":"none"}"#;
 
-fn version(image: &str, policy: &str, order: UpdateOrder) -> ServiceSpec {
-    ServiceSpec {
+fn version(image: &str, policy: &str, order: UpdateOrder) -> StoredSpec {
+    StoredSpec {
         template: format!(r#"{{"ContainerSpec":{{"Image":"{image}"}},"RestartPolicy":{policy}}}"#).into(),
         update: UpdateRules { order, on_failure: FailureAction::Rollback, ..UpdateRules::default() },
         ..replicated(3)
@@ -15,7 +15,7 @@ fn version(image: &str, policy: &str, order: UpdateOrder) -> ServiceSpec {
 
 impl Cluster {
     /// Like `settle`, but each container of this image exits with 0 as soon as it runs.
-    fn settle_with_exits(&mut self, spec: &ServiceSpec) {
+    fn settle_with_exits(&mut self, spec: &StoredSpec) {
         let is_periodic = spec.template.contains(PERIODIC);
         let end =
             AttemptEnd { number: 1, failure: None, message: "".into(), container: "c".into(), is_periodic };
@@ -40,7 +40,7 @@ impl Cluster {
         }
     }
 
-    fn update_and_exit(&mut self, spec: ServiceSpec) -> UpdatePhase {
+    fn update_and_exit(&mut self, spec: StoredSpec) -> UpdatePhase {
         self.update(1, |old| *old = spec.clone());
         self.settle_with_exits(&spec);
         self.service(1).update.unwrap().phase
@@ -86,13 +86,13 @@ fn exit_in_place_of_a_server_fails_unless_the_restart_policy_changes_too() {
 #[test]
 fn retried_update_fails_again_if_its_task_still_exits() {
     let mut cluster = Cluster::new();
-    let pausing = |image| ServiceSpec {
+    let pausing = |image| StoredSpec {
         update: UpdateRules::default(),
         ..version(image, "{}", UpdateOrder::StartFirst)
     };
     cluster.create(1, pausing("server"));
     cluster.settle();
-    let spec = ServiceSpec {
+    let spec = StoredSpec {
         update: UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() },
         ..pausing("b")
     };

@@ -98,7 +98,7 @@ fn finished_replica_starts_again_with_another_restart_policy() {
             (0, usize::from(state == TaskState::Failed))
         );
         let Service { spec, version, .. } = cluster.service(1);
-        let change = ServiceChange::To(Box::new(ServiceSpec { template: "any".into(), ..(*spec).clone() }));
+        let change = ServiceChange::To(Box::new(StoredSpec { template: "any".into(), ..(*spec).clone() }));
         cluster.ask(Command::UpdateService(Box::new(UpdateService {
             service: id(1),
             change,

@@ -5,7 +5,7 @@ use super::*;
 /// A cluster whose service 1 runs four stable tasks of the template `1`, and has these rules for updates.
 fn running(rules: UpdateRules) -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.create(1, ServiceSpec { update: rules, ..replicated(4) });
+    cluster.create(1, StoredSpec { update: rules, ..replicated(4) });
     cluster.settle();
     assert!(cluster.service(1).is_good);
     cluster
@@ -55,7 +55,7 @@ fn an_update_replaces_as_many_tasks_at_a_time_as_it_may() {
         cluster.set_task_history(history);
         cluster.create(
             1,
-            ServiceSpec {
+            StoredSpec {
                 update: UpdateRules { parallelism, order, ..UpdateRules::default() },
                 ..replicated(4)
             },
@@ -202,7 +202,7 @@ fn failures_that_the_service_accepts_do_not_stop_the_update() {
 
 #[test]
 fn version_that_cannot_run_stops_nothing_and_is_rolled_back() {
-    let mistakes: [(fn(&mut ServiceSpec), _, _); 3] = [
+    let mistakes: [(fn(&mut StoredSpec), _, _); 3] = [
         (|spec| *spec = constrained(spec.clone(), "node.labels.tpyo == x"), RolloutCause::NoSuitableNode, 60),
         (|spec| spec.reserved.memory_bytes = 1 << 40, RolloutCause::NoSuitableNode, 600),
         (|spec| spec.template = "missing".into(), RolloutCause::TaskFailed, 0),
@@ -213,7 +213,7 @@ fn version_that_cannot_run_stops_nothing_and_is_rolled_back() {
                 let mut cluster = Cluster::new();
                 cluster.create(
                     1,
-                    ServiceSpec { update: rules(order, FailureAction::Rollback), ..spec("web", mode) },
+                    StoredSpec { update: rules(order, FailureAction::Rollback), ..spec("web", mode) },
                 );
                 cluster.settle();
                 let (before, began) = (cluster.ids(), cluster.now_ms);
@@ -261,7 +261,7 @@ fn global_service_leaves_excluded_nodes_after_its_rollout() {
 fn start_first_stops_a_task_first_only_to_make_room() {
     let mut cluster = Cluster::new();
     let mut spec =
-        ServiceSpec { update: rules(UpdateOrder::StartFirst, FailureAction::Pause), ..replicated(5) };
+        StoredSpec { update: rules(UpdateOrder::StartFirst, FailureAction::Pause), ..replicated(5) };
     spec.placement.most_on_node = Some(1);
     cluster.create(1, spec);
     cluster.settle();
@@ -273,7 +273,7 @@ fn start_first_stops_a_task_first_only_to_make_room() {
 fn rollout_skips_a_slot_without_a_node_and_it_catches_up() {
     let mut cluster = Cluster::new();
     let mut spec =
-        ServiceSpec { update: rules(UpdateOrder::StopFirst, FailureAction::Rollback), ..replicated(5) };
+        StoredSpec { update: rules(UpdateOrder::StopFirst, FailureAction::Rollback), ..replicated(5) };
     spec.placement.most_on_node = Some(1);
     cluster.create(1, spec);
     cluster.settle();
@@ -305,7 +305,7 @@ fn slot_recovers_with_its_own_version_while_the_new_one_fits_nowhere() {
 #[test]
 fn service_without_update_config_watches_only_its_last_task_for_monitor() {
     let mut cluster = Cluster::new();
-    cluster.create(1, ServiceSpec { document: "{}".into(), ..replicated(3) });
+    cluster.create(1, StoredSpec { document: "{}".into(), ..replicated(3) });
     cluster.settle();
     cluster.set_template("2");
     cluster.settle();
@@ -363,11 +363,9 @@ fn task_keeps_running_while_another_service_has_its_new_port() {
         }]
     };
     let mut cluster = Cluster::new();
-    cluster.create(1, ServiceSpec { ports: port(8081), ..replicated(1) });
-    cluster.create(
-        2,
-        ServiceSpec { ports: port(8080), ..spec("blue", ServiceMode::Replicated { replicas: 1 }) },
-    );
+    cluster.create(1, StoredSpec { ports: port(8081), ..replicated(1) });
+    cluster
+        .create(2, StoredSpec { ports: port(8080), ..spec("blue", ServiceMode::Replicated { replicas: 1 }) });
     cluster.settle();
     cluster.missing = "2";
     cluster.update(2, |spec| (spec.ports, spec.template) = (port(8082), "2".into()));

@@ -15,7 +15,7 @@ fn migration_keeps_tasks_results_and_volumes() {
     let local_volumes = vec!["data".to_string()];
     cluster.create(
         1,
-        ServiceSpec {
+        StoredSpec {
             local_volumes,
             ..constrained(spec("db", ServiceMode::Replicated { replicas: 1 }), "node.role == worker")
         },

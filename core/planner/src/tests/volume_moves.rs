@@ -126,10 +126,7 @@ fn target_that_cannot_run_the_service_stops_nothing() {
             cluster.update(1, |spec| spec.reserved = reserved);
             cluster.create(
                 2,
-                constrained(
-                    ServiceSpec { reserved, ..with_volume("big", 1, "other") },
-                    "node.hostname == h3",
-                ),
+                constrained(StoredSpec { reserved, ..with_volume("big", 1, "other") }, "node.hostname == h3"),
             );
         }),
     ];

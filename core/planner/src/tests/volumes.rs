@@ -2,9 +2,9 @@
 
 use super::*;
 
-pub(super) fn with_volume(name: &str, replicas: u32, volume: &str) -> ServiceSpec {
+pub(super) fn with_volume(name: &str, replicas: u32, volume: &str) -> StoredSpec {
     let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
-    ServiceSpec {
+    StoredSpec {
         local_volumes: vec![volume.to_string()],
         update,
         ..spec(name, ServiceMode::Replicated { replicas })
@@ -65,12 +65,12 @@ fn next_user_of_a_volume_starts_there_after_the_last_has_exited() {
 fn job_follows_the_volume_of_a_running_service() {
     let mut cluster = database();
     let mode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
-    cluster.create(2, ServiceSpec { mode, ..with_volume("backup", 1, "data") });
+    cluster.create(2, StoredSpec { mode, ..with_volume("backup", 1, "data") });
     cluster.settle();
     assert_eq!((cluster.hosts(2).as_str(), cluster.started()), ("h2", 2));
     cluster.report(cluster.live(2)[0].id, TaskState::Complete);
     cluster.update(1, |spec| {
-        *spec = ServiceSpec { leaves_volumes: true, ..constrained(spec.clone(), "node.hostname == h3") }
+        *spec = StoredSpec { leaves_volumes: true, ..constrained(spec.clone(), "node.hostname == h3") }
     });
     cluster.settle();
     cluster.update(2, |spec| spec.template = "2".into());
@@ -101,7 +101,7 @@ fn task_that_never_had_a_container_ties_its_volume_to_no_node() {
     cluster.create(1, with_volume("db", 1, "data"));
     cluster.settle();
     cluster.update(1, |spec| {
-        *spec = ServiceSpec { template: "2".into(), ..constrained(spec.clone(), "node.hostname == h3") }
+        *spec = StoredSpec { template: "2".into(), ..constrained(spec.clone(), "node.hostname == h3") }
     });
     cluster.settle();
     assert_eq!(cluster.hosts(1), "h3");

@@ -117,7 +117,7 @@ impl World {
         self.ask(Command::CreateService(Box::new(create))).map(drop)
     }
 
-    fn read(&mut self, id: ServiceId, app: App) -> ServiceSpec {
+    fn read(&mut self, id: ServiceId, app: App) -> StoredSpec {
         self.note(format!("deploy {app:?}"));
         let network =
             |name: &str| Some(FoundNetwork::Overlay(self.state.network_named(&name.parse().ok()?)?.id));

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
     Constraint, Discovery, DnsName, ImageRef, ImageRefError, PlacementRules, Platform, Protocol, PublishMode,
-    Resources, ServiceNetwork, ServicePort, ServiceSpec as StoredSpec, UpdateRules,
+    Resources, ServiceNetwork, ServicePort, StoredSpec, UpdateRules,
 };
 use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
 

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use swarm_model::{SecretOrConfigId, ServiceSpec as StoredSpec};
+use swarm_model::{SecretOrConfigId, StoredSpec};
 use swarm_spec::{Field, ServiceSpec, TaskTemplate};
 
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -5,7 +5,7 @@ use super::validate;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{CANARY_LABEL, PRE_START_LABEL, ServiceSpec as StoredSpec};
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL, StoredSpec};
 use swarm_spec::{HookStep, ServiceSpec, canaries, hook_steps};
 
 /// Returns the steps and the number of canaries. `previous` is the spec that an update replaces.

@@ -22,7 +22,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Alias, DnsName, ImageRef, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin, ServiceNetwork,
-    ServiceSpec as StoredSpec,
+    StoredSpec,
 };
 use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
 

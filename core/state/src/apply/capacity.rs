@@ -8,10 +8,10 @@ use crate::size;
 use crate::{Refusal, State, endpoints_of_task};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{MAX_PORTS, Service, ServiceMode, ServiceSpec};
+use swarm_model::{MAX_PORTS, Service, ServiceMode, StoredSpec};
 
 /// Checks the limits of one service. Needs no state, so a manager can call it before it writes the spec to the log.
-pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn check_service_size(spec: &StoredSpec) -> Result<(), Refusal> {
     let completions = match spec.mode {
         ServiceMode::ReplicatedJob { completions, .. } => completions as usize,
         ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => 0,
@@ -34,11 +34,11 @@ pub fn check_service_size(spec: &ServiceSpec) -> Result<(), Refusal> {
 
 /// The size check for `apply`. Its error does not name the service: replies are part of the replicated state, so the text must stay
 /// the same as in older releases.
-pub fn check_stored_size(spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn check_stored_size(spec: &StoredSpec) -> Result<(), Refusal> {
     check_size_of("the service".into(), spec)
 }
 
-fn check_size_of(what: String, spec: &ServiceSpec) -> Result<(), Refusal> {
+fn check_size_of(what: String, spec: &StoredSpec) -> Result<(), Refusal> {
     match size::of_service(spec) {
         0..=MAX_SERVICE_BYTES => Ok(()),
         bytes => Err(Refusal::TooLong { what, bytes, limit: MAX_SERVICE_BYTES }),
@@ -46,7 +46,7 @@ fn check_size_of(what: String, spec: &ServiceSpec) -> Result<(), Refusal> {
 }
 
 /// `before` is the service that gets the spec; `None` for a new one.
-pub fn check_replicas(state: &State, spec: &ServiceSpec, before: Option<&Service>) -> Result<(), Refusal> {
+pub fn check_replicas(state: &State, spec: &StoredSpec, before: Option<&Service>) -> Result<(), Refusal> {
     let wanted = replicas(spec).unwrap_or_default();
     let previous = before.and_then(|service| replicas(&service.spec)).unwrap_or_default();
     if !state.has_slots() || wanted <= previous {
@@ -64,7 +64,7 @@ pub fn check_replicas(state: &State, spec: &ServiceSpec, before: Option<&Service
 }
 
 /// How many tasks run at a time. `None` if that depends on the nodes.
-fn replicas(spec: &ServiceSpec) -> Option<usize> {
+fn replicas(spec: &StoredSpec) -> Option<usize> {
     match spec.mode {
         ServiceMode::Replicated { replicas } => Some(replicas as usize),
         ServiceMode::ReplicatedJob { concurrent, completions } => Some(concurrent.min(completions) as usize),

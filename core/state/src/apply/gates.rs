@@ -6,7 +6,7 @@ use super::version::IN_PROGRESS;
 use crate::{Promote, Refusal, Reply, State};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use swarm_model::{HookState, Revision, Service, ServiceMode, ServiceSpec, SlotId, Task};
+use swarm_model::{HookState, Revision, Service, ServiceMode, SlotId, StoredSpec, Task};
 
 const AWAITS_PROMOTION: &str = "waiting for promotion of the canaries";
 
@@ -75,7 +75,7 @@ pub fn end_waits(before: &Service, service: &mut Service, is_new_rollout: bool) 
 }
 
 /// One replica keeps the stable version.
-fn canary_count(spec: &ServiceSpec) -> u32 {
+fn canary_count(spec: &StoredSpec) -> u32 {
     match spec.mode {
         ServiceMode::Replicated { replicas } => spec.canaries.min(replicas.saturating_sub(1)),
         _ => spec.canaries,

@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use swarm_model::{ClusterImage, ImageRef, MAX_IMAGE_LAYERS, Revision, ServiceSpec};
+use swarm_model::{ClusterImage, ImageRef, MAX_IMAGE_LAYERS, Revision, StoredSpec};
 
 pub fn add(step: &mut Step<'_>, pushed: &ClusterImage) -> Result<Reply, Refusal> {
     let ClusterImage { reference, stack, config, .. } = pushed;
@@ -54,7 +54,7 @@ pub fn remove(
 }
 
 /// Settles the race between a deploy and the removal of its image.
-pub fn check_recorded(state: &State, spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn check_recorded(state: &State, spec: &StoredSpec) -> Result<(), Refusal> {
     let unknown = spec.images.iter().find(|reference| state.image(reference).is_none());
     unknown.map_or(Ok(()), |reference| Err(not_found(reference)))
 }

@@ -7,7 +7,7 @@ use crate::{Refusal, State};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{HostBinding, HostPort, PublishMode, Service, ServiceSpec, TENANT_LEVEL};
+use swarm_model::{HostBinding, HostPort, PublishMode, Service, StoredSpec, TENANT_LEVEL};
 
 /// A port with the mode in which it is published.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ pub struct PortCheck<'s> {
 
 impl<'s> PortCheck<'s> {
     /// `before` is the service that gets the spec; `None` for a new one.
-    pub fn for_service(step: &'s Step<'_>, spec: &ServiceSpec, before: Option<&Service>) -> Self {
+    pub fn for_service(step: &'s Step<'_>, spec: &StoredSpec, before: Option<&Service>) -> Self {
         let state = &*step.state;
         if state.feature_level() < TENANT_LEVEL || spec.ports.is_empty() {
             return Self::default();
@@ -158,7 +158,7 @@ fn running_claims(state: &State, service: &Service) -> BTreeSet<Claim> {
     claims
 }
 
-fn numbered_claims(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
+fn numbered_claims(spec: &StoredSpec) -> impl Iterator<Item = Claim> {
     let on_mesh = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
     let on_mesh =
         on_mesh.filter_map(|port| Some(HostPort { protocol: port.protocol, port: port.published? }));

@@ -13,7 +13,7 @@ use crate::{Refusal, State, endpoints_of_task, size};
 use alloc::sync::Arc;
 use ipnet::IpNet;
 use swarm_model::{
-    FailureAction, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode, ServiceSpec,
+    FailureAction, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode, StoredSpec,
     TENANT_LEVEL,
 };
 
@@ -30,7 +30,7 @@ struct Quota<'s> {
 }
 
 /// Returns how much of one limit a spec needs at a given scale.
-type Demand = fn(&ServiceSpec, Scale) -> usize;
+type Demand = fn(&StoredSpec, Scale) -> usize;
 
 #[derive(Clone, Copy)]
 struct Scale {
@@ -184,13 +184,13 @@ impl<'s> Quota<'s> {
         }
         let may_roll_back = service.spec.update.on_failure == FailureAction::Rollback
             && (!service.is_good || service.is_paused() || service.is_in_update());
-        let of_spec = |spec: &ServiceSpec| demand(spec, self.scale(service, spec, nodes));
+        let of_spec = |spec: &StoredSpec| demand(spec, self.scale(service, spec, nodes));
         let target = service.previous.as_ref().filter(|_| may_roll_back);
         of_spec(&service.spec).max(target.map_or(0, |target| of_spec(&target.spec)))
     }
 
     /// A global service of the deployer's stack counts all `nodes` that take tasks, because it has no tasks yet when it is checked.
-    fn scale(&self, service: &Service, spec: &ServiceSpec, nodes: usize) -> Scale {
+    fn scale(&self, service: &Service, spec: &StoredSpec, nodes: usize) -> Scale {
         let (tasks, slots) = match spec.mode {
             ServiceMode::Replicated { replicas } => (replicas as usize, replicas as usize),
             ServiceMode::ReplicatedJob { concurrent, completions } => {
@@ -209,7 +209,7 @@ impl<'s> Quota<'s> {
 }
 
 /// The leader creates the jobs of steps without a quota, so their service is charged for them in advance.
-fn with_step_jobs(spec: &ServiceSpec) -> usize {
+fn with_step_jobs(spec: &StoredSpec) -> usize {
     1 + spec.hook_steps as usize
 }
 

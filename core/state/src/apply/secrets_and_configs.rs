@@ -9,7 +9,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigRef, ServiceSpec,
+    SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigRef, StoredSpec,
     is_secret_or_config_name,
 };
 
@@ -121,7 +121,7 @@ pub fn choose_versions(
 }
 
 /// The secrets and configs of an earlier version of a service must still exist.
-pub fn check_versions(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn check_versions(step: &Step<'_>, spec: &StoredSpec) -> Result<(), Refusal> {
     for used in spec.files.iter() {
         let data = step.state.file(&used.file).and_then(|file| file.data_of(used.version));
         if data.is_none() {

@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Discovery, Gates, HostPort, JobRuns, MAX_PORTS, Network, PortRange, Publication, PublishMode,
-    PublishedPort, SecretOrConfigRef, Service, ServiceId, ServiceMode, ServicePort, ServiceSpec,
+    PublishedPort, SecretOrConfigRef, Service, ServiceId, ServiceMode, ServicePort, StoredSpec,
     check_new_name,
 };
 
@@ -42,10 +42,8 @@ pub fn create_with_files(
         return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
     }
     check_new_name(spec.name.as_str()).map_err(|e| Refusal::Invalid(e.to_string()))?;
-    let spec = ServiceSpec {
-        files: secrets_and_configs::choose_versions(step, &spec.files, files)?,
-        ..spec.clone()
-    };
+    let spec =
+        StoredSpec { files: secrets_and_configs::choose_versions(step, &spec.files, files)?, ..spec.clone() };
     capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
     let mut service = Service {
@@ -101,7 +99,7 @@ pub fn existing(step: &Step<'_>, id: ServiceId) -> Result<Arc<Service>, Refusal>
     step.state.tables.services.get(&id).cloned().ok_or_else(|| Refusal::ServiceNotFound(id.to_string()))
 }
 
-pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn check_spec(step: &Step<'_>, spec: &StoredSpec) -> Result<(), Refusal> {
     capacity::check_stored_size(spec)?;
     images::check_recorded(step.state, spec)?;
     let tasks = match spec.mode {
@@ -149,7 +147,7 @@ pub fn check_spec(step: &Step<'_>, spec: &ServiceSpec) -> Result<(), Refusal> {
 /// The ports that the service opens on every node. Ports without a number keep the one that they had, or get a free one.
 pub fn choose_ports(
     step: &Step<'_>,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     before: Option<&Service>,
 ) -> Result<Vec<Publication>, Refusal> {
     if spec.ports.len() > MAX_PORTS {
@@ -198,7 +196,7 @@ pub fn choose_ports(
 /// keeps tasks of different services apart.
 fn check_bound_ports(
     step: &Step<'_>,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     published_ports: &[Publication],
     own: Option<ServiceId>,
 ) -> Result<(), Refusal> {

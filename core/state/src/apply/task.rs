@@ -6,7 +6,7 @@ use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
 use swarm_model::{
-    Availability, EndpointId, NodeId, Revision, Service, ServiceSpec, SlotId, Task, TaskId, TaskStatus,
+    Availability, EndpointId, NodeId, Revision, Service, SlotId, StoredSpec, Task, TaskId, TaskStatus,
 };
 
 /// Carries out each change that is still possible. The reply names the tasks that could not be placed or released.
@@ -152,7 +152,7 @@ pub fn note_resources(service: &Service, task: &mut Task) {
 }
 
 /// `None` if the version is gone, or the number of endpoints is wrong.
-fn spec_for<'s>(service: &'s Service, new: &NewTask, is_held: bool) -> Option<&'s ServiceSpec> {
+fn spec_for<'s>(service: &'s Service, new: &NewTask, is_held: bool) -> Option<&'s StoredSpec> {
     let spec = service.spec_of(new.version)?;
     let expected_endpoints = if is_held { 0 } else { endpoints_of_task(spec) };
     (new.endpoints.len() == expected_endpoints).then_some(spec)

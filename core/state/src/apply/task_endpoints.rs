@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, Readiness,
-    Revision, RouteTarget, Service, ServiceMode, ServicePort, ServiceSpec, TASKS_PREFIX, Task,
+    Revision, RouteTarget, Service, ServiceMode, ServicePort, StoredSpec, TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -22,7 +22,7 @@ const SHORT_ID: usize = 12;
 pub fn create(
     step: &mut Step<'_>,
     service: &Service,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     new: &NewTask,
 ) -> Result<(), Refusal> {
     let endpoints = endpoints_for(step.state, spec, new, &FromService::new(step.state, service, spec));
@@ -55,7 +55,7 @@ impl State {
     }
 
     /// Checks that the endpoints of a spec's tasks would not be too large, before the spec is stored.
-    pub fn check_task_endpoint_sizes(&self, spec: &ServiceSpec) -> Result<(), Refusal> {
+    pub fn check_task_endpoint_sizes(&self, spec: &StoredSpec) -> Result<(), Refusal> {
         let stack = ownership::first_owner(self, &spec.labels);
         let labels = NetworkLabels { stack, ..NetworkLabels::of_container(&spec.labels) };
         let on_ingress = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress);
@@ -77,7 +77,7 @@ fn check_size(new: &NewEndpoint) -> Result<(), Refusal> {
 }
 
 /// A task in the last slot, whose endpoints have the longest name. Its ids are placeholders.
-fn sample_task(spec: &ServiceSpec) -> NewTask {
+fn sample_task(spec: &StoredSpec) -> NewTask {
     let slot = match spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { completions, .. } => completions,
@@ -103,7 +103,7 @@ struct FromService<'s> {
 }
 
 impl<'s> FromService<'s> {
-    fn new(state: &State, service: &'s Service, spec: &ServiceSpec) -> Self {
+    fn new(state: &State, service: &'s Service, spec: &StoredSpec) -> Self {
         Self {
             labels: state.labels_of_tasks(service).map(Arc::new),
             ports: ingress_ports(service, spec),
@@ -130,7 +130,7 @@ pub fn release_all(step: &mut Step<'_>, task: &mut Task) {
 /// One endpoint for each overlay network of the service, then one on `ingress` if it publishes ports there or has routes.
 fn endpoints_for(
     state: &State,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     new: &NewTask,
     FromService { labels, ports, private_aliases }: &FromService<'_>,
 ) -> Vec<NewEndpoint> {
@@ -170,7 +170,7 @@ fn endpoints_for(
 
 /// A task may be of an earlier version, with other ports. It gets those of the service's current ports that its own spec has too. At a gate,
 /// such tasks serve for a long time, so they also keep a published port whose target has changed.
-fn ingress_ports(service: &Service, spec: &ServiceSpec) -> Vec<PublishedPort> {
+fn ingress_ports(service: &Service, spec: &StoredSpec) -> Vec<PublishedPort> {
     let own_port = |open: PublishedPort| {
         let ports = || spec.ports.iter().filter(move |port| port.protocol == open.protocol);
         let has_number =

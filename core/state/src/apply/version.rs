@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     EarlierVersion, Revision, RolloutCause, STREAMS_LEVEL, SecretOrConfigId, SecretOrConfigRef, Service,
-    ServiceId, ServiceSpec, ServiceUpdate, UpdatePhase, is_one_off,
+    ServiceId, ServiceUpdate, StoredSpec, UpdatePhase, is_one_off,
 };
 
 pub const IN_PROGRESS: &str = "update in progress";
@@ -56,7 +56,7 @@ fn as_earlier(service: &Service) -> EarlierVersion {
 fn change_to(
     step: &mut Step<'_>,
     before: &Service,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     update: &UpdateService,
 ) -> Result<(), Refusal> {
     if spec.name != before.spec.name {
@@ -68,7 +68,7 @@ fn change_to(
     let login = spec.login.clone().or_else(|| before.spec.login.clone());
     let kept_versions: &[SecretOrConfigRef] = if update.is_redeploy { &[] } else { &before.spec.files };
     let files = secrets_and_configs::choose_versions(step, &spec.files, kept_versions)?;
-    let spec = Arc::new(ServiceSpec { login, files, ..spec.clone() });
+    let spec = Arc::new(StoredSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
@@ -102,8 +102,8 @@ fn intent_of(update: &UpdateService) -> Intent {
 }
 
 /// The document has the replica count too. Its other parts have fields of their own.
-fn only_scales(before: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    let unscaled = ServiceSpec { mode: before.mode, document: Arc::clone(&before.document), ..spec.clone() };
+fn only_scales(before: &StoredSpec, spec: &StoredSpec) -> bool {
+    let unscaled = StoredSpec { mode: before.mode, document: Arc::clone(&before.document), ..spec.clone() };
     spec.mode != before.mode && unscaled == *before
 }
 
@@ -111,7 +111,7 @@ fn only_scales(before: &ServiceSpec, spec: &ServiceSpec) -> bool {
 fn with_spec(
     step: &Step<'_>,
     before: &Service,
-    spec: Arc<ServiceSpec>,
+    spec: Arc<StoredSpec>,
     same_container: &[Revision],
 ) -> Result<Service, Refusal> {
     let ports = choose_ports(step, &spec, Some(before))?;
@@ -126,7 +126,7 @@ fn with_spec(
     if spec == before.spec {
         return Ok(service);
     }
-    let has_same_container = |(version, known): &(Revision, &Arc<ServiceSpec>)| {
+    let has_same_container = |(version, known): &(Revision, &Arc<StoredSpec>)| {
         let is_identical = known.template == spec.template && known.labels == spec.labels;
         (is_identical || same_container.contains(version)) && known.has_same_attachments(&spec)
     };
@@ -152,11 +152,11 @@ fn with_spec(
 fn choose_version(
     step: &Step<'_>,
     service: &mut Service,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     container: Option<Revision>,
 ) -> bool {
     let is_job = spec.mode.is_job();
-    let satisfies_spec = |version: Revision, known: &ServiceSpec| {
+    let satisfies_spec = |version: Revision, known: &StoredSpec| {
         if !step.state.has_slots() {
             // Below `SLOTS_LEVEL`, every change of a job runs it again.
             return !is_job && !known.needs_new_tasks(spec);
@@ -236,7 +236,7 @@ pub fn put(step: &mut Step<'_>, before: &Service, mut service: Service) {
         rebalance::cancel_all(step, id);
     }
     // Tasks that stay get the parts of the spec that do not reach their container, such as the restart policy.
-    let assigned_parts = |spec: &ServiceSpec| {
+    let assigned_parts = |spec: &StoredSpec| {
         (Arc::clone(&spec.template), spec.labels.clone(), spec.login.clone(), spec.checked_volumes.clone())
     };
     if before
@@ -285,7 +285,7 @@ pub fn update_services_using(
             if used.file == file { SecretOrConfigRef { version, ..used.clone() } } else { used.clone() }
         };
         let files = before.spec.files.iter().map(renew).collect();
-        let spec = Arc::new(ServiceSpec { files, ..(*before.spec).clone() });
+        let spec = Arc::new(StoredSpec { files, ..(*before.spec).clone() });
         let mut service = with_spec(step, &before, spec, &[])?;
         gates::follow_spec(step.state, &before, &mut service, Intent::Change);
         put(step, &before, service);

@@ -6,13 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    EndpointId, Engine, NodeId, Revision, RolloutCause, ServiceId, ServiceSpec, SessionId, TaskId, TaskStatus,
+    EndpointId, Engine, NodeId, Revision, RolloutCause, ServiceId, SessionId, StoredSpec, TaskId, TaskStatus,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateService {
     pub id: ServiceId,
-    pub spec: ServiceSpec,
+    pub spec: StoredSpec,
     /// Since `RELEASES_LEVEL`.
     #[serde(default, skip_serializing_if = "ReleasePart::is_none")]
     pub release: ReleasePart,
@@ -39,7 +39,7 @@ pub struct UpdateService {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceChange {
     /// Without a registry login, the service keeps the one that it has.
-    To(Box<ServiceSpec>),
+    To(Box<StoredSpec>),
     /// To the service's previous version.
     Back,
 }

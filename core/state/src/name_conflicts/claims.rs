@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, Endpoint, NetworkId, Service, ServiceId, ServiceSpec, TASKS_PREFIX, Task, short_name, stack_name,
+    DnsName, Endpoint, NetworkId, Service, ServiceId, StoredSpec, TASKS_PREFIX, Task, short_name, stack_name,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl<'s> Claimant<'s> {
     }
 
     /// A service without a stack gets one from its first stack label.
-    pub fn after_change(state: &'s State, id: ServiceId, spec: &'s ServiceSpec) -> Self {
+    pub fn after_change(state: &'s State, id: ServiceId, spec: &'s StoredSpec) -> Self {
         let stack = state.service(&id).and_then(|before| before.stack.as_deref());
         Self { name: &spec.name, service: Some(id), stack: stack.or_else(|| stack_name(&spec.labels)) }
     }
@@ -68,7 +68,7 @@ impl<'s> Claimant<'s> {
     }
 }
 
-pub fn of_spec<'s>(by: Claimant<'s>, spec: &ServiceSpec) -> Vec<Claim<'s>> {
+pub fn of_spec<'s>(by: Claimant<'s>, spec: &StoredSpec) -> Vec<Claim<'s>> {
     let hostname = Hostname::of(spec);
     let mut claims = Vec::new();
     for attachment in &spec.networks {

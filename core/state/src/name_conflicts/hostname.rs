@@ -4,7 +4,7 @@
 
 use alloc::string::String;
 use serde::Deserialize;
-use swarm_model::ServiceSpec;
+use swarm_model::StoredSpec;
 
 /// Stands for the number of a slot.
 pub const SLOT: &str = "#";
@@ -28,7 +28,7 @@ pub struct Hostname {
 
 impl Hostname {
     /// `None` if the service has no hostname, or one that no other service can have or look up.
-    pub fn of(spec: &ServiceSpec) -> Option<Self> {
+    pub fn of(spec: &StoredSpec) -> Option<Self> {
         let template = stored_hostname(&spec.template).filter(|template| !template.is_empty())?;
         let mut parts = template.split("{{");
         let mut pattern = String::from(parts.next()?);

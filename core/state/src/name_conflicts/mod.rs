@@ -18,7 +18,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hostname::stored_hostname;
 use search::Claims;
-use swarm_model::{DnsName, NetworkId, Service, ServiceId, ServiceSpec};
+use swarm_model::{DnsName, NetworkId, Service, ServiceId, StoredSpec};
 
 /// A name that a deployer's service must give up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ fn can_become_private(kind: NameKind) -> bool {
 #[derive(Clone, Copy)]
 pub enum NameChange<'c> {
     /// A new or existing service gets the spec.
-    Spec(ServiceId, &'c ServiceSpec),
+    Spec(ServiceId, &'c StoredSpec),
     /// The stack gets a deployer.
     Deployer(&'c str),
 }
@@ -87,17 +87,17 @@ impl State {
 }
 
 /// False for most updates, which then need no search.
-pub(crate) fn changes_names(before: &Service, spec: &ServiceSpec) -> bool {
+pub(crate) fn changes_names(before: &Service, spec: &StoredSpec) -> bool {
     !has_same_names(&before.spec, spec) || (before.stack.is_none() && before.spec.labels != spec.labels)
 }
 
-fn has_same_names(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+fn has_same_names(one: &StoredSpec, other: &StoredSpec) -> bool {
     one.networks == other.networks && stored_hostname(&one.template) == stored_hostname(&other.template)
 }
 
 /// The specs in use, without those that have the names of another one.
-fn specs_with_own_names<'s>(state: &State, service: &'s Service) -> Vec<&'s ServiceSpec> {
-    let mut specs: Vec<&ServiceSpec> = Vec::new();
+fn specs_with_own_names<'s>(state: &State, service: &'s Service) -> Vec<&'s StoredSpec> {
+    let mut specs: Vec<&StoredSpec> = Vec::new();
     for spec in state.specs_in_use(service) {
         if !specs.iter().any(|known| has_same_names(known, spec)) {
             specs.push(spec);

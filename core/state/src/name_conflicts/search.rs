@@ -7,7 +7,7 @@ use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{NetworkId, ServiceSpec, short_name};
+use swarm_model::{NetworkId, StoredSpec, short_name};
 
 /// Lets a search skip a claim's own stack, so that a deployer cannot make the search slow.
 type ByStack<'s, T> = BTreeMap<Option<&'s str>, T>;
@@ -52,7 +52,7 @@ impl<'s> Claims<'s> {
         all
     }
 
-    fn add_spec(&mut self, by: Claimant<'s>, spec: &ServiceSpec) {
+    fn add_spec(&mut self, by: Claimant<'s>, spec: &StoredSpec) {
         let by = self.after_change(by);
         let networks = || spec.networks.iter().map(|attachment| attachment.network);
         for network in networks() {

@@ -1,7 +1,7 @@
 //! Relates services to the jobs of their `pre_start` steps.
 
 use crate::State;
-use swarm_model::{JobOrigin, Service, ServiceSpec, Task};
+use swarm_model::{JobOrigin, Service, StoredSpec, Task};
 
 impl State {
     /// The service whose step this job runs. The label alone proves nothing, because older releases have not reserved it.
@@ -11,7 +11,7 @@ impl State {
     }
 
     /// True if the task may start without its data. The job of a step has that flag only to follow its constraint, so its service decides.
-    pub(crate) fn leaves_volumes(&self, task: &Task, spec: &ServiceSpec) -> bool {
+    pub(crate) fn leaves_volumes(&self, task: &Task, spec: &StoredSpec) -> bool {
         let owner = self.service(&task.service).and_then(|job| self.step_owner(job));
         owner.map_or(spec.leaves_volumes, |owner| owner.spec.leaves_volumes)
     }

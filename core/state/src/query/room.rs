@@ -6,7 +6,7 @@ use crate::limits::{MAX_ENDPOINTS, MAX_ENDPOINTS_PER_HOST};
 use crate::pool::find_address;
 use alloc::collections::BTreeSet;
 use core::net::IpAddr;
-use swarm_model::{DISCOVERY_LEVEL, Discovery, DnsName, Network, NetworkId, NodeId, ServiceSpec, mac_for_ip};
+use swarm_model::{DISCOVERY_LEVEL, Discovery, DnsName, Network, NetworkId, NodeId, StoredSpec, mac_for_ip};
 
 /// A time at which no released address rests anymore.
 const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
@@ -14,7 +14,7 @@ const AFTER_ALL_RESTS_MS: u64 = u64::MAX;
 impl State {
     /// True if a network has addresses for this many tasks of a spec, and for the virtual IPs that it does not have yet. Addresses that were
     /// released a moment ago count as free, and so do those of a subnet that the network would add.
-    pub fn has_addresses(&self, spec: &ServiceSpec, id: NetworkId, tasks: usize) -> bool {
+    pub fn has_addresses(&self, spec: &StoredSpec, id: NetworkId, tasks: usize) -> bool {
         let (Some(network), Some(leases)) = (self.network(&id), self.tables.leases.get(&id)) else {
             return false;
         };
@@ -60,7 +60,7 @@ impl State {
     }
 
     /// The networks on which a task of this spec has endpoints.
-    pub fn networks_of_task<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s Network> {
+    pub fn networks_of_task<'s>(&'s self, spec: &'s StoredSpec) -> impl Iterator<Item = &'s Network> {
         let ingress = if needs_ingress(spec) { self.indices.predefined.first() } else { None };
         spec.overlays().map(|attachment| &attachment.network).chain(ingress).filter_map(|id| self.network(id))
     }

@@ -7,7 +7,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use swarm_model::{
     NodeId, Purpose, Revision, SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind,
-    SecretOrConfigRef, Service, ServiceSpec, Task,
+    SecretOrConfigRef, Service, StoredSpec, Task,
 };
 
 impl State {
@@ -98,6 +98,6 @@ impl State {
     }
 }
 
-fn has_file(spec: &ServiceSpec, file: &SecretOrConfigId) -> bool {
+fn has_file(spec: &StoredSpec, file: &SecretOrConfigId) -> bool {
     spec.files.iter().any(|used| used.file == *file)
 }

@@ -7,24 +7,23 @@ use core::net::IpAddr;
 use ipnet::IpNet;
 use swarm_model::{
     AssignedTask, DnsName, Endpoint, EndpointId, HostBinding, HostPort, NetworkId, NodeId, NodeState,
-    Purpose, Readiness, Revision, SecretOrConfigRef, Service, ServiceId, ServiceSpec, Task, TaskId,
-    TaskState,
+    Purpose, Readiness, Revision, SecretOrConfigRef, Service, ServiceId, StoredSpec, Task, TaskId, TaskState,
 };
 
 use super::only_prefix_match;
 
 /// How many endpoints each task of a service has: one on each of its overlay networks, and one on `ingress` if it needs that.
-pub fn endpoints_of_task(spec: &ServiceSpec) -> usize {
+pub fn endpoints_of_task(spec: &StoredSpec) -> usize {
     spec.overlays().count() + usize::from(needs_ingress(spec))
 }
 
 /// True if routers connect to its tasks, for published ports or HTTP routes.
-pub(crate) fn needs_ingress(spec: &ServiceSpec) -> bool {
+pub(crate) fn needs_ingress(spec: &StoredSpec) -> bool {
     publishes_on_ingress(spec) || spec.routes.iter().any(|route| route.target().is_some())
 }
 
 /// Each port that is not published in host mode is published on `ingress`.
-pub(crate) fn publishes_on_ingress(spec: &ServiceSpec) -> bool {
+pub(crate) fn publishes_on_ingress(spec: &StoredSpec) -> bool {
     spec.ports.len() > spec.host_ports().count()
 }
 
@@ -74,7 +73,7 @@ impl State {
     }
 
     /// True if the networks, secrets and configs of a spec exist. Those of an earlier version may have been removed.
-    pub fn has_attachments(&self, spec: &ServiceSpec) -> bool {
+    pub fn has_attachments(&self, spec: &StoredSpec) -> bool {
         let has_file = |used: &SecretOrConfigRef| {
             self.file(&used.file).is_some_and(|file| file.data_of(used.version).is_some())
         };
@@ -152,7 +151,7 @@ impl State {
     pub(crate) fn returning_specs<'s>(
         &self,
         service: &'s Service,
-    ) -> impl Iterator<Item = &'s ServiceSpec> + use<'s> {
+    ) -> impl Iterator<Item = &'s StoredSpec> + use<'s> {
         let mut versions: BTreeSet<Revision> =
             service.runs.open().map(|run| run.version).into_iter().collect();
         if service.is_in_update() || service.is_paused() {
@@ -167,7 +166,7 @@ impl State {
     pub(crate) fn specs_in_use<'s>(
         &self,
         service: &'s Service,
-    ) -> impl Iterator<Item = &'s ServiceSpec> + use<'s> {
+    ) -> impl Iterator<Item = &'s StoredSpec> + use<'s> {
         let tasks = self
             .tasks_of(&service.id)
             .filter(|task| task.version != service.version && self.may_be_running(task));

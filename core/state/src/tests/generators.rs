@@ -140,10 +140,10 @@ fn command() -> impl Strategy<Value = Command> {
             Command::SetReadiness(SetReadiness { node: id(n), endpoints, ipv6_disabled: vec![] })
         }),
         4 => (0..SERVICES, 0u8..4, service_spec()).prop_map(|(n, text, spec)| {
-            services::service(n, ServiceSpec { name: name(&format!("s{text}")), ..spec })
+            services::service(n, StoredSpec { name: name(&format!("s{text}")), ..spec })
         }),
         3 => (0..SERVICES, 0u8..4, service_spec()).prop_map(|(n, text, spec)| {
-            services::change(n, ServiceSpec { name: name(&format!("s{text}")), ..spec })
+            services::change(n, StoredSpec { name: name(&format!("s{text}")), ..spec })
         }),
         1 => (0..SERVICES).prop_map(|n| Command::RemoveService { service: id(n) }),
         2 => (0..SERVICES).prop_map(services::back),
@@ -320,13 +320,13 @@ fn file_kind(is_secret: bool) -> SecretOrConfigKind {
     if is_secret { SecretOrConfigKind::Secret } else { SecretOrConfigKind::Config }
 }
 
-fn service_spec() -> impl Strategy<Value = ServiceSpec> {
+fn service_spec() -> impl Strategy<Value = StoredSpec> {
     let port = select(Vec::from([None, Some(None), Some(Some(80)), Some(Some(81))]));
     let file = option::weighted(0.3, (0..FILES, any::<bool>()));
     (collection::vec(0..NETWORKS, 0..3), port, any::<bool>(), 0u8..3, file).prop_map(
         |(networks, port, vip, text, file)| {
             let discovery = if vip { Discovery::VirtualAddress } else { Discovery::Tasks };
-            ServiceSpec {
+            StoredSpec {
                 ports: port.into_iter().map(services::on_every_node).collect(),
                 discovery,
                 files: file

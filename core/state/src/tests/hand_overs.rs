@@ -11,7 +11,7 @@ use core::net::IpAddr;
 use swarm_model::*;
 
 /// Task 1 runs on `h1` and task 2 on `h2`.
-fn running(mut log: Log, spec: ServiceSpec) -> Log {
+fn running(mut log: Log, spec: StoredSpec) -> Log {
     log.ask(service(1, spec));
     for n in 1..3 {
         assert_eq!(log.place(n, 1, (n as u32, n)), []);
@@ -83,7 +83,7 @@ fn node_that_joins_a_network_gets_the_address_of_a_failed_task() {
 
 #[test]
 fn addresses_are_not_retired_without_virtual_ip_service_or_level() {
-    let by_tasks = ServiceSpec { discovery: Discovery::Tasks, ..service_spec("web", &[10]) };
+    let by_tasks = StoredSpec { discovery: Discovery::Tasks, ..service_spec("web", &[10]) };
     let mut removed = web();
     removed.ask(Command::RemoveService { service: id(1) });
     let mut older = web();
@@ -138,7 +138,7 @@ fn hand_over_waits_for_the_nodes_on_the_tasks_networks() {
 
 #[test]
 fn hand_over_of_a_published_task_concerns_every_node() {
-    let spec = ServiceSpec { ports: vec![on_every_node(Some(8080))], ..service_spec("web", &[]) };
+    let spec = StoredSpec { ports: vec![on_every_node(Some(8080))], ..service_spec("web", &[]) };
     let mut log = running(Log::with_engines(), spec);
     let nodes = |log: &Log| log.state.nodes_to_acknowledge(&[task_id(1)]);
     log.ask(Command::RegisterNode(register_node(0, 9)));

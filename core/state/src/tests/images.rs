@@ -37,9 +37,9 @@ pub fn remove(config: u8, if_revision: Option<Revision>) -> Command {
     Command::RemoveImage { reference: reference(0, config), if_revision }
 }
 
-pub fn running(config: u8) -> ServiceSpec {
+pub fn running(config: u8) -> StoredSpec {
     let template = format!("{{\"image\":{config}}}").into();
-    ServiceSpec { images: vec![reference(0, config)], template, ..in_stack(0, 1, 1) }
+    StoredSpec { images: vec![reference(0, config)], template, ..in_stack(0, 1, 1) }
 }
 
 pub fn set_storage(log: &mut Log, bytes: u64) {

@@ -46,7 +46,7 @@ fn cluster(deployers: &[u64]) -> Log {
 }
 
 /// A service as a stack file gives it, with its short name as an alias.
-fn member(full_name: &str, networks: &[u64], aliases: &[&str], hostname: &str) -> ServiceSpec {
+fn member(full_name: &str, networks: &[u64], aliases: &[&str], hostname: &str) -> StoredSpec {
     let (stack, short) = full_name.split_once('_').unwrap();
     let mut spec = service_spec(full_name, &networks.iter().map(|n| 20 + n).collect::<Vec<_>>());
     for attachment in &mut spec.networks {
@@ -54,10 +54,10 @@ fn member(full_name: &str, networks: &[u64], aliases: &[&str], hostname: &str) -
             [&short].into_iter().chain(aliases).map(|text| text.parse::<Alias>().unwrap().0).collect();
     }
     let template = json!({ "ContainerSpec": { "Hostname": hostname } }).to_string().into();
-    ServiceSpec { labels: labels(stack).into(), template, ..spec }
+    StoredSpec { labels: labels(stack).into(), template, ..spec }
 }
 
-fn names_in(spec: &ServiceSpec, network: NetworkId) -> BTreeSet<String> {
+fn names_in(spec: &StoredSpec, network: NetworkId) -> BTreeSet<String> {
     let Some(attachment) = spec.networks.iter().find(|on| on.network == network) else {
         return BTreeSet::new();
     };
@@ -85,7 +85,7 @@ fn start(log: &mut Log, task: u64, service: u64) {
     }
 }
 
-fn deploy(log: &mut Log, n: u64, spec: ServiceSpec) {
+fn deploy(log: &mut Log, n: u64, spec: StoredSpec) {
     let reply = log.ask(service(n, spec));
     assert!(matches!(reply, Reply::Service { .. }), "{reply:?}");
     start(log, n, n);
@@ -217,7 +217,7 @@ fn upgrade_makes_aliases_private_and_other_conflicts_block_nothing() {
 fn service_that_joins_a_stack_does_not_conflict_with_itself() {
     let mut log = cluster(&[SHOP]);
     let spec = member("shop_db", &[SHOP], &["db.example.com"], "pg");
-    deploy(&mut log, 1, ServiceSpec { labels: Arc::default(), ..spec.clone() });
+    deploy(&mut log, 1, StoredSpec { labels: Arc::default(), ..spec.clone() });
     assert!(matches!(log.ask(change(1, spec)), Reply::Service { .. }));
     assert_eq!(answers(&log, SHOP, "db"), ["shop_db"]);
 }

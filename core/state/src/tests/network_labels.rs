@@ -7,9 +7,9 @@ use alloc::string::ToString;
 use alloc::vec;
 use swarm_model::*;
 
-fn spec_with(label: &str, value: &str) -> ServiceSpec {
+fn spec_with(label: &str, value: &str) -> StoredSpec {
     let labels = Labels::from([(label.to_string(), value.to_string())]).into();
-    ServiceSpec { labels, ports: vec![on_every_node(Some(8080))], ..service_spec("db", &[10]) }
+    StoredSpec { labels, ports: vec![on_every_node(Some(8080))], ..service_spec("db", &[10]) }
 }
 
 /// Task 1 of service 1 is on node 1.

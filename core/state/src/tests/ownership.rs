@@ -13,9 +13,9 @@ use swarm_model::*;
 const VOLUME: &str = "shop_data";
 const STACKS: [Option<&str>; 3] = [Some("shop"), Some("rescue"), None];
 
-fn mounting(text: &str, stack: Option<&str>) -> ServiceSpec {
+fn mounting(text: &str, stack: Option<&str>) -> StoredSpec {
     let labels = stack.map(|stack| (STACK_LABEL.to_string(), stack.to_string())).into_iter().collect();
-    ServiceSpec {
+    StoredSpec {
         labels: alloc::sync::Arc::new(labels),
         local_volumes: vec![VOLUME.into()],
         ..service_spec(text, &[])
@@ -35,7 +35,7 @@ fn only(stack: &str) -> BTreeSet<Option<String>> {
 }
 
 /// Creates the service `n`, and starts its task `n` on `h1`.
-fn start(log: &mut Log, n: u64, spec: ServiceSpec) {
+fn start(log: &mut Log, n: u64, spec: StoredSpec) {
     log.ask(service(n, spec));
     assert_eq!(log.place(n, n, (1, 1)), []);
     log.report(1, n, TaskState::Running);
@@ -80,13 +80,13 @@ fn owner_from_a_lower_level_is_not_superseded_by_another_stack() {
     assert!(owners(&log).is_superset(&only("shop")));
 }
 
-fn random_spec(text: &str, choice: usize) -> ServiceSpec {
+fn random_spec(text: &str, choice: usize) -> StoredSpec {
     let mode = match choice / 3 % 4 {
         0 => ServiceMode::Global,
         1 => ServiceMode::ReplicatedJob { concurrent: 2, completions: 2 },
         _ => ServiceMode::Replicated { replicas: 2 },
     };
-    ServiceSpec { mode, leaves_volumes: choice / 12 == 1, ..mounting(text, STACKS[choice % 3]) }
+    StoredSpec { mode, leaves_volumes: choice / 12 == 1, ..mounting(text, STACKS[choice % 3]) }
 }
 
 fn report_any(log: &mut Log, choice: usize, state: TaskState) {
@@ -113,7 +113,7 @@ fn act(log: &mut Log, step: u64, (action, which, choice): (u8, usize, usize)) {
         (5, Some(existing)) => Command::RemoveService { service: existing.id },
         (6, Some(existing)) => {
             let labels = random_spec(text, choice).labels;
-            change(existing.id.as_str().parse().unwrap(), ServiceSpec { labels, ..(*existing.spec).clone() })
+            change(existing.id.as_str().parse().unwrap(), StoredSpec { labels, ..(*existing.spec).clone() })
         }
         (_, Some(existing)) => Command::PlaceTasks(vec![NewTask {
             id: task_id(step),

@@ -18,8 +18,8 @@ fn on_host(published: u16) -> ServicePort {
 }
 
 /// Service `n`, in a stack of its own.
-fn with_ports(n: u64, ports: &[ServicePort]) -> ServiceSpec {
-    ServiceSpec { ports: ports.into(), ..in_stack(n, n, 1) }
+fn with_ports(n: u64, ports: &[ServicePort]) -> StoredSpec {
+    StoredSpec { ports: ports.into(), ..in_stack(n, n, 1) }
 }
 
 fn sandbox(n: u64, published: u16) -> Command {
@@ -82,7 +82,7 @@ fn one_deploy_moves_a_port_to_another_service_of_the_stack() {
     accept(&mut log, service(1, with_ports(1, &[on_host(PORT)])));
     assert_eq!(log.place(1, 1, (1, 1)), []);
     accept(&mut log, change(1, with_ports(1, &[])));
-    accept(&mut log, service(2, ServiceSpec { ports: vec![on_every_node(Some(PORT))], ..in_stack(1, 2, 1) }));
+    accept(&mut log, service(2, StoredSpec { ports: vec![on_every_node(Some(PORT))], ..in_stack(1, 2, 1) }));
     log.refused(back(1));
 }
 
@@ -94,7 +94,7 @@ fn only_an_admin_shares_a_host_port_between_stacks() {
     let result = log.ask_as_deployer(2, service(2, rival.clone()));
     assert!(matches!(result, Err(Refusal::PortInHostMode { .. })), "{result:?}");
     accept(&mut log, service(2, rival.clone()));
-    log.ask_as_deployer(2, change(2, ServiceSpec { template: "new".into(), ..rival })).unwrap();
+    log.ask_as_deployer(2, change(2, StoredSpec { template: "new".into(), ..rival })).unwrap();
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn collision_from_an_earlier_level_blocks_no_update_or_rollback() {
     specs.iter().for_each(|(n, spec)| accept(&mut log, service(*n, spec.clone())));
     log.set_level(TENANT_LEVEL);
     for (n, spec) in specs {
-        accept(&mut log, change(n, ServiceSpec { template: "new".into(), ..spec }));
+        accept(&mut log, change(n, StoredSpec { template: "new".into(), ..spec }));
         accept(&mut log, back(n));
     }
     assert_eq!(log.state.service(&id(2)).unwrap().ports[0].port.published, PORT);

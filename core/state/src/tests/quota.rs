@@ -15,9 +15,9 @@ fn labels(stack: u64) -> Labels {
 }
 
 /// The service `s{n}` of the stack `stack{stack}`.
-pub fn in_stack(stack: u64, n: u64, replicas: u32) -> ServiceSpec {
+pub fn in_stack(stack: u64, n: u64, replicas: u32) -> StoredSpec {
     let mode = ServiceMode::Replicated { replicas };
-    ServiceSpec { labels: labels(stack).into(), mode, ..service_spec(&format!("s{n}"), &[]) }
+    StoredSpec { labels: labels(stack).into(), mode, ..service_spec(&format!("s{n}"), &[]) }
 }
 
 impl Log {
@@ -49,7 +49,7 @@ fn deployer_past_its_quota_is_told_the_limit_and_can_scale_down() {
          not need, or ask an admin to make this change"
     );
     assert!(matches!(log.ask(service(1, in_stack(0, 1, 9_000))), Reply::Service { .. }));
-    let updated = |replicas| change(1, ServiceSpec { template: "new".into(), ..in_stack(0, 1, replicas) });
+    let updated = |replicas| change(1, StoredSpec { template: "new".into(), ..in_stack(0, 1, replicas) });
     log.ask_as_deployer(0, updated(9_000)).unwrap();
     log.ask_as_deployer(0, updated(8_000)).unwrap();
     for command in [updated(8_001), back(1)] {
@@ -72,7 +72,7 @@ fn target_of_an_automatic_rollback_counts_against_the_quota() {
     let mut log = Log::new().with_deployers();
     log.ask_as_deployer(0, service(1, in_stack(0, 1, 5_000))).unwrap();
     let update = UpdateRules { on_failure: FailureAction::Rollback, ..UpdateRules::default() };
-    let failing = ServiceSpec { update, template: "new".into(), ..in_stack(0, 1, 1) };
+    let failing = StoredSpec { update, template: "new".into(), ..in_stack(0, 1, 1) };
     log.ask_as_deployer(0, change(1, failing)).unwrap();
     assert!(log.ask_as_deployer(0, service(2, in_stack(0, 2, 1))).is_err());
 }
@@ -110,27 +110,27 @@ fn each_limit_of_the_cluster_has_a_quota() {
     let small = |n| in_stack(0, n, 0);
     assert_stopped_by("services", |n| service(n, small(n)));
     let mode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 20_000 };
-    assert_stopped_by("replicas and job completions", |n| service(n, ServiceSpec { mode, ..small(n) }));
+    assert_stopped_by("replicas and job completions", |n| service(n, StoredSpec { mode, ..small(n) }));
     let networks = service_spec("a", &[10, 11, 12, 13, 14, 15]).networks;
     assert_stopped_by("endpoints", |n| {
-        service(n, ServiceSpec { networks: networks.clone(), ..in_stack(0, n, 5_000) })
+        service(n, StoredSpec { networks: networks.clone(), ..in_stack(0, n, 5_000) })
     });
     assert_stopped_by("DNS names", |n| {
         let aliases = (0..2_600).map(|alias| name(&format!("a{alias}"))).collect();
         let networks = vec![ServiceNetwork { network: id(10), aliases, macvlan: None }];
-        service(n, ServiceSpec { networks, ..small(n) })
+        service(n, StoredSpec { networks, ..small(n) })
     });
     assert_stopped_by("volume records", |n| {
         let local_volumes = (0..30).map(|volume| format!("v{volume}")).collect();
-        service(n, ServiceSpec { local_volumes, ..in_stack(0, n, 500) })
+        service(n, StoredSpec { local_volumes, ..in_stack(0, n, 500) })
     });
     let template: Arc<str> = "x".repeat(200_000).into();
     assert_stopped_by("bytes of service specs", |n| {
-        service(n, ServiceSpec { template: Arc::clone(&template), ..small(n) })
+        service(n, StoredSpec { template: Arc::clone(&template), ..small(n) })
     });
     assert_stopped_by("ports from 30000 to 32767", |n| {
         let port = ServicePort { mode: PublishMode::Host, ..on_every_node(Some(30_000)) };
-        service(n, ServiceSpec { ports: vec![port; 64], ..small(n) })
+        service(n, StoredSpec { ports: vec![port; 64], ..small(n) })
     });
     assert_stopped_by("subnets of the address pools", |n| {
         network(n, NetworkSpec { labels: labels(0), ..spec(&format!("n{n}")) })

@@ -32,13 +32,13 @@ fn new_release(changed: &[&str], kept: &[&str]) -> NewRelease {
 }
 
 /// The service `s{n}` with the image `tag`.
-fn app(n: u64, tag: u32) -> ServiceSpec {
-    ServiceSpec { template: format!("{{\"image\":{tag}}}").into(), ..in_stack(0, n, 2) }
+fn app(n: u64, tag: u32) -> StoredSpec {
+    StoredSpec { template: format!("{{\"image\":{tag}}}").into(), ..in_stack(0, n, 2) }
 }
 
 impl Log {
     /// Makes a release that creates or updates the service `n`.
-    fn deploy_release(&mut self, n: u64, spec: ServiceSpec, kept: &[&str]) {
+    fn deploy_release(&mut self, n: u64, spec: StoredSpec, kept: &[&str]) {
         let begin = history_change(HistoryChange::Begin(new_release(&[spec.name.as_str()], kept)));
         let Reply::Release(number) = self.ask(begin) else { panic!("no release has begun") };
         let mut command =
@@ -55,7 +55,7 @@ impl Log {
         self.ask(judge(n, self.state.service(&id(n)).unwrap().version, verdict));
     }
 
-    fn deploy_stable(&mut self, spec: ServiceSpec) {
+    fn deploy_stable(&mut self, spec: StoredSpec) {
         self.deploy_release(1, spec, &[]);
         self.end_rollout(1, Verdict::Good);
     }
@@ -73,7 +73,7 @@ impl Log {
 fn release_keeps_the_requested_spec_after_an_automatic_rollback() {
     let mut log = Log::new();
     log.deploy_stable(app(1, 1));
-    log.deploy_release(1, ServiceSpec { login: Some(Arc::new(RegistryLogin("x".into()))), ..app(1, 2) }, &[]);
+    log.deploy_release(1, StoredSpec { login: Some(Arc::new(RegistryLogin("x".into()))), ..app(1, 2) }, &[]);
     log.end_rollout(1, Verdict::RollBack("a crash".into()));
     assert_eq!(log.stack_release(1).result, SUCCEEDED);
     assert!(matches!(log.stack_release(2).result, Some(ReleaseResult::Failed(_))));
@@ -88,8 +88,8 @@ fn release_keeps_the_requested_spec_after_an_automatic_rollback() {
 fn scaling_and_restarts_keep_a_release_open_and_updates_do_not() {
     let mut log = Log::new();
     log.deploy_release(1, app(1, 1), &[]);
-    log.ask(change(1, ServiceSpec { mode: ServiceMode::Replicated { replicas: 3 }, ..app(1, 1) }));
-    log.ask(change(1, ServiceSpec { template: r#"{"image":1,"ForceUpdate":1}"#.into(), ..app(1, 1) }));
+    log.ask(change(1, StoredSpec { mode: ServiceMode::Replicated { replicas: 3 }, ..app(1, 1) }));
+    log.ask(change(1, StoredSpec { template: r#"{"image":1,"ForceUpdate":1}"#.into(), ..app(1, 1) }));
     assert_eq!(log.stack_release(1).result, None);
     log.end_rollout(1, Verdict::Accepted);
     assert_eq!(log.stack_release(1).result, SUCCEEDED);
@@ -132,7 +132,7 @@ fn history_keeps_only_own_secrets_and_ends_with_its_stack() {
     log.ask(file(5, kind, "own", 7));
     log.ask(file(6, kind, "external", 7));
     Arc::make_mut(log.state.tables.files.get_mut(&id(5)).unwrap()).stack = Some("stack0".into());
-    log.deploy_stable(ServiceSpec { files: [used(kind, 5), used(kind, 6)].into(), ..app(1, 1) });
+    log.deploy_stable(StoredSpec { files: [used(kind, 5), used(kind, 6)].into(), ..app(1, 1) });
     log.deploy_stable(app(1, 2));
     log.ask(Command::RemoveFile { file: id(5) });
     let history = log.state.history("stack0").unwrap();
@@ -167,7 +167,7 @@ fn release_that_cannot_fit_is_marked_and_drops_no_other() {
     let mut other = log.state.history("stack0").unwrap().clone();
     (other.stack, other.bytes) = ("stack1".into(), crate::limits::MAX_HISTORY_BYTES - 50_000);
     log.state.tables.histories.insert("stack1".into(), Arc::new(other));
-    log.deploy_stable(ServiceSpec { template: "x".repeat(60_000).into(), ..app(1, 2) });
+    log.deploy_stable(StoredSpec { template: "x".repeat(60_000).into(), ..app(1, 2) });
     assert_eq!(log.release_numbers(), [1, 2]);
     assert!(log.stack_release(2).is_too_large && log.stack_release(2).result == SUCCEEDED);
 }
@@ -193,7 +193,7 @@ fn release_of_a_dead_client_is_abandoned_and_ends_with_its_stack() {
     let (mut log, kind) = (Log::new(), SecretOrConfigKind::Secret);
     log.ask(file(5, kind, "own", 7));
     Arc::make_mut(log.state.tables.files.get_mut(&id(5)).unwrap()).stack = Some("stack0".into());
-    log.deploy_stable(ServiceSpec { files: [used(kind, 5)].into(), ..app(1, 1) });
+    log.deploy_stable(StoredSpec { files: [used(kind, 5)].into(), ..app(1, 1) });
     log.ask(history_change(HistoryChange::Begin(new_release(&["s1"], &[]))));
     let release = log.stack_release(2);
     assert_eq!(release.abandoned_at(release.started_ms), None);

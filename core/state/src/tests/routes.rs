@@ -13,12 +13,12 @@ use alloc::vec::Vec;
 use swarm_model::*;
 
 /// Service `n` of a stack.
-fn routed(stack: u64, n: u64, routes: &[&str]) -> ServiceSpec {
-    ServiceSpec { routes: routes.iter().map(|text| text.parse().unwrap()).collect(), ..in_stack(stack, n, 1) }
+fn routed(stack: u64, n: u64, routes: &[&str]) -> StoredSpec {
+    StoredSpec { routes: routes.iter().map(|text| text.parse().unwrap()).collect(), ..in_stack(stack, n, 1) }
 }
 
-fn publishing(n: u64, port: ServicePort) -> ServiceSpec {
-    ServiceSpec { ports: vec![port], ..in_stack(n, n, 1) }
+fn publishing(n: u64, port: ServicePort) -> StoredSpec {
+    StoredSpec { ports: vec![port], ..in_stack(n, n, 1) }
 }
 
 fn http_settings(http: HttpSettingsChange) -> Command {
@@ -245,7 +245,7 @@ fn deployer_cannot_use_up_the_routes_of_the_cluster() {
     let mut log = Log::with_engines().with_deployers();
     let with_hundred = |n: u64| {
         let routes = (0..100).map(|i| alloc::format!("h{n}-{i}.test:80").parse().unwrap()).collect();
-        service(n, ServiceSpec { routes, ..in_stack(1, n, 1) })
+        service(n, StoredSpec { routes, ..in_stack(1, n, 1) })
     };
     log.ask_as_deployer(1, with_hundred(1)).unwrap();
     log.ask_as_deployer(1, with_hundred(2)).unwrap();

@@ -35,8 +35,8 @@ pub fn used(kind: SecretOrConfigKind, n: u64) -> SecretOrConfigRef {
 }
 
 /// A service with the secret `n`.
-fn with_secret(text: &str, n: u64) -> ServiceSpec {
-    ServiceSpec { files: [used(SecretOrConfigKind::Secret, n)].into(), ..service_spec(text, &[]) }
+fn with_secret(text: &str, n: u64) -> StoredSpec {
+    StoredSpec { files: [used(SecretOrConfigKind::Secret, n)].into(), ..service_spec(text, &[]) }
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn secret_in_use_stays_until_its_last_task_has_ended() {
     assert_eq!(refused, "secret 's1' is in use by the following services: web, db");
     log.ask(Command::RemoveService { service: id(2) });
     log.place(1, 1, (1, 1));
-    log.ask(change(1, ServiceSpec { template: "{}".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "{}".into(), ..service_spec("web", &[]) }));
     assert!(log.refused(remove()).to_string().ends_with(": web"), "a task of the earlier version runs");
     log.report(1, 1, TaskState::Shutdown);
     assert_eq!(log.ask(remove()), Reply::Done);
@@ -93,7 +93,7 @@ fn names_are_unique_for_each_kind() {
         );
     }
     let as_config =
-        ServiceSpec { files: [used(SecretOrConfigKind::Config, 5)].into(), ..service_spec("web", &[]) };
+        StoredSpec { files: [used(SecretOrConfigKind::Config, 5)].into(), ..service_spec("web", &[]) };
     assert!(log.refused(service(1, as_config)).to_string().starts_with("config 0"));
 }
 
@@ -158,7 +158,7 @@ fn changed_data_gives_services_a_new_version_and_a_rollback_brings_the_old_data_
     assert_eq!((bytes(&log), record(&log).version), (7, first.version));
     log.ask(change(
         1,
-        ServiceSpec { labels: Labels::from([("a".into(), "b".into())]).into(), ..with_secret("web", 5) },
+        StoredSpec { labels: Labels::from([("a".into(), "b".into())]).into(), ..with_secret("web", 5) },
     ));
     assert_eq!(bytes(&log), 7, "another change does not bring the withdrawn data");
     log.ask(update(8));

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use swarm_model::*;
 
-pub fn service_spec(text: &str, networks: &[u64]) -> ServiceSpec {
-    ServiceSpec {
+pub fn service_spec(text: &str, networks: &[u64]) -> StoredSpec {
+    StoredSpec {
         name: name(text),
         labels: Default::default(),
         mode: ServiceMode::Replicated { replicas: 2 },
@@ -48,11 +48,11 @@ pub fn on_every_node(published: Option<u16>) -> ServicePort {
     ServicePort { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Ingress, ip: None }
 }
 
-pub fn service(n: u64, spec: ServiceSpec) -> Command {
+pub fn service(n: u64, spec: StoredSpec) -> Command {
     Command::CreateService(Box::new(CreateService { id: id(n), spec, release: Default::default() }))
 }
 
-pub fn change(n: u64, spec: ServiceSpec) -> Command {
+pub fn change(n: u64, spec: StoredSpec) -> Command {
     Command::UpdateService(Box::new(UpdateService {
         service: id(n),
         change: ServiceChange::To(Box::new(spec)),
@@ -146,7 +146,7 @@ impl Log {
 #[test]
 fn tasks_share_the_service_name_and_its_address() {
     let mut log = Log::with_engines();
-    let spec = ServiceSpec {
+    let spec = StoredSpec {
         networks: vec![ServiceNetwork { network: id(10), aliases: vec![name("web")], macvlan: None }],
         ..service_spec("shop_web", &[])
     };
@@ -214,10 +214,10 @@ fn only_a_change_of_the_tasks_gives_a_new_version() {
     log.ask(service(1, service_spec("web", &[10])));
     log.place(1, 1, (1, 1));
     let version = log.state.service(&id(1)).unwrap().version;
-    let scaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..service_spec("web", &[10]) };
+    let scaled = StoredSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..service_spec("web", &[10]) };
     log.ask(change(1, scaled.clone()));
     assert_eq!(log.state.service(&id(1)).unwrap().version, version);
-    let newer = ServiceSpec { template: r#"{"ContainerSpec":{"Image":"nginx"}}"#.into(), ..scaled };
+    let newer = StoredSpec { template: r#"{"ContainerSpec":{"Image":"nginx"}}"#.into(), ..scaled };
     log.ask(change(1, newer.clone()));
     let service = log.state.service(&id(1)).unwrap();
     assert!(service.version > version && service.spec_of(version).unwrap().template.contains("busybox"));
@@ -271,7 +271,7 @@ fn tasks_that_stand_in_for_slots_are_kept_without_a_history() {
     log.ask(Command::StopTasks(vec![task_id(1)]));
     log.report(1, 1, TaskState::Shutdown);
     assert_eq!(kept(&log), [task_id(2)], "the slot's work is done");
-    log.ask(change(1, ServiceSpec { template: "{}".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "{}".into(), ..service_spec("web", &[]) }));
     log.place(3, 1, (1, 1));
     log.ask(Command::StopTasks(vec![task_id(3)]));
     log.report(1, 3, TaskState::Shutdown);
@@ -286,9 +286,9 @@ fn a_decision_about_an_earlier_version_is_rejected() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
     // The first version stays available during the rollout, so the test needs another one.
-    log.ask(change(1, ServiceSpec { template: "{ }".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "{ }".into(), ..service_spec("web", &[]) }));
     let version = log.state.service(&id(1)).unwrap().version;
-    log.ask(change(1, ServiceSpec { template: "{}".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "{}".into(), ..service_spec("web", &[]) }));
     let task = NewTask {
         id: task_id(1),
         service: id(1),
@@ -316,7 +316,7 @@ fn a_decision_about_an_earlier_version_is_rejected() {
 #[test]
 fn a_port_on_all_nodes_belongs_to_one_service() {
     let mut log = Log::with_engines();
-    let with_port = |text: &str, port| ServiceSpec { ports: vec![port], ..service_spec(text, &[]) };
+    let with_port = |text: &str, port| StoredSpec { ports: vec![port], ..service_spec(text, &[]) };
     log.ask(service(1, with_port("web", on_every_node(Some(8090)))));
     log.place(1, 1, (1, 1));
     let refused = log.refused(service(2, with_port("pub", on_every_node(Some(8090))))).to_string();
@@ -329,7 +329,7 @@ fn a_port_on_all_nodes_belongs_to_one_service() {
     }
     let chosen = |log: &Log, n| log.state.service(&id(n)).unwrap().ports[0].port.published;
     assert_eq!((chosen(&log, 2), chosen(&log, 3)), (30_000, 30_001));
-    log.ask(change(3, ServiceSpec { template: "{}".into(), ..with_port("two", on_every_node(None)) }));
+    log.ask(change(3, StoredSpec { template: "{}".into(), ..with_port("two", on_every_node(None)) }));
     assert_eq!(chosen(&log, 3), 30_001, "an update keeps the chosen port");
     let ports = vec![PublishedPort { protocol: Protocol::Tcp, published: 30_001, target: 80 }];
     let sandbox = NewEndpoint { ports, ..endpoint(5, 999, "other") };
@@ -345,7 +345,7 @@ fn port_bound_to_an_address_cannot_be_open_on_every_node_too() {
         ..on_every_node(Some(port))
     };
     let with =
-        |text: &str, ports: &[ServicePort]| ServiceSpec { ports: ports.into(), ..service_spec(text, &[]) };
+        |text: &str, ports: &[ServicePort]| StoredSpec { ports: ports.into(), ..service_spec(text, &[]) };
     let db = with("db", &[bound(30_000, "127.0.0.1"), bound(30_000, "::1")]);
     assert_eq!([service(1, db.clone()).level(), change(1, db.clone()).level()], [BOUND_PORTS_LEVEL; 2]);
     log.ask(service(1, db));
@@ -369,7 +369,7 @@ fn bound_port_on_only_internal_networks_is_rejected() {
     let spec = NetworkSpec { internal: true, ..spec("inner") };
     log.ask(Command::CreateNetwork(CreateNetwork { id: id(77), spec, avoid: Vec::new(), is_ingress: false }));
     let port = ServicePort { mode: PublishMode::Host, ip: "::1".parse().ok(), ..on_every_node(None) };
-    let db = |networks| service(1, ServiceSpec { ports: vec![port], ..service_spec("db", networks) });
+    let db = |networks| service(1, StoredSpec { ports: vec![port], ..service_spec("db", networks) });
     assert_eq!(log.refused(db(&[77])), Refusal::BoundPortUnreachable(name("db")));
     log.ask(db(&[77, 10]));
 }
@@ -395,7 +395,7 @@ fn a_rollback_after_two_bad_versions_finds_the_stable_one() {
     let good = record(&log);
     assert_eq!((good.is_good, good.update.as_ref()), (true, None));
     for text in ["bad", "worse"] {
-        log.ask(change(1, ServiceSpec { template: text.into(), ..service_spec("web", &[]) }));
+        log.ask(change(1, StoredSpec { template: text.into(), ..service_spec("web", &[]) }));
         judge(&mut log, Verdict::Pause("a failure".into()));
         let update = record(&log).update.unwrap();
         assert_eq!(
@@ -404,7 +404,7 @@ fn a_rollback_after_two_bad_versions_finds_the_stable_one() {
         );
         assert_eq!(record(&log).previous.unwrap().spec, good.spec);
     }
-    log.ask(change(1, ServiceSpec { template: "worst".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "worst".into(), ..service_spec("web", &[]) }));
     judge(&mut log, Verdict::RollBack("a failure".into()));
     let rolled = record(&log);
     assert_eq!((&rolled.spec, rolled.previous.as_ref()), (&good.spec, None));
@@ -421,7 +421,7 @@ fn only_the_completion_of_a_rollout_keeps_a_read_revision_valid() {
         [(Verdict::Good, true), (Verdict::Pause(failure()), false), (Verdict::RollBack(failure()), false)];
     for (verdict, stays_valid) in results {
         let mut log = Log::with_engines();
-        let spec = |text: &str| ServiceSpec { template: text.into(), ..service_spec("web", &[]) };
+        let spec = |text: &str| StoredSpec { template: text.into(), ..service_spec("web", &[]) };
         log.ask(service(1, spec("1")));
         log.ask(change(1, spec("2")));
         let read = log.state.service(&id(1)).unwrap().clone();
@@ -430,7 +430,7 @@ fn only_the_completion_of_a_rollout_keeps_a_read_revision_valid() {
         // Starts no rollout, so it has to invalidate the revision by itself.
         let scale = Command::UpdateService(Box::new(UpdateService {
             service: id(1),
-            change: ServiceChange::To(Box::new(ServiceSpec {
+            change: ServiceChange::To(Box::new(StoredSpec {
                 mode: ServiceMode::Replicated { replicas: 3 },
                 ..spec("2")
             })),
@@ -451,7 +451,7 @@ fn verdicts_about_another_version_are_ignored() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[])));
     let version = log.state.service(&id(1)).unwrap().version;
-    log.ask(change(1, ServiceSpec { template: "2".into(), ..service_spec("web", &[]) }));
+    log.ask(change(1, StoredSpec { template: "2".into(), ..service_spec("web", &[]) }));
     let before = log.state.service(&id(1)).unwrap().clone();
     log.ask(judge(1, version, Verdict::Good));
     assert_eq!(log.state.service(&id(1)), Some(&before));
@@ -460,7 +460,7 @@ fn verdicts_about_another_version_are_ignored() {
 #[test]
 fn a_changed_job_has_a_new_version_and_no_open_update() {
     let mut log = Log::with_engines();
-    let job = |template: &str| ServiceSpec {
+    let job = |template: &str| StoredSpec {
         mode: ServiceMode::GlobalJob,
         template: template.into(),
         ..service_spec("job", &[])
@@ -512,7 +512,7 @@ fn a_task_that_has_to_stop_does_not_become_ready_again() {
 fn the_network_for_published_ports_can_be_replaced_while_nothing_is_published() {
     let mut log = Log::with_engines();
     let ingress = log.state.resolve_network("ingress", Purpose::Change).unwrap().id;
-    let web = || ServiceSpec { ports: vec![on_every_node(Some(80))], ..service_spec("web", &[]) };
+    let web = || StoredSpec { ports: vec![on_every_node(Some(80))], ..service_spec("web", &[]) };
     log.ask(service(1, web()));
     let remove = || Command::RemoveNetwork { network: ingress };
     assert!(log.refused(remove()).to_string().contains("in use by service web"));
@@ -535,7 +535,7 @@ fn the_network_for_published_ports_can_be_replaced_while_nothing_is_published() 
 
 #[test]
 fn placement_that_is_always_rejected_is_found_beforehand() {
-    let with_aliases = |aliases: Vec<DnsName>| ServiceSpec {
+    let with_aliases = |aliases: Vec<DnsName>| StoredSpec {
         networks: vec![ServiceNetwork { network: id(10), aliases, macvlan: None }],
         ..service_spec("web", &[])
     };

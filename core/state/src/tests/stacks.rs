@@ -8,8 +8,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use swarm_model::*;
 
-fn database(alias: &str) -> ServiceSpec {
-    ServiceSpec {
+fn database(alias: &str) -> StoredSpec {
+    StoredSpec {
         labels: Labels::from([("com.docker.stack.namespace".into(), "shop".into())]).into(),
         networks: vec![ServiceNetwork { network: id(10), aliases: vec![name(alias)], macvlan: None }],
         ..service_spec("shop_db", &[])

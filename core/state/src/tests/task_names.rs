@@ -12,7 +12,7 @@ use swarm_model::*;
 fn published(level: u32) -> Log {
     let mut log = Log::with_engines();
     log.set_level(level);
-    log.ask(service(1, ServiceSpec { ports: vec![on_every_node(Some(8080))], ..service_spec("web", &[10]) }));
+    log.ask(service(1, StoredSpec { ports: vec![on_every_node(Some(8080))], ..service_spec("web", &[10]) }));
     assert_eq!(log.place(1, 1, (1, 1)), []);
     log
 }

@@ -7,7 +7,7 @@ use super::records::Records;
 use std::collections::BTreeSet;
 use swarm_acme::{CertificateInfo, read_certificate};
 use swarm_deployer::StackScope;
-use swarm_model::{HttpRoute, MAX_CERTIFICATE_BYTES, SecretOrConfig, ServiceSpec, SiteName, rfc3339};
+use swarm_model::{HttpRoute, MAX_CERTIFICATE_BYTES, SecretOrConfig, SiteName, StoredSpec, rfc3339};
 use swarm_os::now_ms;
 use swarm_state::{State, UpdateFile};
 use tonic::Status;
@@ -19,8 +19,8 @@ const MAX_CLOCK_SKEW_MS: u64 = 5 * 60_000;
 pub fn check_service(
     records: &impl Records,
     scope: &StackScope,
-    spec: &ServiceSpec,
-    previous: Option<&ServiceSpec>,
+    spec: &StoredSpec,
+    previous: Option<&StoredSpec>,
 ) -> Result<(), Status> {
     let mut checked = BTreeSet::new();
     for route in spec.routes.iter().filter(|route| checked.insert(route.certificate.clone())) {

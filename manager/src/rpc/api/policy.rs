@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_model::{
     ALLOW_FROM_LABEL, Callers, DnsName, Endpoint, HostPort, NetworkId, NetworkLabels, POLICY_LEVEL, Policy,
-    Service, ServiceId, ServiceSpec, stack_name,
+    Service, ServiceId, StoredSpec, stack_name,
 };
 use swarm_overlay::policy::{Identity, Verdict, decide};
 use swarm_proto::v1::{self, PolicyVerdict};
@@ -41,7 +41,7 @@ pub fn below_level_warning(state: &State) -> Option<String> {
 }
 
 /// [`unenforced_warnings`] for a service that is about to get this spec.
-pub fn unenforced_in_service(state: &State, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
+pub fn unenforced_in_service(state: &State, id: &ServiceId, spec: &StoredSpec) -> Vec<String> {
     let tasks = state.tasks_of(id).filter(|_| spec.labels.contains_key(ALLOW_FROM_LABEL));
     let endpoints = tasks.flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
     unenforced_warnings(state, endpoints.filter(|endpoint| !endpoint.is_ingress_target()))
@@ -118,7 +118,7 @@ pub fn all_identities(state: &State) -> BTreeSet<Identity> {
 pub fn unmatched_rules(
     state: &State,
     scope: &StackScope,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     deployed_with: &[String],
 ) -> Vec<String> {
     let Ok(Some(policy)) = Policy::of(&spec.labels) else { return Vec::new() };

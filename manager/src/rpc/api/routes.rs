@@ -3,7 +3,7 @@
 use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
-use swarm_model::{HttpRoute, NodeState, ROUTES_LEVEL, Service, ServiceId, ServiceSpec};
+use swarm_model::{HttpRoute, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
 use swarm_proto::v1;
 use swarm_services::{AcceptedService, has_same_route_labels};
 use swarm_state::State;
@@ -59,7 +59,7 @@ pub fn urls(state: &State, service: &Service) -> Vec<String> {
 pub fn check_level(
     state: &State,
     accepted: &mut AcceptedService,
-    previous: Option<&ServiceSpec>,
+    previous: Option<&StoredSpec>,
 ) -> Result<(), Status> {
     let spec = &mut accepted.spec;
     if spec.routes.is_empty() || previous.is_some_and(|previous| previous.routes == spec.routes) {
@@ -92,7 +92,7 @@ fn needed_upgrade(state: &State) -> Option<String> {
 }
 
 /// A warning if requests reach the tasks of an encrypted network in clear text.
-pub fn clear_text_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+pub fn clear_text_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     spec.routes.iter().find_map(HttpRoute::target)?;
     let ingress = state.ingress().filter(|ingress| !ingress.spec.encrypted)?.name();
     let mut networks = spec.networks.iter().filter_map(|attachment| state.network(&attachment.network));

@@ -17,7 +17,7 @@ use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
     DnsName, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, ONE_OFF_LABEL, POLICY_LEVEL, Purpose,
-    READ_SOCKET_LEVEL, RegistryLogin, STEP_JOB_LABEL, SecretOrConfigKind, Service, ServiceId, ServiceSpec,
+    READ_SOCKET_LEVEL, RegistryLogin, STEP_JOB_LABEL, SecretOrConfigKind, Service, ServiceId, StoredSpec,
     has_read_socket,
 };
 use swarm_proto::v1;
@@ -68,7 +68,7 @@ fn read_spec(
     scope: &StackScope,
     (document, login): (&str, &str),
     default_name: &DnsName,
-    previous: Option<&ServiceSpec>,
+    previous: Option<&StoredSpec>,
 ) -> Result<AcceptedService, Status> {
     let login = if login.is_empty() { None } else { Some(RegistryLogin(login.to_owned())) };
     let find_network = |reference: &str| {
@@ -101,7 +101,7 @@ fn read_spec(
         }
     }
     check_service_size(&accepted.spec).map_err(|e| refusal(&e))?;
-    let check_endpoints = |spec: &ServiceSpec| records.read(|state| state.check_task_endpoint_sizes(spec));
+    let check_endpoints = |spec: &StoredSpec| records.read(|state| state.check_task_endpoint_sizes(spec));
     // A service that is over the limit already must remain updatable.
     if previous.is_none_or(|previous| check_endpoints(previous).is_ok()) {
         check_endpoints(&accepted.spec).map_err(|e| refusal(&e))?;

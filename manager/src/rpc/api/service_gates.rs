@@ -1,6 +1,6 @@
 //! Checks the hook and the canaries of a service that is created or updated.
 
-use swarm_model::{CANARY_LABEL, PRE_START_LABEL, RELEASES_LEVEL, Service, ServiceMode, ServiceSpec};
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL, RELEASES_LEVEL, Service, ServiceMode, StoredSpec};
 use swarm_proto::v1;
 use swarm_services::{AcceptedService, check_canaries};
 use swarm_state::{ReleasePart, State};
@@ -16,7 +16,7 @@ pub fn release_part(part: Option<&v1::ReleasePart>) -> ReleasePart {
 pub fn check_level(
     state: &State,
     accepted: &mut AcceptedService,
-    previous: Option<&ServiceSpec>,
+    previous: Option<&StoredSpec>,
 ) -> Result<(), Status> {
     let spec = &mut accepted.spec;
     if !spec.has_gates() || state.feature_level() >= RELEASES_LEVEL {
@@ -35,7 +35,7 @@ pub fn check_level(
 }
 
 /// A global service loses its tasks on such a node, and no status would say so.
-pub fn older_node_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+pub fn older_node_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     let node = state
         .nodes()
         .find(|node| spec.hook_steps > 0 && node.engine.is_some() && node.features < RELEASES_LEVEL)?;
@@ -47,8 +47,8 @@ pub fn older_node_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
 
 /// Checks only numbers that the request chooses. A rollback of a stack combines an earlier spec with the current replicas.
 pub fn check_canary_count(
-    spec: &ServiceSpec,
-    previous: Option<&ServiceSpec>,
+    spec: &StoredSpec,
+    previous: Option<&StoredSpec>,
     release: ReleasePart,
 ) -> Result<(), Status> {
     let ServiceMode::Replicated { replicas } = spec.mode else { return Ok(()) };

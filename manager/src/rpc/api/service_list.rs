@@ -8,7 +8,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::unhealthy_services::has_earlier_container;
 use std::sync::Arc;
 use swarm_deployer::StackScope;
-use swarm_model::{Purpose, Service, ServiceId, ServiceSpec, SlotResult, is_step_job};
+use swarm_model::{Purpose, Service, ServiceId, SlotResult, StoredSpec, is_step_job};
 use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
@@ -25,7 +25,7 @@ pub fn list(
     let (page, next) =
         ctx.replica.read(|state| select(state, permit.scope(), permit.request(), has_details))?;
     // Documents are parsed after the lock on the state is released, so that parsing does not delay writes.
-    let document = |spec: &ServiceSpec| view.document(spec);
+    let document = |spec: &StoredSpec| view.document(spec);
     let with_documents = |Listed { message, spec, previous, rollback }| v1::Service {
         document: document(&spec),
         previous: previous.as_deref().map(document).unwrap_or_default(),
@@ -44,10 +44,10 @@ pub fn list(
 struct Listed {
     /// Without its documents.
     message: v1::Service,
-    spec: Arc<ServiceSpec>,
-    previous: Option<Arc<ServiceSpec>>,
+    spec: Arc<StoredSpec>,
+    previous: Option<Arc<StoredSpec>>,
     /// Only for a single service, so that lists stay small. With the spec, whether it has another container.
-    rollback: Option<(Arc<ServiceSpec>, bool)>,
+    rollback: Option<(Arc<StoredSpec>, bool)>,
 }
 
 impl Listed {
@@ -66,7 +66,7 @@ impl Listed {
     }
 }
 
-fn spec_before_last_change(state: &State, service: &Service) -> Option<Arc<ServiceSpec>> {
+fn spec_before_last_change(state: &State, service: &Service) -> Option<Arc<StoredSpec>> {
     let version = match &service.last_changed {
         Some(version) => version,
         None if state.has_slots() => return None,

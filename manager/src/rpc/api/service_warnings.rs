@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_model::{
     ALLOW_FROM_LABEL, AnonymousVolume, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
-    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, ServiceMode, ServiceSpec,
+    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, ServiceMode, StoredSpec,
     TENANT_LEVEL, UpdateOrder, volume_name,
 };
 use swarm_services::{TaskTemplate, is_same_container};
@@ -23,7 +23,7 @@ pub fn cluster_warnings(state: &State) -> Vec<String> {
 }
 
 /// A warning if a node that takes tasks would not apply a setting of the service.
-pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+pub fn older_nodes_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     let mut older =
         state.nodes().filter(|node| node.engine.is_some() && node.features < CONTAINER_OPTIONS_LEVEL);
     let first = &older.next()?.hostname;
@@ -41,7 +41,7 @@ pub fn older_nodes_warning(state: &State, spec: &ServiceSpec) -> Option<String> 
 }
 
 /// A warning if a change stops or replaces tasks whose data no later task will find.
-pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &ServiceSpec) -> Option<String> {
+pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
     let mut live = state.tasks_of(&before.id).filter(|task| task.is_live());
     let (task, volume) = live.find_map(|task| Some((task, task.status.data.anonymous_volumes.first()?)))?;
     let is_scaled_down = matches!(
@@ -64,7 +64,7 @@ pub fn private_alias_warnings(
     state: &State,
     scope: &StackScope,
     id: ServiceId,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
 ) -> BTreeSet<String> {
     let mut conflicts = state.new_name_conflicts(NameChange::Spec(id, spec));
     conflicts.retain(|conflict| conflict.can_become_private() && state.feature_level() >= TENANT_LEVEL);
@@ -81,12 +81,12 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
     ))
 }
 
-pub fn spec_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
     warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec))
 }
 
-fn macvlan_warnings(spec: &ServiceSpec) -> Vec<String> {
+fn macvlan_warnings(spec: &StoredSpec) -> Vec<String> {
     let Some(MacvlanNetwork { name, .. }) = spec.macvlans().next() else { return Vec::new() };
     let mut warnings = Vec::new();
     if spec.labels.contains_key(ALLOW_FROM_LABEL) {
@@ -103,7 +103,7 @@ fn macvlan_warnings(spec: &ServiceSpec) -> Vec<String> {
 }
 
 /// Warnings for network labels that have nothing to apply to.
-fn idle_label_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+fn idle_label_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let labels = NetworkLabels::parse(&spec.labels).unwrap_or_default();
     let uses_mesh = spec.ports.iter().any(|port| port.mode == PublishMode::Ingress);
     let no_mesh = "the service publishes no port in ingress mode";
@@ -122,7 +122,7 @@ fn idle_label_warnings(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 }
 
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.
-fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
+fn stop_first_warning(spec: &StoredSpec) -> Option<String> {
     if spec.update.order != UpdateOrder::StartFirst {
         return None;
     }
@@ -138,7 +138,7 @@ fn stop_first_warning(spec: &ServiceSpec) -> Option<String> {
 }
 
 /// A warning if several replicas mount a local volume by the same name, which looks like shared storage.
-fn separate_copies_warning(spec: &ServiceSpec) -> Option<String> {
+fn separate_copies_warning(spec: &StoredSpec) -> Option<String> {
     let ServiceMode::Replicated { replicas: 2.. } = spec.mode else { return None };
     let name = |source: &str, slot| volume_name(source, &spec.name, Id::from_random([0; 16]), slot);
     // The name is the same in every slot unless it is a template that depends on the slot.

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     AwaitedService, Escaped, Release, ReleasedFile, ReleasedService, Revision, SecretOrConfig, Service,
-    ServiceId, ServiceSpec, StackHistory, is_derived_job,
+    ServiceId, StackHistory, StoredSpec, is_derived_job,
 };
 
 const MAX_LINE_CHARACTERS: usize = 500;
@@ -91,7 +91,7 @@ fn copy_service(state: &State, service: &Service, kept: &mut Vec<ReleasedFile>) 
     }
     ReleasedService {
         id: service.id,
-        spec: Arc::new(ServiceSpec { login: None, ..ServiceSpec::clone(spec) }),
+        spec: Arc::new(StoredSpec { login: None, ..StoredSpec::clone(spec) }),
         container: service.container(),
         files,
         is_changed: false,

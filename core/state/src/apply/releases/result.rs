@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use serde_json::Value;
 use swarm_model::{
     AwaitedService, DnsName, PRE_START_LABEL, Release, ReleaseResult, ReleasedService, Service, ServiceMode,
-    ServiceSpec, SlotResult,
+    SlotResult, StoredSpec,
 };
 
 /// Supersedes an open release when the next one begins. A release that only waits for canaries, which the next one leaves alone, stays open.
@@ -109,7 +109,7 @@ fn is_stable(service: &Service) -> bool {
 }
 
 /// True if only a forced update or another run of a job separates the containers of two specs.
-fn is_restart(asked: &ServiceSpec, current: &ServiceSpec) -> bool {
+fn is_restart(asked: &StoredSpec, current: &StoredSpec) -> bool {
     asked.has_same_attachments(current)
         && asked.labels.get(PRE_START_LABEL) == current.labels.get(PRE_START_LABEL)
         && unforced(&asked.template).is_some_and(|asked| Some(asked) == unforced(&current.template))

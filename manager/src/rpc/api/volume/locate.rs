@@ -8,7 +8,7 @@ use crate::rpc::node_requests::ask;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
-use swarm_model::{Node, NodeId, NodeState, RequestId, ServiceSpec};
+use swarm_model::{Node, NodeId, NodeState, RequestId, StoredSpec};
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Command, NoteImport, ServiceChange, State};
 use tonic::Status;
@@ -18,7 +18,7 @@ const ENGINE_DEADLINE_MS: u64 = 3_000;
 
 /// The volumes to look for before a command creates or updates a service.
 pub struct VolumeSearch {
-    spec: ServiceSpec,
+    spec: StoredSpec,
     names: BTreeSet<String>,
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_deployer::StackScope;
 use swarm_model::{
-    Node, NodeId, STACK_LABEL, ServiceSpec, VOLUME_MOVES_LEVEL, is_plain_volume_name, stack_name,
+    Node, NodeId, STACK_LABEL, StoredSpec, VOLUME_MOVES_LEVEL, is_plain_volume_name, stack_name,
 };
 use swarm_planner::{mismatch, unavailability};
 use swarm_services::parse_stored;
@@ -29,8 +29,8 @@ pub struct Locations {
 pub fn unknown_volumes(
     state: &State,
     scope: &StackScope,
-    spec: &ServiceSpec,
-    before: Option<&ServiceSpec>,
+    spec: &StoredSpec,
+    before: Option<&StoredSpec>,
 ) -> BTreeSet<String> {
     let mut names: BTreeSet<String> = spec.local_volumes.iter().cloned().collect();
     names.retain(|name| {
@@ -53,7 +53,7 @@ pub fn unknown_volumes(
 
 pub fn choose_locations(
     state: &State,
-    spec: &ServiceSpec,
+    spec: &StoredSpec,
     names: &BTreeSet<String>,
     responses: &Responses,
 ) -> Locations {
@@ -89,7 +89,7 @@ fn found_on<'r>(responses: &'r Responses, node: &Node) -> &'r [String] {
 }
 
 /// One order for all volumes of the service, because its task needs them on the same node.
-fn by_preference<'s>(state: &'s State, spec: &ServiceSpec, responses: &Responses) -> Vec<&'s Node> {
+fn by_preference<'s>(state: &'s State, spec: &StoredSpec, responses: &Responses) -> Vec<&'s Node> {
     let records = spec.local_volumes.iter().flat_map(|name| state.volumes_named(name));
     let recorded: BTreeSet<NodeId> = records.map(|volume| volume.node).collect();
     let mut nodes: Vec<&Node> = state.nodes().collect();
@@ -107,7 +107,7 @@ fn by_preference<'s>(state: &'s State, spec: &ServiceSpec, responses: &Responses
 
 impl Locations {
     /// `holders`: the nodes that have the volume, the preferred one first.
-    fn add(&mut self, state: &State, spec: &ServiceSpec, name: &str, holders: &[&Node]) {
+    fn add(&mut self, state: &State, spec: &StoredSpec, name: &str, holders: &[&Node]) {
         let Some(node) = holders.first() else {
             // Only a stack file says that a volume should exist: its other volumes have the stack's label.
             if stack_name(&spec.labels).is_some() {
@@ -152,7 +152,7 @@ mod tests {
     use crate::testing::{node_id, with_managers};
     use serde_json::{Value, json};
 
-    fn spec(mounts: &[Value], constraints: &[String]) -> ServiceSpec {
+    fn spec(mounts: &[Value], constraints: &[String]) -> StoredSpec {
         let task = json!({ "ContainerSpec": { "Image": "db", "Mounts": mounts }, "Placement": { "Constraints": constraints } });
         let document = json!({ "Labels": { STACK_LABEL: "shop" }, "TaskTemplate": task }).to_string();
         swarm_services::read_service(&document, None, &"db".parse().unwrap(), None, &|_| None).unwrap().spec
