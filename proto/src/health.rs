@@ -3,7 +3,7 @@
 use crate::convert::{ConvertError, ID, parse};
 use crate::enums::{WireEnum, enum_field};
 use crate::v1;
-use swarm_health::{ClusterFinding, Finding, NodeRef, Severity};
+use swarm_model::{ClusterFinding, Finding, NodeRef, Severity};
 use tonic::{Code, Status};
 
 impl From<Severity> for v1::Severity {

@@ -9,7 +9,6 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::IpAddr;
-use swarm_health::{Finding, NodeRef, Severity};
 use swarm_model::*;
 use swarm_proto::{AssignmentDecoder, AssignmentEncoder};
 use swarm_proto::{ConvertError, v1};

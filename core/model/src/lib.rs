@@ -21,6 +21,7 @@ mod endpoint;
 mod engine;
 mod epoch;
 mod esp;
+mod finding;
 mod gates;
 mod grants;
 mod http_route;
@@ -49,6 +50,7 @@ mod placement;
 mod plain;
 mod platform;
 mod policy;
+pub mod policy_decision;
 mod port;
 mod read_socket;
 mod reference;
@@ -98,6 +100,7 @@ pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PRE
 pub use engine::{Engine, Resources};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
+pub use finding::{ClusterFinding, Finding, NodeRef, Severity};
 pub use gates::{
     CANARY_LABEL, Gates, HookFailure, HookRun, HookState, JobOrigin, MAX_HOOK_STEPS, PRE_START_LABEL,
     STEP_JOB_LABEL, is_derived_job, is_step_job, step_name,

@@ -1,8 +1,8 @@
 //! Merges findings about pairs of nodes into findings about single nodes, so that a broken host is one finding.
 
-use super::cluster_finding::{ClusterFinding, add_nodes, order};
+use super::cluster_finding::{add_nodes, order};
 use super::fixes::join_fixes;
-use crate::{Finding, NodeRef};
+use crate::{ClusterFinding, Finding, NodeRef};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;

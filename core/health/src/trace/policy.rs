@@ -2,8 +2,8 @@
 
 use super::{Pair, Step, StepName};
 use alloc::format;
+use swarm_model::policy_decision::{Identity, Verdict, decide};
 use swarm_model::{Callers, HostPort, PolicyRule};
-use swarm_overlay::policy::{Identity, Verdict, decide};
 
 /// `None` if the receiver has no policy. Without a port, the packets are pings.
 pub fn policy_step(pair: &Pair, port: Option<HostPort>) -> Option<Step> {

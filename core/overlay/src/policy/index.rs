@@ -1,10 +1,10 @@
 //! Keeps the allowed callers of this host's endpoints up to date, so that a change costs only as much as the permissions that it affects.
 
-use super::decision::Group;
-use super::{Identity, RuleId};
+use super::RuleId;
 use crate::SharedMap;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use swarm_model::policy_decision::{Group, Identity};
 use swarm_model::{Endpoint, EndpointId, HostPort, MacAddr, PolicyRule};
 
 /// The first matching rule for each caller and port.

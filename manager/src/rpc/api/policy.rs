@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
+use swarm_model::policy_decision::{Identity, Verdict, decide};
 use swarm_model::{
     ALLOW_FROM_LABEL, Callers, DnsName, Endpoint, HostPort, NetworkId, NetworkLabels, POLICY_LEVEL, Policy,
     Service, ServiceId, StoredSpec, stack_name,
 };
-use swarm_overlay::policy::{Identity, Verdict, decide};
 use swarm_proto::v1::{self, PolicyVerdict};
 use swarm_proto::{enum_field, parse};
 use swarm_state::State;

@@ -5,8 +5,8 @@ use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::policy_decision::Identity;
 use swarm_model::{EndpointId, NetworkLabels, NodeId, Policy, PolicyRule, is_derived_job};
-use swarm_overlay::policy::Identity;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
 

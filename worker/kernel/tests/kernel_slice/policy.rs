@@ -1,4 +1,4 @@
-//! Tests that the kernel enforces exactly what `swarm_overlay::policy` decides, over the bridge and on the fast path.
+//! Tests that the kernel enforces exactly what `swarm_model::policy_decision` decides, over the bridge and on the fast path.
 
 use crate::net::{World, eventually, must, run};
 use proptest::prelude::*;
@@ -9,9 +9,10 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
+use swarm_model::policy_decision::{Identity, Verdict, decide};
 use swarm_model::{Endpoint, EndpointId, HostPort, MacAddr, NetworkId, NetworkLabels, Policy, Protocol};
 use swarm_netns::NetNs;
-use swarm_overlay::policy::{Identity, RuleId, Verdict, decide};
+use swarm_overlay::policy::RuleId;
 
 const PORTS: [u16; 2] = [80, 81];
 /// How long a packet may take to arrive, and how long the test waits for one that must not.

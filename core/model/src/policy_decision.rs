@@ -1,7 +1,7 @@
 //! Decides whether a policy allows a connection.
 
+use crate::{Callers, DnsName, Endpoint, HostPort, NetworkLabels, Policy, PolicyRule};
 use alloc::format;
-use swarm_model::{Callers, DnsName, Endpoint, HostPort, NetworkLabels, Policy, PolicyRule};
 
 /// What rules know about a caller or a receiver.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +13,7 @@ pub struct Identity {
 
 /// A set of endpoints that a rule can name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Group {
+pub enum Group {
     Service(DnsName),
     Stack(DnsName),
 }
@@ -38,12 +38,12 @@ impl Identity {
         Self::new(&endpoint.name, endpoint.labels.as_deref())
     }
 
-    pub(crate) fn groups(&self) -> impl Iterator<Item = Group> + use<> {
+    pub fn groups(&self) -> impl Iterator<Item = Group> + use<> {
         self.stack.clone().map(Group::Stack).into_iter().chain([Group::Service(self.service.clone())])
     }
 
     /// The group that contains everyone whom this receiver's rule names. `None` if the name would be too long for any service.
-    pub(crate) fn named_group(&self, callers: &Callers) -> Option<Group> {
+    pub fn named_group(&self, callers: &Callers) -> Option<Group> {
         match (callers, &self.stack) {
             (Callers::Stack(name), _) => Some(Group::Stack(name.clone())),
             (Callers::Sibling(name), Some(stack)) => {

@@ -1,7 +1,9 @@
 //! One finding: what is wrong, where, its impact, and how to fix it.
 
+use crate::NodeId;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
-use swarm_model::NodeId;
+use alloc::vec::Vec;
 
 /// The worst comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,7 +58,7 @@ impl Finding {
     }
 
     /// A finding about the whole cluster, without texts and time yet.
-    pub(crate) fn new(code: &str, severity: Severity) -> Self {
+    pub fn new(code: &str, severity: Severity) -> Self {
         Self {
             code: code.into(),
             severity,
@@ -76,12 +78,53 @@ impl Finding {
     }
 
     /// The problem's sentence without its period, for use as the cause of something else.
-    pub(crate) fn cause(&self) -> &str {
+    pub fn cause(&self) -> &str {
         self.what.trim_end_matches('.')
     }
 
     fn identity(&self) -> (&str, Option<NodeId>, Option<NodeId>, &str) {
         let id = |node: &Option<NodeRef>| node.as_ref().map(|node| node.id);
         (&self.code, id(&self.node), id(&self.other), &self.object)
+    }
+}
+
+/// A finding in the list of the whole cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterFinding {
+    pub finding: Finding,
+    /// Further nodes with this problem. If the finding has an `other`, the problem is between `node` and each of these
+    /// nodes.
+    pub also: Vec<NodeRef>,
+}
+
+impl From<Finding> for ClusterFinding {
+    fn from(finding: Finding) -> Self {
+        Self { finding, also: Vec::new() }
+    }
+}
+
+impl ClusterFinding {
+    /// All nodes that the finding is about.
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeRef> {
+        self.finding.node.iter().chain(&self.finding.other).chain(&self.also)
+    }
+
+    /// The nodes at which the finding is listed. If it is about several pairs of nodes, that is the one that all of them
+    /// share.
+    pub fn listed_at(&self) -> BTreeSet<NodeId> {
+        match (&self.finding.node, &self.finding.other) {
+            (Some(shared), Some(_)) => [shared.id].into(),
+            _ => self.nodes().map(|node| node.id).collect(),
+        }
+    }
+
+    /// True if both are the same problem, although it may have spread to other nodes.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        let is_one_kind =
+            self.finding.code == earlier.finding.code && self.finding.object == earlier.finding.object;
+        // Also true if neither has a node, in which case there may be no node to share.
+        let has_same_node_or_none = self.finding.node == earlier.finding.node;
+        let shares_node = || self.nodes().any(|node| earlier.nodes().any(|other| other.id == node.id));
+        is_one_kind && (has_same_node_or_none || shares_node())
     }
 }
