@@ -1,7 +1,6 @@
 //! Serves this host's metrics over HTTP for Prometheus (`--metrics-addr`).
 //!
-//! The few lines of HTTP and of text format are written by hand: there are a few dozen values, one page and one kind of request. A
-//! metrics registry and an HTTP framework would be more code to understand.
+//! The text format is written by hand: for a few dozen values, a metrics registry would be more code.
 
 mod gather;
 mod networks;
@@ -10,11 +9,18 @@ mod tasks;
 mod text;
 
 use crate::daemon::Daemon;
-use std::net::SocketAddr;
+use futures::future::BoxFuture;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{Method, Request, Response, StatusCode};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_identity::{Cap, PendingConnections, bind_port_when_possible, counted_address};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use swarm_identity::{Cap, PendingConnection, PendingConnections, bind_port_when_possible, counted_address};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Limits for open connections. Above a limit, a new connection replaces the oldest one that is waiting for its client.
@@ -23,21 +29,21 @@ const CONNECTIONS: Cap = Cap { total: 64, per_address: 16 };
 const DEADLINE: Duration = Duration::from_secs(5);
 const HEAD_BYTES: usize = 8 * 1024;
 
+/// Collects the metrics.
+type Page = Arc<dyn Fn() -> BoxFuture<'static, String> + Send + Sync>;
+
 /// Answers requests until the task is aborted. If the address cannot be used yet, the daemon runs without metrics until it can.
 pub async fn serve(addr: SocketAddr, daemon: Arc<Daemon>) {
     let listener = bind_port_when_possible(addr, "metrics").await;
     tracing::info!(addr = %listener.local_addr().unwrap_or(addr), "serving metrics");
-    let page = || {
-        let daemon = daemon.clone();
-        async move { text::page(&gather::samples(&daemon).await) }
-    };
-    serve_page(listener, page).await;
+    serve_page(listener, Arc::new(move || Box::pin(render(daemon.clone())))).await;
 }
 
-async fn serve_page<P: Future<Output = String> + Send + 'static>(
-    listener: TcpListener,
-    page: impl Fn() -> P,
-) {
+async fn render(daemon: Arc<Daemon>) -> String {
+    text::page(&gather::samples(&daemon).await)
+}
+
+async fn serve_page(listener: TcpListener, page: Page) {
     let connections = PendingConnections::new(CONNECTIONS);
     let mut failures = 0;
     loop {
@@ -49,19 +55,7 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
                 let Some(slot) = connections.try_enter(counted_address(from.ip())) else {
                     continue;
                 };
-                let render = page();
-                tokio::spawn(async move {
-                    let protected_render = async {
-                        // While the metrics are collected, the slot is spared: no newer connection may take it.
-                        slot.spare(true);
-                        let body = render.await;
-                        slot.spare(false);
-                        body
-                    };
-                    // A client that disconnects or is too slow gets no response.
-                    let response = tokio::time::timeout(DEADLINE, respond(stream, protected_render));
-                    let _ = slot.ended.run_until_cancelled(response).await;
-                });
+                tokio::spawn(serve_connection(stream, slot, page.clone()));
             }
             Err(error) => {
                 tokio::time::sleep(swarm_identity::pause_after(&error, failures)).await;
@@ -71,92 +65,96 @@ async fn serve_page<P: Future<Output = String> + Send + 'static>(
     }
 }
 
-async fn respond(mut stream: TcpStream, page: impl Future<Output = String>) -> std::io::Result<()> {
-    let head = read_head(&mut stream).await?;
-    let (status, body) = match request_kind(&head) {
-        RequestKind::Metrics => ("200 OK", page.await),
-        RequestKind::OtherPath => ("404 Not Found", "metrics are served at /metrics\n".to_owned()),
-        RequestKind::OtherMethod => ("405 Method Not Allowed", "method not allowed; use GET\n".to_owned()),
-        RequestKind::NotHttp => ("400 Bad Request", "malformed HTTP request\n".to_owned()),
-    };
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-        text::CONTENT_TYPE,
-        body.len()
-    );
-    stream.write_all(head.as_bytes()).await?;
-    stream.write_all(body.as_bytes()).await?;
-    stream.shutdown().await
+/// Serves one request. A client that disconnects or is too slow gets no response.
+async fn serve_connection(stream: TcpStream, slot: PendingConnection<IpAddr>, page: Page) {
+    let service = service_fn(|request| respond(request, &slot, &page));
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .half_close(true)
+        .title_case_headers(true)
+        .max_buf_size(HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    let _ = slot.ended.run_until_cancelled(tokio::time::timeout(DEADLINE, connection)).await;
 }
 
-/// Reads the request up to the empty line, at most `HEAD_BYTES`.
-async fn read_head(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
-    let mut head = Vec::new();
-    while head.len() < HEAD_BYTES && !head.windows(4).any(|end| end == b"\r\n\r\n") {
-        if stream.read_buf(&mut head).await? == 0 {
-            break;
+async fn respond(
+    request: Request<Incoming>,
+    slot: &PendingConnection<IpAddr>,
+    page: &Page,
+) -> Result<Response<String>, Infallible> {
+    let (status, body) = match (request.method(), request.uri().path()) {
+        (&Method::GET, "/metrics") => {
+            // While the metrics are collected, the slot is spared: no newer connection may take it.
+            slot.spare(true);
+            let body = page().await;
+            slot.spare(false);
+            (StatusCode::OK, body)
         }
-    }
-    Ok(head)
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum RequestKind {
-    Metrics,
-    OtherPath,
-    OtherMethod,
-    NotHttp,
-}
-
-fn request_kind(head: &[u8]) -> RequestKind {
-    let text = String::from_utf8_lossy(head);
-    let Some((line, _)) = text.split_once("\r\n") else { return RequestKind::NotHttp };
-    let words: Vec<&str> = line.split(' ').collect();
-    match words.as_slice() {
-        ["GET", target, version] if version.starts_with("HTTP/1.") => match target.split('?').next() {
-            Some("/metrics") => RequestKind::Metrics,
-            _ => RequestKind::OtherPath,
-        },
-        [_, _, version] if version.starts_with("HTTP/1.") => RequestKind::OtherMethod,
-        _ => RequestKind::NotHttp,
-    }
+        (&Method::GET, _) => (StatusCode::NOT_FOUND, "metrics are served at /metrics\n".to_owned()),
+        _ => (StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n".to_owned()),
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(text::CONTENT_TYPE));
+    Ok(response)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    #[test]
-    fn only_get_metrics_is_served() {
-        for (head, expected) in [
-            ("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", RequestKind::Metrics),
-            ("GET /metrics?x=1 HTTP/1.0\r\n\r\n", RequestKind::Metrics),
-            ("GET / HTTP/1.1\r\n\r\n", RequestKind::OtherPath),
-            ("GET /metricsx HTTP/1.1\r\n\r\n", RequestKind::OtherPath),
-            ("POST /metrics HTTP/1.1\r\n\r\n", RequestKind::OtherMethod),
-            ("PRI * HTTP/2.0\r\n\r\n", RequestKind::NotHttp),
-            ("\u{16}\u{3}\u{1}", RequestKind::NotHttp),
-            ("GET /metrics", RequestKind::NotHttp),
+    async fn start() -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        tokio::spawn(serve_page(listener, Arc::new(|| Box::pin(async { "swarmd_up 1".to_owned() }))));
+        addr
+    }
+
+    /// Closes its side after the request, as `nc -N` does.
+    async fn send(addr: SocketAddr, request: &str) -> String {
+        let mut scraper = TcpStream::connect(addr).await.unwrap();
+        scraper.write_all(request.as_bytes()).await.unwrap();
+        scraper.shutdown().await.unwrap();
+        let mut response = String::new();
+        scraper.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    #[tokio::test]
+    async fn only_get_metrics_is_served() {
+        let addr = start().await;
+        for (request, status) in [
+            ("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", Some("200")),
+            ("GET /metrics?x=1 HTTP/1.0\r\n\r\n", Some("200")),
+            ("GET / HTTP/1.1\r\n\r\n", Some("404")),
+            ("GET /metricsx HTTP/1.1\r\n\r\n", Some("404")),
+            ("POST /metrics HTTP/1.1\r\n\r\n", Some("405")),
+            ("PRI * HTTP/2.0\r\n\r\n", Some("400")),
+            ("\u{16}\u{3}\u{1}", Some("400")),
+            ("GET /metrics", None),
         ] {
-            assert_eq!(request_kind(head.as_bytes()), expected, "{head:?}");
+            let response = send(addr, request).await;
+            assert_eq!(response.split(' ').nth(1), status, "{request:?}");
+            assert_eq!(response.ends_with("swarmd_up 1"), status == Some("200"), "{response}");
         }
     }
 
-    /// A container can open such connections, and Prometheus must still get its response.
-    #[tokio::test]
-    async fn idle_connections_do_not_stop_the_metrics() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap();
-        tokio::spawn(serve_page(listener, || async { "swarmd_up 1".to_owned() }));
-        let mut idle = Vec::new();
-        for _ in 0..200 {
-            idle.push(TcpStream::connect(addr).await.unwrap());
+    mod alone {
+        use super::*;
+
+        /// A container can open such connections, and Prometheus must still get its response.
+        #[tokio::test]
+        async fn idle_connections_do_not_stop_the_metrics() {
+            let addr = start().await;
+            let mut idle = Vec::new();
+            for _ in 0..200 {
+                idle.push(TcpStream::connect(addr).await.unwrap());
+            }
+            // Shorter than the deadline at which idle connections end by themselves.
+            let scrape = tokio::time::timeout(DEADLINE / 2, send(addr, "GET /metrics HTTP/1.1\r\n\r\n"));
+            let response = scrape.await.unwrap();
+            assert!(response.ends_with("swarmd_up 1"), "{response}");
         }
-        let mut scraper = TcpStream::connect(addr).await.unwrap();
-        scraper.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").await.unwrap();
-        let mut answer = String::new();
-        // Shorter than the deadline at which idle connections end by themselves.
-        tokio::time::timeout(DEADLINE / 2, scraper.read_to_string(&mut answer)).await.unwrap().unwrap();
-        assert!(answer.ends_with("swarmd_up 1"), "{answer}");
     }
 }
