@@ -1,15 +1,21 @@
 #!/usr/bin/env python3
-"""Checks that the directories and files at the top of a crate do not import each other in a circle.
+"""Checks the order of the repository's directories, and that the top modules of a crate import each other in no circle.
 
-Imports are `use crate::…`, `use super::…`, and such paths inside of code. Tests may import anything.
+Imports are `use crate::…`, `use super::…`, and such paths inside of code. A crate's tests may import any of its modules.
 """
+import json
 import os
 import re
+import subprocess
 import sys
 import tempfile
 from collections import defaultdict
 from functools import cache
 from pathlib import Path
+
+# A crate may depend on crates in its own directory, and on those in lower rows. ARCHITECTURE.md shows the same rows.
+ROWS = [["tests"], ["daemon"], ["manager", "worker", "cli"], ["lib"], ["proto"], ["core"]]
+ROW_OF = {directory: number for number, row in enumerate(ROWS) for directory in row}
 
 # How many places are named for each step of a circle.
 SHOWN = 5
@@ -21,6 +27,30 @@ TEST = re.compile(r"#\[cfg\(test\)\]")
 VISIBILITY = re.compile(r"\bpub\s*\([^)]*\)")
 INLINE_MODULE = re.compile(r"\bmod\s+(\w+)\s*\{")
 PATH = re.compile(r"(?<![\w:])(?:self\s*::\s*)?(crate|super(?:\s*::\s*super)*)\s*::\s*")
+
+
+def dependencies() -> dict[str, list[str]]:
+    """The directory of each crate in the workspace, with those of the crates that it or its tests depend on."""
+    command = ["cargo", "metadata", "--locked", "--no-deps", "--format-version=1"]
+    found = {}
+    for package in json.loads(subprocess.check_output(command))["packages"]:
+        crate = os.path.relpath(Path(package["manifest_path"]).parent)
+        found[crate] = [os.path.relpath(used["path"]) for used in package["dependencies"] if "path" in used]
+    return found
+
+
+def may_depend(crate: str, used: str) -> bool:
+    own = Path(crate).parts[0]
+    other = Path(used).parts[0]
+    return own == other or ROW_OF[own] < ROW_OF.get(other, -1)
+
+
+def out_of_order(uses: dict[str, list[str]]) -> list[str]:
+    """Describes each crate and dependency that does not fit the rows."""
+    if outside := [crate for crate in uses if Path(crate).parts[0] not in ROW_OF]:
+        return [f"{crate} is in none of these directories: {', '.join(ROW_OF)}" for crate in outside]
+    wrong = [(crate, used) for crate in uses for used in uses[crate] if not may_depend(crate, used)]
+    return [f"{crate} depends on {used}, which is not in a lower row" for crate, used in wrong]
 
 
 def blank(match: re.Match[str]) -> str:
@@ -145,7 +175,15 @@ def plant(src: Path, files: dict[str, str]) -> list[str]:
     return check(src)
 
 
-def prove() -> None:
+def prove_order() -> None:
+    """Checks this script on a correct order, and on each kind of wrong one."""
+    assert out_of_order({"worker": ["worker/kernel", "lib/os"], "lib/os": []}) == [], "layers: a correct order was rejected"
+    wrong: list[dict[str, list[str]]] = [{"core/model": ["proto"]}, {"cli": ["worker/http"]}, {"os": []}]
+    for uses in wrong:
+        assert out_of_order(uses), f"layers: {uses} was accepted"
+
+
+def prove_circles() -> None:
     """Checks this script on a small crate: without a circle, with one only in tests, and with a real one."""
     with tempfile.TemporaryDirectory() as directory:
         src = Path(directory)
@@ -171,14 +209,19 @@ def crates() -> list[Path]:
 
 def main() -> bool:
     os.chdir(Path(__file__).resolve().parents[1])
-    prove()
-    wrong, all_crates = False, crates()
+    prove_order()
+    prove_circles()
+    misplaced = out_of_order(dependencies())
+    for line in misplaced:
+        print(line, file=sys.stderr)
+    wrong = bool(misplaced)
+    all_crates = crates()
     for crate in all_crates:
         if steps := check(crate):
             wrong = True
             print(f"{crate}: these import each other in a circle:", *steps, sep="\n  ", file=sys.stderr)
     if not wrong:
-        print(f"layers: no circle between the directories of any of the {len(all_crates)} crates")
+        print(f"layers: the {len(all_crates)} crates are in order, and none has a circle of imports")
     return wrong
 
 

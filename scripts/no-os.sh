@@ -20,6 +20,6 @@ if rustc --crate-type rlib --sysroot "$bare" --target "$target" "$bare/clock.rs"
 fi
 
 # With --target, the flags apply to the crates, but not to their build scripts and procedural macros.
-RUSTFLAGS="--sysroot $bare" cargo check --locked --target "$target" \
-  -p swarm-model -p swarm-state -p swarm-overlay -p swarm-gossip -p swarm-health -p swarm-spec -p swarm-services -p swarm-planner -p swarm-deployer
+crates=(core/*)
+RUSTFLAGS="--sysroot $bare" cargo check --locked --target "$target" "${crates[@]/core\//--package=swarm-}"
 echo "no-os: the crates in core/ build on core and alloc alone"
