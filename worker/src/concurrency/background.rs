@@ -1,6 +1,9 @@
 //! The worker's background tasks, which end together when the worker stops.
+//!
+//! The futures are boxed, because tokio's code for a task is compiled once for each type.
 
 use crate::WorkerError;
+use futures::FutureExt;
 use std::future::Future;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -23,7 +26,7 @@ impl BackgroundTasks {
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tracker.spawn_on(task, &self.runtime);
+        self.tracker.spawn_on(task.boxed(), &self.runtime);
     }
 
     /// Runs an operation to its end, even if its caller goes away.
@@ -32,7 +35,7 @@ impl BackgroundTasks {
         T: Send + 'static,
         F: Future<Output = Result<T, WorkerError>> + Send + 'static,
     {
-        let ended = self.tracker.spawn_on(work, &self.runtime).await;
+        let ended = self.tracker.spawn_on(work.boxed(), &self.runtime).await;
         ended.unwrap_or_else(|e| Err(WorkerError::Internal(format!("the operation was aborted: {e}"))))
     }
 
