@@ -278,11 +278,6 @@ impl RaftNode {
         *self.inner.suitable_timing.borrow()
     }
 
-    /// Watches the last applied index.
-    pub fn watch_applied(&self) -> watch::Receiver<u64> {
-        self.inner.applied.clone()
-    }
-
     /// The gRPC service that other managers call. `check` decides whether a connection may speak for a Raft ID.
     pub fn service(&self, check: SenderCheck) -> RaftServer<RaftService> {
         let heartbeats = HeartbeatHandler {
