@@ -5,13 +5,14 @@ use crate::node::fatal::FatalError;
 use crate::node::joining::Joining;
 use crate::node::launcher::Launcher;
 use crate::node::locked::{LOCKED_MESSAGE, LockedManager};
-use crate::node::running::{ManagerControl, RunningNode};
+use crate::node::manager_server::ManagerServer;
+use crate::node::running::RunningNode;
 use crate::process::systemd;
 use crate::state_dir::StateDir;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_manager::LocalAudit;
+use swarm_manager::{ControlService, LocalAudit, StreamsService};
 use swarm_worker::WorkerHandle;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio_util::task::TaskTracker;
@@ -136,16 +137,17 @@ impl Daemon {
     ///
     /// # Errors
     /// This host is not a manager. The message names the managers that this host knows.
-    pub fn control(&self) -> Result<Arc<ManagerControl>, Status> {
+    pub fn manager_server(&self) -> Result<Arc<ManagerServer>, Status> {
         let running = self.running()?;
-        running.control().ok_or_else(|| Status::unavailable(not_a_manager(&running)))
+        running.manager_server().ok_or_else(|| Status::unavailable(not_a_manager(&running)))
     }
 
-    /// Like [`Self::control`], for streams.
-    pub fn streams(&self) -> Result<swarm_manager::StreamsService, Status> {
-        let running = self.running()?;
-        let server = running.manager_server().ok_or_else(|| Status::unavailable(not_a_manager(&running)))?;
-        Ok(server.manager.local_streams())
+    pub fn control(&self) -> Result<ControlService, Status> {
+        Ok(self.manager_server()?.manager.local_control())
+    }
+
+    pub fn streams(&self) -> Result<StreamsService, Status> {
+        Ok(self.manager_server()?.manager.local_streams())
     }
 
     /// Stops the worker and the manager, or a running join. The network objects in the kernel stay, so traffic continues.

@@ -1,7 +1,7 @@
 //! Declares each RPC of the `Control` service once. CONTRIBUTING.md says how to add one.
 
 /// Passes the table of control RPCs to the macro `$generate`. `access/method.rs` makes the permissions from it,
-/// `rpc/api/mod.rs` the server, and the daemon's `local_api/control.rs` the server of the local socket.
+/// and `rpc/api/mod.rs` the server.
 ///
 /// | Column | Meaning | Values |
 /// | --- | --- | --- |
@@ -11,7 +11,6 @@
 /// | `freshness` | how current this manager's records must be | `rpc::api::freshness::Freshness` |
 /// | `action` | follows "may not" in an error message | |
 /// | `handler` | serves an admitted `Call`; paths start at `rpc::api` | |
-#[macro_export]
 macro_rules! control_rpcs {
     ($generate:ident) => {
         $generate! {
@@ -359,3 +358,5 @@ macro_rules! control_rpcs {
         }
     };
 }
+
+pub(crate) use control_rpcs;

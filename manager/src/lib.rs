@@ -41,7 +41,7 @@ pub use recovery::{
     FormerManager, OpenedBackup, OtherManagers, PreparedRecovery, RecoverError, Successor, recover, restore,
     running_former_managers,
 };
-pub use rpc::api::{BackupStream, ControlService, EventStream, GossipReport, GossipView};
+pub use rpc::api::{ControlService, GossipReport, GossipView};
 pub use rpc::streams::{MeteredStreams, StreamsService};
 pub use swarm_raft::{StoreKey, Timing, check_space_for_manager};
 

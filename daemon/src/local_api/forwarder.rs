@@ -1,16 +1,17 @@
-//! Passes control API calls of the local socket on to another manager while this host's manager cannot answer them yet.
+//! Passes control API calls of the local socket to this host's manager, or to another one while this host's
+//! cannot answer them yet. On a worker, each call fails with an error that names the managers.
 //!
-//! A call is forwarded as an HTTP request, without decoding it, so this works for every method. Only its metadata changes: it then
-//! says that this host's operator sent the call.
+//! A call is passed on as an HTTP request, without decoding it, so this works for every method. For another
+//! manager its metadata changes: it then says that this host's operator sent the call.
 
-use super::control::LocalControl;
 use crate::daemon::Daemon;
+use crate::upkeep::lock::wait_until_sealed;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use swarm_manager::as_local_operator;
-use swarm_proto::v1::control_server::ControlServer;
+use swarm_proto::v1::control_server::SERVICE_NAME;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
@@ -20,14 +21,13 @@ use tower::{Service, ServiceExt};
 
 type HttpResult = Result<http::Response<Body>, Infallible>;
 
+const SET_LOCK: &str = "/swarm.v1.Control/SetLock";
+
 #[derive(Clone)]
-pub struct ControlForwarder {
-    pub daemon: Arc<Daemon>,
-    pub local: ControlServer<LocalControl>,
-}
+pub struct ControlForwarder(pub Arc<Daemon>);
 
 impl NamedService for ControlForwarder {
-    const NAME: &'static str = <ControlServer<LocalControl> as NamedService>::NAME;
+    const NAME: &'static str = SERVICE_NAME;
 }
 
 impl Service<http::Request<Body>> for ControlForwarder {
@@ -40,21 +40,26 @@ impl Service<http::Request<Body>> for ControlForwarder {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let Self { daemon, local } = self.clone();
-        Box::pin(async move {
-            let server = daemon.running().ok().and_then(|running| running.manager_server());
-            let other_manager = match &server {
-                Some(server) => server.manager.other_manager_to_ask().await,
-                None => None,
-            };
-            match other_manager {
-                Some(channel) => {
-                    Ok(forward(channel, request).await.unwrap_or_else(|status| status.into_http()))
-                }
-                None => local.oneshot(request).await,
-            }
-        })
+        let daemon = self.0.clone();
+        Box::pin(async move { Ok(respond(&daemon, request).await.unwrap_or_else(Status::into_http)) })
     }
+}
+
+/// Looks up the manager for each call, because this host can be promoted or demoted at any time.
+async fn respond(daemon: &Daemon, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+    let other_manager = daemon.manager_server()?.manager.other_manager_to_ask().await;
+    if let Some(channel) = other_manager {
+        return forward(channel, request).await;
+    }
+    let sets_lock = request.uri().path() == SET_LOCK;
+    let local = daemon.manager_server()?.manager.local_control_server();
+    let Ok(response) = local.oneshot(request).await;
+    // A call that succeeded has its status in the trailers.
+    let has_failed = response.headers().contains_key(Status::GRPC_STATUS);
+    if sets_lock && !has_failed {
+        wait_until_sealed(daemon).await?;
+    }
+    Ok(response)
 }
 
 async fn forward(channel: Channel, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {

@@ -2,7 +2,6 @@
 
 mod audit;
 mod call_tasks;
-mod control;
 mod forwarder;
 mod info;
 mod listener;
@@ -14,7 +13,6 @@ mod streams;
 use crate::daemon::Daemon;
 pub use call_tasks::{CallTasks, STOP_DEADLINE};
 use std::sync::Arc;
-use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::local_server::LocalServer;
 use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use tokio::net::UnixListener;
@@ -27,10 +25,7 @@ pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
     let local = LocalServer::new(service::LocalService(daemon.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_WHOLE_BYTES);
-    let control = ControlServer::new(control::LocalControl(daemon.clone()))
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_WHOLE_BYTES);
-    let forwarder = forwarder::ControlForwarder { daemon: daemon.clone(), local: control };
+    let forwarder = forwarder::ControlForwarder(daemon.clone());
     let streams =
         swarm_manager::MeteredStreams::new(streams::LocalStreams(daemon.clone()), MAX_MESSAGE_BYTES);
     CallTasks::new(Routes::new(local).add_service(forwarder).add_service(streams))

@@ -4,6 +4,7 @@
 //! that its endpoints are on.
 
 use crate::daemon::Daemon;
+use swarm_proto::v1::control_server::Control;
 use swarm_proto::{ACCEPT_STALE, STALE, v1 as pb};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use swarm_identity::{Credentials, NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random};
 use swarm_manager::{FirstNode, NewCluster};
 use swarm_model::{Availability, ClusterId, ClusterSettings, NodeId, Role, SERVICES_LEVEL, check_labels};
+use swarm_proto::v1::control_server::Control;
 use swarm_proto::{enum_field_or, v1 as pb};
 use tonic::{Request, Status};
 

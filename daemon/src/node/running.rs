@@ -9,16 +9,12 @@ use parking_lot::RwLock;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use swarm_identity::{Credentials, NodeIdentity};
-use swarm_manager::{BackupStream, EventStream, GossipReport, GossipView, Manager};
+use swarm_manager::{GossipReport, GossipView, Manager};
 use swarm_model::{Availability, Lineage, LineageRelation, ManagerPeer};
 use swarm_proto::v1 as pb;
-use swarm_proto::v1::control_server::Control;
 use swarm_worker::{NodeLiveness, Verdict, WorkerHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-
-/// The control API of the manager on this host.
-pub type ManagerControl = dyn Control<BackupStream = BackupStream, WatchEventsStream = EventStream>;
 
 pub struct RunningNode {
     pub worker: WorkerHandle,
@@ -83,10 +79,6 @@ impl RunningNode {
 
     pub fn is_manager(&self) -> bool {
         self.manager_server.read().is_some()
-    }
-
-    pub fn control(&self) -> Option<Arc<ManagerControl>> {
-        self.manager_server().map(|s| Arc::new(s.manager.local_control()) as Arc<ManagerControl>)
     }
 
     /// The managers that this host knows: from the records if this host is a manager, otherwise from the last assignment.

@@ -108,7 +108,7 @@ macro_rules! all_methods {
     };
 }
 
-crate::control_rpcs!(all_methods);
+crate::control_rpcs::control_rpcs!(all_methods);
 
 impl Method {
     pub fn from_name(name: &str) -> Option<Self> {

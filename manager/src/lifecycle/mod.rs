@@ -1,6 +1,6 @@
 //! Starts, connects and stops the parts of a manager. May import every other module.
 //!
-//! A manager does not listen itself: the daemon serves `tls_routes` on TCP 2377 and `local_control` on its own
+//! A manager does not listen itself: the daemon serves `tls_routes` on TCP 2377 and `local_control_server` on its own
 //! socket.
 
 mod bootstrap;
@@ -40,12 +40,12 @@ use crate::rpc::raft_access::RaftAccess;
 use crate::rpc::streams::{MeteredStreams, ServeStream, StreamsService, remove_abandoned_one_offs};
 use crate::rpc::survey::RecoveryService;
 use figures::figures;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
 use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
-use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::StreamOpen;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
 use swarm_proto::v1::blobs_server::BlobsServer;
@@ -53,12 +53,16 @@ use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_proto::v1::membership_server::MembershipServer;
 use swarm_proto::v1::recovery_server::RecoveryServer;
+use swarm_proto::{MAX_MESSAGE_BYTES, MAX_WHOLE_BYTES};
 use swarm_raft::{FreeSpace, RaftConfig, RaftNode, StartError, StoreKey};
 use swarm_state::State;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tonic::codegen::http;
 use tonic::service::Routes;
+use tower::util::BoxService;
 
 /// How long `shutdown` waits for sessions, calls and loops while Raft still runs and can record what they report.
 const TASKS_DEADLINE: Duration = Duration::from_secs(1);
@@ -235,6 +239,14 @@ impl Manager {
     /// The control API for the local socket, whose callers are the operator.
     pub fn local_control(&self) -> ControlService {
         ControlService::new(self.ctx.clone(), ApiListener::Local)
+    }
+
+    /// [`Self::local_control`] for undecoded requests. It is boxed, so that only this crate compiles the server.
+    pub fn local_control_server(&self) -> BoxService<http::Request<Body>, http::Response<Body>, Infallible> {
+        let server = ControlServer::new(self.local_control())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_WHOLE_BYTES);
+        BoxService::new(server)
     }
 
     /// Streams for the local socket.

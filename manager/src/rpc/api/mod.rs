@@ -46,6 +46,8 @@ mod volume;
 use crate::access::{ApiListener, Authorized, Method};
 use crate::audit::{AuditObject, AuditRule};
 use crate::rpc::ManagerContext;
+use backup::BackupStream;
+use events::EventStream;
 use freshness::{Freshness, Staleness};
 use std::sync::Arc;
 use swarm_proto::ACCEPT_STALE;
@@ -53,9 +55,7 @@ use swarm_proto::v1::control_server::Control;
 use swarm_proto::v1::*;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use backup::BackupStream;
 pub use cluster::{ca_digest, no_cluster};
-pub use events::EventStream;
 pub use liveness::{GossipReport, GossipView, LocalGossip};
 
 /// The control API, for TCP 2377 and for the local socket.
@@ -120,4 +120,4 @@ macro_rules! serve {
     };
 }
 
-crate::control_rpcs!(serve);
+crate::control_rpcs::control_rpcs!(serve);
