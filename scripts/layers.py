@@ -117,11 +117,10 @@ def imports(src: Path) -> Imports:
     files = {file: code for file, (code, _) in parsed.items() if not tests & {file, *file.parents}}
     top = {file.relative_to(src).parts[0].removesuffix(".rs") for file in files}
     root = "lib" if "lib" in top else "main"
-    # What the root passes on belongs to the module that it comes from, anything else to the root itself.
+    # What the root passes on belongs to the module or crate that it comes from, anything else to the root itself.
     owner: dict[str, str] = {}
     for module, names in re.findall(r"\buse\s+(?:crate\s*::\s*)?(\w+)\s*::([^;]+);", files[src / f"{root}.rs"]):
-        if module in top:
-            owner |= dict.fromkeys(re.findall(r"\w+", names), module)
+        owner |= dict.fromkeys(re.findall(r"\w+", names), module)
     owner |= {module: module for module in top}
     found: Imports = defaultdict(lambda: defaultdict(list))
     for file, code in files.items():
@@ -189,9 +188,9 @@ def prove_circles() -> None:
         src = Path(directory)
         tests = "#[cfg(test)]\nmod tests {\n    use crate::above::f;\n}\n// crate::above::f\n"
         clean = {
-            "lib.rs": "mod above;\nmod below;\npub use above::f;\n",
+            "lib.rs": "mod above;\nmod below;\npub use above::f;\npub use other::T;\n",
             "above/mod.rs": "mod part;\nuse crate::{below::{g, h}};\n",
-            "above/part.rs": "use super::f;\n",
+            "above/part.rs": "use super::f;\nuse crate::T;\n",
             "below.rs": tests,
         }
         assert plant(src, clean) == [], "layers: a circle was found where there is none"
