@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs a cluster of three hosts made of namespaces. A sandbox on each host pings the others by name. If Docker is
-# installed, each host also gets an engine of its own, and the demo deploys and updates a stack. With buildx, it also
-# builds and serves a site. Prints each command and its output, and fails if any command does. The hosts exit when this shell
-# closes its pipes to them.
+# Runs a cluster of three hosts made of namespaces. A sandbox on each host pings the others by name. Each host also gets a
+# Docker engine of its own, and the demo deploys and updates a stack, and builds and serves a site. On Debian, a missing
+# engine or buildx is unpacked into target/tools; elsewhere, the parts that need it are skipped. Prints each command and its
+# output, and fails if any command does. The hosts exit when this shell closes its pipes to them.
 #   SWARM_BIN_DIR=DIR   use the binaries there and build nothing
 #   DEMO_STRICT=1       fail instead of skipping the stack or the site
 set -euo pipefail
@@ -66,9 +66,24 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
+has_engine() { command -v dockerd && command -v docker; } >/dev/null
+has_buildx() { command -v docker-buildx || docker buildx version; } >/dev/null 2>&1
+
+# Adds the Docker of `make test` to PATH if this machine lacks a part of it.
+complete_docker() {
+  local buildx
+  if has_engine && has_buildx; then return; fi
+  say "Docker or its buildx plugin is not installed; getting it from Debian testing, into target/tools"
+  buildx=$(scripts/with-docker.sh testing classic sh -c 'command -v docker-buildx') || return 0
+  command -v runc >/dev/null || deploy/packages.sh runc
+  command -v iptables >/dev/null || deploy/packages.sh iptables
+  PATH=$(dirname "$buildx"):$PATH
+}
+
 prepare() {
   [ "$(id -u)" -eq 0 ] || die "creating network namespaces requires root; run the demo as root"
   deploy/packages.sh iproute2 nftables iputils-ping procps dnsutils
+  complete_docker
   bin=${SWARM_BIN_DIR:-${CARGO_TARGET_DIR:-target}/debug}
   # Without optimization, which is the quickest to build.
   [ -n "${SWARM_BIN_DIR:-}" ] || cargo build --locked -p swarmd -p swarmctl
@@ -163,7 +178,7 @@ engine() {
 # Starts an engine with the demo's image on each host, or sets no_stack.
 start_engines() {
   local n path
-  command -v dockerd >/dev/null && command -v docker >/dev/null || { no_stack="Docker Engine is not installed"; return; }
+  has_engine || { no_stack="Docker Engine is not installed"; return; }
   command -v busybox >/dev/null || deploy/packages.sh busybox-static
   [[ $(busybox --list) == *httpd* ]] || { no_stack="this busybox has no httpd"; return; }
   make_image
