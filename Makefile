@@ -3,6 +3,8 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 export CARGO_TERM_COLOR ?= auto
 
+PROGRAMS := -p swarmd -p swarmctl -p swarm-cni
+
 # Debian packages for `make test`, and the additional ones for `make test-full`.
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
@@ -23,6 +25,8 @@ NEXTEST := $(if $(shell cargo-nextest nextest show-config version >/dev/null 2>&
 # Clippy is the compiler, so that lints and all tiers share one build.
 BUILD_TESTS := scripts/clippy.sh cargo build --locked --workspace --all-targets
 WITH_NEXTEST := NEXTEST=$(abspath $(NEXTEST)) scripts/clippy.sh
+# With this package, a build of some packages has the same features as that of all.
+SAME_FEATURES := -p swarm-features
 DENY_VERSION := 0.20.2
 # An installed cargo-deny is used if it has this version.
 DENY := $(if $(filter $(DENY_VERSION),$(shell cargo-deny --version 2>/dev/null)),$(shell command -v cargo-deny),target/tools/bin/cargo-deny)
@@ -33,7 +37,7 @@ FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_f
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack swarm-http
 
-.PHONY: help proto bpf build package demo quick lint check advisories test test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
+.PHONY: help proto bpf build package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -46,7 +50,7 @@ bpf: ## compile the program of the fast path again (needs Debian's clang, llvm a
 	scripts/bpf.sh --write
 
 build: ## build the release programs: target/release/swarmd, swarmctl and swarm-cni
-	cargo build --release --locked -p swarmd -p swarmctl -p swarm-cni
+	cargo build --release --locked $(PROGRAMS)
 
 package: ## make .deb, .rpm and .tar.gz packages in target/package
 	deploy/package/build.sh
@@ -61,6 +65,7 @@ fmt: ## format the code
 quick: $(DENY)
 	cargo fmt --all --check
 	scripts/layers.py
+	scripts/features.sh
 	scripts/routes.py
 	scripts/claims.sh
 	scripts/metrics.py
@@ -75,7 +80,7 @@ lint: quick ## check formatting, lints and dependencies
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 
 check: lint ## lint, and run the unit and property tests of core/
-	PROPTEST_RNG_SEED=1 cargo test --locked $(addprefix -p ,$(CORE))
+	PROPTEST_RNG_SEED=1 scripts/clippy.sh cargo test --locked $(SAME_FEATURES) $(addprefix -p ,$(CORE))
 
 advisories: $(DENY) ## list known vulnerabilities of dependencies, except those that deny.toml explains (needs the network)
 	$(DENY) --locked --all-features check --hide-inclusion-graph advisories
@@ -93,6 +98,15 @@ lint-scripts: packages
 test: packages quick lint-scripts $(NEXTEST) ## run the lints, the crate tests, and the main paths with real daemons (root)
 	$(BUILD_TESTS)
 	$(WITH_NEXTEST) $(WITH_DOCKER) scripts/run_tests.py quick
+
+# Only the tests of swarm-tests need the programs and Docker.
+test-one: $(NEXTEST) ## test one package with the build of `make test`: make test-one PACKAGE=swarm-overlay ONLY=dns
+	$(if $(PACKAGE),,$(error name a package, as in `make test-one PACKAGE=swarm-overlay`))
+ifeq ($(PACKAGE),swarm-tests)
+	scripts/clippy.sh cargo build --locked $(SAME_FEATURES) $(PROGRAMS) --bins
+endif
+	PROPTEST_RNG_SEED=$(or $(SEED),1) CRASH_SEED=$(or $(SEED),1) scripts/clippy.sh $(if $(filter swarm-tests,$(PACKAGE)),$(WITH_DOCKER)) \
+	  $(NEXTEST) nextest run --locked $(SAME_FEATURES) -p $(PACKAGE) $(ONLY)
 
 test-full: full-packages quick lint-scripts $(NEXTEST) ## also run slow and timed tests, chaos and the demo, with a fresh seed or SEED=n (root)
 	scripts/bpf.sh --build
@@ -141,7 +155,7 @@ planted: packages ## add known bugs, which the tests must find: make planted BUG
 	scripts/planted.sh $(BUGS)
 
 bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
-	cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
+	cargo build --profile dist --locked $(PROGRAMS)
 	cargo build --profile dist --locked -p swarm-kernel --example kernel_tables
 	scripts/with-docker.sh testing classic cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)
 
