@@ -73,6 +73,7 @@ mod policies;
 mod ports;
 mod recovery;
 mod releases;
+mod removed_nodes;
 mod repair;
 mod restored_disks;
 mod roles;

@@ -21,6 +21,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// A rejected user's connection stays open for this time, in which the client can read the reason.
 const REJECTED_USER_NOTICE: Duration = Duration::from_secs(10);
 const CHECK_USERS_EVERY: Duration = Duration::from_secs(2);
+/// A former node's connections stay open for this time, in which it learns of its removal or gets the
+/// response to its `leave`.
+const FORMER_NODE_NOTICE: Duration = Duration::from_secs(5);
+const CHECK_NODES_EVERY: Duration = Duration::from_secs(2);
 
 pub struct ManagerServer {
     pub manager: Manager,
@@ -131,6 +135,7 @@ async fn serve(listener: Listener, manager: Manager, stop: CancellationToken) {
     let served = tokio::select! {
         served = swarm_identity::serve(listener, manager.tls_routes(), stop) => served,
         never = disconnect_rejected_users(&connections, &manager) => match never {},
+        never = disconnect_former_nodes(&connections, &manager) => match never {},
     };
     if let Err(error) = served {
         tracing::error!(%error, "stopped serving the manager port");
@@ -142,6 +147,21 @@ async fn disconnect_rejected_users(connections: &Connections, manager: &Manager)
     loop {
         tokio::time::sleep(CHECK_USERS_EVERY).await;
         connections.close_rejected_users(REJECTED_USER_NOTICE, |user| manager.rejects_user(user));
+    }
+}
+
+/// Polls instead of following events: a snapshot has no events, and a former node can connect again. Its
+/// handshake must succeed, because a node that was down learns of its removal from a rejected call.
+async fn disconnect_former_nodes(connections: &Connections, manager: &Manager) -> Infallible {
+    loop {
+        tokio::time::sleep(CHECK_NODES_EVERY).await;
+        let former = manager.former_nodes(connections.nodes()).await;
+        if !former.is_empty() {
+            tokio::time::sleep(FORMER_NODE_NOTICE).await;
+        }
+        for node in former {
+            connections.close_node(node);
+        }
     }
 }
 

@@ -9,8 +9,8 @@ mod method;
 mod streams;
 
 pub use authorize::{
-    Authorized, CallerRole, Denied, authorize, authorize_by_certificate, permits_details, permits_question,
-    permits_role,
+    Authorized, CallerRole, Denied, authorize, authorize_by_certificate, is_former_node, permits_details,
+    permits_question, permits_role,
 };
 pub use caller::{ApiListener, CallOrigin, Caller, CallingNode, FORWARDED};
 pub use claims::Claim;

@@ -45,7 +45,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
-use swarm_model::{Lineage, ManagerPeer, Role, UnlockSecret};
+use swarm_model::{Lineage, ManagerPeer, NodeId, Role, UnlockSecret};
 use swarm_proto::v1::StreamOpen;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
 use swarm_proto::v1::blobs_server::BlobsServer;
@@ -200,6 +200,11 @@ impl Manager {
     /// True if the user was removed, or has an identity of a replaced root CA.
     pub fn rejects_user(&self, user: swarm_model::UserId) -> bool {
         self.ctx.replica.read(|state| state.user(&user).is_none_or(|user| user.outdated_ms.is_some()))
+    }
+
+    /// Returns those of `nodes` that have left or were removed. Returns none without a quorum.
+    pub async fn former_nodes(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
+        self.ctx.access.former_nodes(nodes).await
     }
 
     /// The services on TCP 2377, for members and for callers without a certificate.

@@ -2,6 +2,7 @@
 
 use crate::access::{
     ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, authorize_by_certificate,
+    is_former_node,
 };
 use crate::consensus::Linearizer;
 use crate::replica::StateReplica;
@@ -105,6 +106,21 @@ impl AccessControl {
     /// Fails if a long-running call that was admitted before would not be admitted now.
     pub fn recheck<R>(&self, permit: &Authorized<R>) -> Result<(), Denied> {
         self.authorise_now(permit.caller(), permit.method()).map(drop)
+    }
+
+    /// Returns those of `nodes` that have left or were removed. Returns none unless a leader confirms that the
+    /// records are current: old records also lack new nodes, such as the leader that is sending a snapshot.
+    pub async fn former_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+        nodes.retain(|node| self.is_former(*node));
+        if nodes.is_empty() || self.linearizer.barrier().await.is_err() {
+            return Vec::new();
+        }
+        nodes.retain(|node| self.is_former(*node));
+        nodes
+    }
+
+    fn is_former(&self, node: NodeId) -> bool {
+        self.replica.read(|state| is_former_node(state, node))
     }
 
     fn authorise_now(&self, caller: &Caller, method: Method) -> Result<Authorized<()>, Denied> {

@@ -85,6 +85,11 @@ impl Connections {
         count.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// The nodes that have an open connection.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.lock().keys().copied().collect()
+    }
+
     /// Closes all connections of a node immediately. The node can connect again while its certificate is
     /// valid. The permission table decides what the node may do then.
     pub fn close_node(&self, node: NodeId) {
