@@ -117,11 +117,6 @@ impl DialError {
         Status::new(code, self.to_string())
     }
 
-    /// Returns the dial error of an RPC that failed because its channel could not reconnect.
-    pub fn of_status(status: &Status) -> Option<&Self> {
-        Self::find(status)
-    }
-
     /// Finds a dial error in an error's chain of sources.
     pub fn find<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
         let mut next = Some(error);

@@ -4,7 +4,7 @@
 //! rejection would then only show on the first RPC, with varying status codes. The dialer therefore waits for
 //! the server's first bytes (its HTTP/2 settings) before it returns a channel. If a channel later fails to
 //! reconnect, the `DialError` is in the source chain of the failed RPC's `Status`: see
-//! `DialError::of_status`.
+//! `DialError::find`.
 
 mod address;
 pub mod admission;

@@ -73,7 +73,7 @@ async fn failed_reconnect_has_its_reason_in_the_status() {
     for _ in 0..10 {
         // The first calls may still use the closed connection.
         let status = who_am_i(&channel).await.expect_err("a manager of another cluster is there");
-        found = DialError::of_status(&status).cloned();
+        found = DialError::find(&status).cloned();
         if found.is_some() {
             break;
         }
