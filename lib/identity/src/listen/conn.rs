@@ -73,6 +73,26 @@ impl Conn {
         self.caller.peer.is_some() && session.server_name().is_some_and(|name| name != MANAGER_NAME)
     }
 
+    /// Fails if this side has closed the connection or its deadline has passed. Either wakes the task.
+    fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if Future::poll(self.cut.as_mut(), cx).is_ready() {
+            return Err(aborted("the connection was closed locally"));
+        }
+        if self.state.deadline.poll_expired(cx).is_ready() {
+            return Err(aborted("the connection reached its time limit"));
+        }
+        Ok(())
+    }
+
+    /// HTTP/2 stops reading while it cannot send a control frame. A blocked write must therefore fail too, or
+    /// a caller that does not read would keep its connection.
+    fn check_blocked<T>(&mut self, cx: &mut Context<'_>, write: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if write.is_pending() {
+            self.check_open(cx)?;
+        }
+        write
+    }
+
     /// Ready when more bytes may be read. While nothing is read, TCP makes the caller wait.
     fn poll_may_read(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(limiter) = &mut self.state.receive_limiter else { return Poll::Ready(()) };
@@ -110,13 +130,7 @@ impl AsyncRead for Conn {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // HTTP/2 always has a read pending, so ending the read ends the connection.
-        if Future::poll(self.cut.as_mut(), cx).is_ready() {
-            return Poll::Ready(Err(aborted("the connection was closed locally")));
-        }
-        if self.state.deadline.poll_expired(cx).is_ready() {
-            return Poll::Ready(Err(aborted("the connection reached its time limit")));
-        }
+        self.check_open(cx)?;
         ready!(self.poll_may_read(cx));
         let before = buf.filled().len();
         let read = Pin::new(&mut self.io).poll_read(cx, buf);
@@ -127,7 +141,8 @@ impl AsyncRead for Conn {
 
 impl AsyncWrite for Conn {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buf)
+        let write = Pin::new(&mut self.io).poll_write(cx, buf);
+        self.check_blocked(cx, write)
     }
 
     fn poll_write_vectored(
@@ -135,7 +150,8 @@ impl AsyncWrite for Conn {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
+        let write = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
+        self.check_blocked(cx, write)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -143,10 +159,12 @@ impl AsyncWrite for Conn {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
+        let write = Pin::new(&mut self.io).poll_flush(cx);
+        self.check_blocked(cx, write)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
+        let write = Pin::new(&mut self.io).poll_shutdown(cx);
+        self.check_blocked(cx, write)
     }
 }

@@ -220,3 +220,27 @@ async fn full_node_cap_does_not_block_other_nodes() {
         .await;
     greedy.to_manager(&manager.at()).await.expect("connected");
 }
+
+mod slow {
+    use super::*;
+
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0abcdefgh";
+    const BLOCKED_AFTER: Duration = Duration::from_secs(3);
+
+    /// The server stops reading once its responses to the pings have filled the socket.
+    #[tokio::test]
+    async fn node_that_does_not_read_is_still_disconnected() {
+        let cluster = Cluster::new();
+        let manager = Manager::start(cluster.credentials(Role::Manager), patient_limits()).await;
+        let worker = cluster.subject(Role::Worker);
+        let mut stream = connect(&manager, &client_as(&cluster, &worker)).await.expect("connected");
+        stream.write_all(PREFACE_AND_SETTINGS).await.expect("written");
+        eventually("the node is connected", || manager.connections.nodes() == [worker.node]).await;
+        let pings = PING.repeat(1_000);
+        while matches!(timeout(BLOCKED_AFTER, stream.write_all(&pings)).await, Ok(Ok(()))) {}
+
+        manager.connections.close_node(worker.node);
+        eventually("the connection is closed", || manager.connections.counts().members == 0).await;
+    }
+}
