@@ -227,9 +227,9 @@ fn has_left(node: &Node) -> bool {
     node.status.state == NodeState::Disconnected
 }
 
-/// True if these records lack the node, or show that it has left both the cluster and Raft.
+/// True if these records lack the node, or show that it has left.
 pub fn is_former_node(state: &State, node: NodeId) -> bool {
-    state.cluster().is_some() && state.node(&node).is_none_or(|node| has_left(node) && node.manager.is_none())
+    state.cluster().is_some() && state.node(&node).is_none_or(has_left)
 }
 
 /// The methods that a node may have to repeat while it leaves.
