@@ -72,6 +72,14 @@ impl SiteCertificate {
             attempts: OrderAttempts::default(),
         }
     }
+
+    /// True if an order is requested, or is open and later than any failure, which it then supersedes.
+    /// An order stays open while the CA does not respond, and then counts as failed.
+    pub fn has_new_order(&self) -> bool {
+        let started_ms = self.order.as_ref().map(|order| order.started_ms);
+        let failed_ms = self.failure.as_ref().map(|failure| failure.at_ms);
+        self.is_renewal_requested || started_ms > failed_ms
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -182,11 +182,12 @@ impl SiteFacts {
         record.issued.as_ref().filter(|issued| self.now_ms < issued.not_after_ms)
     }
 
-    /// `None` if a later order is under way, or the failure was at another CA. An order stays open while the CA does not respond.
+    /// `None` if a later order is under way, or the failure was at another CA.
     fn last_failure<'r>(&self, record: &'r SiteCertificate) -> Option<&'r OrderFailure> {
-        let failure = record.failure.as_ref().filter(|failure| failure.directory == self.directory)?;
-        let has_new_order = record.order.as_ref().is_some_and(|order| order.started_ms > failure.at_ms);
-        (!has_new_order && !record.is_renewal_requested).then_some(failure)
+        record
+            .failure
+            .as_ref()
+            .filter(|failure| failure.directory == self.directory && !record.has_new_order())
     }
 
     /// `expires in 3 days`, or `expired 5 hours ago`.

@@ -82,13 +82,10 @@ fn ordered(record: &SiteCertificate, now_ms: u64) -> v1::ListedCertificate {
 }
 
 fn order_state(record: &SiteCertificate, now_ms: u64) -> CertificateState {
-    let failed_at_ms = record.failure.as_ref().map(|failure| failure.at_ms);
-    // An order stays open while the CA does not respond, and then counts as failed.
-    let has_new_order = record.order.as_ref().is_some_and(|order| Some(order.started_ms) > failed_at_ms);
     match &record.issued {
-        _ if record.is_renewal_requested || has_new_order => CertificateState::Ordering,
+        _ if record.has_new_order() => CertificateState::Ordering,
         Some(issued) if issued.not_after_ms <= now_ms => CertificateState::Expired,
-        _ if failed_at_ms.is_some() => CertificateState::Failed,
+        _ if record.failure.is_some() => CertificateState::Failed,
         Some(issued) if now_ms < issued.renew_at_ms => CertificateState::Valid,
         _ => CertificateState::Ordering,
     }
