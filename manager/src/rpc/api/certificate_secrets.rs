@@ -7,7 +7,7 @@ use super::records::Records;
 use std::collections::BTreeSet;
 use swarm_acme::{CertificateInfo, read_certificate};
 use swarm_deployer::StackScope;
-use swarm_model::{HttpRoute, MAX_CERTIFICATE_BYTES, SecretOrConfig, SiteName, StoredSpec, rfc3339};
+use swarm_model::{HttpRoute, SecretOrConfig, SiteName, StoredSpec, rfc3339};
 use swarm_os::now_ms;
 use swarm_state::{State, UpdateFile};
 use tonic::Status;
@@ -85,8 +85,6 @@ fn check(
 pub fn read_secret(secret: &SecretOrConfig, pem: &[u8]) -> Result<CertificateInfo, String> {
     let info = if secret.is_template {
         Err("it is a template".to_owned())
-    } else if pem.len() > MAX_CERTIFICATE_BYTES {
-        Err(format!("it is larger than {MAX_CERTIFICATE_BYTES} bytes"))
     } else {
         read_certificate(pem).map_err(|e| e.to_string())
     };
