@@ -116,7 +116,6 @@ fn of_secret(
     }
 }
 
-/// The caller must have waited for current records.
 pub async fn renew(
     ctx: &ManagerContext,
     permit: Authorized<v1::RenewCertificateRequest>,
@@ -124,23 +123,11 @@ pub async fn renew(
     let request = request_id(&permit.request().request_id)?;
     let host =
         permit.request().host.parse::<SiteName>().map_err(|e| Status::invalid_argument(e.to_string()))?;
-    if let Some(secret) = ctx.replica.read(|state| secret_of_host(state, &host)) {
-        return Err(Status::failed_precondition(format!(
-            "the certificate of \"{host}\" comes from secret {secret:?}; update that secret instead"
-        )));
-    }
     let done = ctx.proposer.propose(permit.map(|_| Command::RenewCertificate { host }), request).await?;
     let Reply::Done = done.reply else { return Err(unexpected(&done.reply)) };
     // The caller's next list must not show the state from before its request.
     ctx.linearizer.applied_here(done.index).await?;
     Ok(v1::RenewCertificateResponse {})
-}
-
-fn secret_of_host(state: &State, host: &SiteName) -> Option<String> {
-    match state.sites().get(host)?.certificate {
-        CertificateSource::Secret(secret) => Some(secret.name.clone()),
-        CertificateSource::None | CertificateSource::Acme => None,
-    }
 }
 
 #[cfg(test)]
