@@ -5,8 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Node, NodeState, ROUTES_LEVEL, Scheme,
-    SecretOrConfig, SecretOrConfigKind, Service, SiteCertificate, SiteName,
+    AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Network, Node, NodeState, ROUTES_LEVEL, Scheme,
+    SecretOrConfig, SecretOrConfigKind, Service, SiteCertificate, SiteName, StoredSpec,
 };
 
 /// A host that has routes.
@@ -55,6 +55,13 @@ impl State {
         let found = served
             .binary_search_by_key(&(&route.host, &route.path), |one| (&one.route.host, &one.route.path));
         found.ok().and_then(|position| served.get(position)).map_or(route, |one| &one.route)
+    }
+
+    /// An encrypted network of the spec, if its routes' requests cross `ingress` in clear text.
+    pub fn network_with_clear_text_hop<'s>(&'s self, spec: &'s StoredSpec) -> Option<&'s Network> {
+        spec.routes.iter().find_map(HttpRoute::target)?;
+        self.ingress().filter(|ingress| !ingress.spec.encrypted)?;
+        self.networks_of_task(spec).find(|network| network.spec.encrypted)
     }
 
     /// A host has TLS if any of its routes is `https`. If services name different secrets for a host, the one that was updated last decides.

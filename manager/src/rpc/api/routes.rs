@@ -3,7 +3,7 @@
 use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
-use swarm_model::{HttpRoute, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
+use swarm_model::{NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
 use swarm_proto::v1;
 use swarm_services::{AcceptedService, has_same_route_labels};
 use swarm_state::State;
@@ -93,10 +93,8 @@ fn needed_upgrade(state: &State) -> Option<String> {
 
 /// A warning if requests reach the tasks of an encrypted network in clear text.
 pub fn clear_text_warning(state: &State, spec: &StoredSpec) -> Option<String> {
-    spec.routes.iter().find_map(HttpRoute::target)?;
-    let ingress = state.ingress().filter(|ingress| !ingress.spec.encrypted)?.name();
-    let mut networks = spec.networks.iter().filter_map(|attachment| state.network(&attachment.network));
-    let encrypted = networks.find(|network| network.spec.encrypted)?.name();
+    let encrypted = state.network_with_clear_text_hop(spec)?.name();
+    let ingress = state.ingress()?.name();
     Some(format!(
         "network \"{encrypted}\" is encrypted, but the requests of routes cross network \"{ingress}\" in clear text"
     ))

@@ -104,14 +104,12 @@ fn edge_facts(node: &Node) -> EdgeFacts {
 
 fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedService {
     let spec = &service.spec;
-    let is_ingress_clear = state.ingress().is_some_and(|ingress| !ingress.spec.encrypted);
-    let is_encrypted = state.networks_of_task(spec).any(|network| network.spec.encrypted);
     RoutedService {
         name: spec.name.to_string(),
         routes: spec.routes.iter().map(|route| state.as_served(route).clone()).collect(),
         wanted: count_wanted(state, service, now_ms),
         ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task)).collect(),
-        has_clear_text_hop: is_encrypted && is_ingress_clear && !spec.route_ports().is_empty(),
+        has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
     }
 }
 
