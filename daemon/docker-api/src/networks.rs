@@ -13,7 +13,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr;
-use swarm_engine::{DRIVER, MACVLAN_DRIVER, NETWORK_OPTION};
+use swarm_engine::api::cluster_id_holder;
+use swarm_engine::{MACVLAN_DRIVER, NETWORK_OPTION};
 use swarm_model::{Driver, IpamConfig, NetworkSpec};
 use swarm_proto::v1 as pb;
 
@@ -69,11 +70,7 @@ fn text<'a>(object: &'a Value, key: &str) -> &'a str {
 
 /// The ID that the cluster uses for this network of the engine.
 fn cluster_id(engine: &Value) -> Option<&str> {
-    let holder = match text(engine, "Driver") {
-        DRIVER => "Options",
-        MACVLAN_DRIVER => "Labels",
-        _ => return None,
-    };
+    let holder = cluster_id_holder(text(engine, "Driver"), "Options", "Labels")?;
     engine.get(holder)?.get(NETWORK_OPTION)?.as_str()
 }
 

@@ -299,15 +299,19 @@ pub struct EngineNetwork {
     pub ipam: Ipam,
 }
 
+/// Chooses the map in which a network with this driver has `NETWORK_OPTION`.
+pub fn cluster_id_holder<M>(driver: &str, options: M, labels: M) -> Option<M> {
+    match driver {
+        DRIVER => Some(options),
+        MACVLAN_DRIVER => Some(labels),
+        _ => None,
+    }
+}
+
 impl EngineNetwork {
     /// The cluster's ID of this network.
     pub fn cluster_id(&self) -> Option<&str> {
-        let holder = match self.driver.as_str() {
-            DRIVER => &self.options,
-            MACVLAN_DRIVER => &self.labels,
-            _ => return None,
-        };
-        holder.get(NETWORK_OPTION).map(String::as_str)
+        cluster_id_holder(&self.driver, &self.options, &self.labels)?.get(NETWORK_OPTION).map(String::as_str)
     }
 
     pub fn is_of_cluster(&self) -> bool {
