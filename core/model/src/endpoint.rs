@@ -167,7 +167,7 @@ impl Endpoint {
         self.ips().any(|held| held == ip) || self.virtuals.iter().any(|address| address.ip == ip)
     }
 
-    pub fn ipv4(&self) -> Option<IpAddr> {
-        self.ips().find(IpAddr::is_ipv4)
+    pub fn ipv4(&self) -> Option<Ipv4Addr> {
+        self.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None })
     }
 }

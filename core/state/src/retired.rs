@@ -54,7 +54,8 @@ impl State {
 
     /// Retires the endpoint's IPv4 address if it has a `balanced_service`. Otherwise ends an earlier retirement of the address.
     fn retire(&mut self, endpoint: &Endpoint, until_ms: u64, events: &mut Vec<Event>) {
-        let (network, Some(IpAddr::V4(ip))) = (endpoint.network, endpoint.ipv4()) else { return };
+        let network = endpoint.network;
+        let Some(ip) = endpoint.ipv4() else { return };
         let Some(service) = self.balanced_service(endpoint).cloned() else {
             self.end_retirement(network, ip.into(), events);
             return;

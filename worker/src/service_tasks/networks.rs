@@ -106,7 +106,7 @@ impl Connections {
                 .iter()
                 .any(|known| known.subnet.parse::<IpNet>().is_ok_and(|net| net.contains(ip)))
         };
-        let mut requested = endpoint.ips().find(IpAddr::is_ipv4);
+        let mut requested = endpoint.ipv4().map(IpAddr::V4);
         if let Some(address) = requested.filter(|ip| !is_known(ip))
             && let Some(stand_in) =
                 network.subnets.iter().map(|subnet| subnet.gateway).find(|ip| ip.is_ipv4() && is_known(ip))

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::Ipv4Addr;
 use ipnet::{IpNet, Ipv4Net};
 use swarm_model::{Endpoint, MacAddr, Protocol, SandboxId};
 
@@ -44,13 +44,17 @@ impl ClientAddresses {
         let has_own_router = !own_endpoints.is_empty();
         let routers = own_endpoints.into_iter().chain(assigned.remote_routers(&ingress.id));
         let routers: Arc<[(MacAddr, Ipv4Addr)]> =
-            routers.filter_map(|router| Some((router.mac, ipv4_of(router)?))).collect();
+            routers.filter_map(|router| Some((router.mac, router.ipv4()?))).collect();
         let is_remote_keeper =
             |endpoint: &&Endpoint| endpoint.keeps_client_ip() && endpoint.node != assigned.node();
         let mut derived = Self {
             return_paths: BTreeMap::new(),
             routers: routers.clone(),
-            remote: assigned.balanced_endpoints().filter(is_remote_keeper).filter_map(ipv4_of).collect(),
+            remote: assigned
+                .balanced_endpoints()
+                .filter(is_remote_keeper)
+                .filter_map(Endpoint::ipv4)
+                .collect(),
             hidden: subnets.iter().copied().chain(gateway_cidr.map(|cidr| cidr.trunc())).collect(),
         };
         for sandbox in sandboxes.iter().filter(|sandbox| sandbox.kind != SandboxKind::VirtualMachine) {
@@ -64,7 +68,7 @@ impl ClientAddresses {
                 published.and_then(|endpoint| endpoint_path(endpoint, &subnets, &routers, has_own_router))
             {
                 derived.return_paths.insert(sandbox.id, ReturnPath::Endpoint(path));
-                derived.hidden.extend(endpoints.into_iter().filter_map(ipv4_of).map(Ipv4Net::from));
+                derived.hidden.extend(endpoints.into_iter().filter_map(Endpoint::ipv4).map(Ipv4Net::from));
             }
         }
         let ingress_interface = own_router.and_then(|sandbox| sandbox.interfaces.values().next().cloned());
@@ -117,7 +121,7 @@ fn endpoint_path(
     let has_udp = endpoint.ports.iter().any(|port| port.protocol == Protocol::Udp);
     let own_marks = || has_udp.then_some(nearest).into_iter().collect();
     Some(EndpointPath {
-        address: ipv4_of(endpoint)?,
+        address: endpoint.ipv4()?,
         ingress_subnets: subnets.clone(),
         nearest_router: nearest.1,
         has_own_router,
@@ -128,10 +132,6 @@ fn endpoint_path(
 
 pub(super) fn list(items: impl IntoIterator<Item: ToString>) -> String {
     format!("{{ {} }}", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
-}
-
-fn ipv4_of(endpoint: &Endpoint) -> Option<Ipv4Addr> {
-    endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None })
 }
 
 fn ipv4_net(net: IpNet) -> Option<Ipv4Net> {

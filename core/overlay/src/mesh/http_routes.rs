@@ -3,7 +3,7 @@
 use super::eligible::{Standing, choose};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddrV4};
+use core::net::SocketAddrV4;
 use swarm_model::{
     AssignedRoute, Endpoint, EndpointId, NodeAssignment, NodeId, Readiness, Revision, ServiceId,
 };
@@ -37,7 +37,7 @@ fn candidate(
     route: &AssignedRoute,
     endpoint: &Endpoint,
 ) -> Option<RouteCandidate> {
-    let ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None })?;
+    let ip = endpoint.ipv4()?;
     let address = SocketAddrV4::new(ip, route.port_at(endpoint)?);
     Some(RouteCandidate { endpoint: endpoint.id, standing: Standing::of(endpoint, assigned), address })
 }

@@ -135,7 +135,7 @@ fn targets(
     gateway_ip: Option<Ipv4Addr>,
 ) -> impl Iterator<Item = (HostPort, (Standing, Hop))> {
     let standing = Standing::of(endpoint, assigned);
-    let ingress_ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
+    let ingress_ip = endpoint.ipv4();
     endpoint.ports.iter().filter_map(move |port| {
         let hop = match gateway_ip {
             Some(ip) => Hop::Local(SocketAddrV4::new(ip, port.target)),

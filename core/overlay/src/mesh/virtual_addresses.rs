@@ -15,7 +15,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use core::net::{Ipv4Addr, SocketAddrV4};
 use swarm_model::{DnsName, Endpoint, NetworkId, NodeAssignment, NodeId, SandboxId};
 
 const OWN: Hook = Hook::nat(Stage::Output, -100);
@@ -91,8 +91,7 @@ fn services_by_network(
 }
 
 fn balanced_endpoint(assigned: &NodeAssignment, endpoint: &Endpoint) -> Option<(Standing, Ipv4Addr)> {
-    let ip = endpoint.ips().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(v4) } else { None });
-    ip.map(|ip| (Standing::of(endpoint, assigned), ip))
+    endpoint.ipv4().map(|ip| (Standing::of(endpoint, assigned), ip))
 }
 
 /// The table of each sandbox. Sandboxes that share a list share a table.

@@ -27,7 +27,7 @@ fn web() -> Log {
 impl Log {
     fn address_of(&self, task: u64) -> IpAddr {
         let task = self.state.task(&task_id(task)).unwrap();
-        self.state.endpoint(&task.endpoints[0]).unwrap().ipv4().unwrap()
+        self.state.endpoint(&task.endpoints[0]).unwrap().ipv4().unwrap().into()
     }
 
     fn stop_task(&mut self, task: u64) {
@@ -112,7 +112,7 @@ fn retired_address_is_allocated_only_when_no_other_is_free() {
     assert_eq!(log.attach(1, endpoint(52, 11, "third")).ipv4(), free);
     let mut held = log.state.assigned(&id(2));
     assert!(!log.state.is_full(log.state.network(&id(11)).unwrap()));
-    assert_eq!(log.attach(1, endpoint(53, 11, "fourth")).ipv4(), Some(address));
+    assert_eq!(log.attach(1, endpoint(53, 11, "fourth")).ipv4().map(IpAddr::V4), Some(address));
     assert!(log.retired_in(&mut held).is_empty());
 }
 

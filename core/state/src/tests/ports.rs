@@ -130,7 +130,10 @@ fn alias_has_one_virtual_ip_on_its_network() {
     let one = log.attach(1, aliased(1, &["db", "DB", "all"]));
     assert_eq!(virtuals(&one), ["db 172.30.0.3", "all 172.30.0.4"]);
     let two = log.attach(2, aliased(2, &["db"]));
-    assert_eq!((virtuals(&two), two.ipv4()), (vec!["db 172.30.0.3".to_string()], Some(ip("172.30.0.5"))));
+    assert_eq!(
+        (virtuals(&two), two.ipv4()),
+        (vec!["db 172.30.0.3".to_string()], Some([172, 30, 0, 5].into()))
+    );
     log.ask(release(1, &[1]));
     let asking = |text: &str| NewEndpoint { ip: Some(ip(text)), ..endpoint(9, 1, "x") };
     let refusal = log.refused(attach(1, vec![asking("172.30.0.3")]));
@@ -153,7 +156,7 @@ fn alias_keeps_its_address_without_endpoints() {
     for n in 0..40 {
         log.now_ms += 10 * REST_MS;
         let new = log.attach(2, endpoint(100 + n, 1, &format!("p{n}")));
-        assert_ne!(new.ipv4(), Some(first.virtuals[0].ip.into()));
+        assert_ne!(new.ipv4(), Some(first.virtuals[0].ip));
         log.ask(release(2, &[100 + n]));
     }
     let restored = State::from_snapshot(log.state.snapshot()).unwrap();
@@ -172,7 +175,7 @@ fn address_unused_for_longest_is_taken_back_when_none_is_free() {
         log.now_ms += 2 * REST_MS;
     }
     (1..=3).for_each(|n| drop(log.attach(1, endpoint(10 + n, 1, &format!("e{n}")))));
-    assert_eq!(log.attach(1, endpoint(20, 1, "x")).ipv4(), Some(addresses[0].into()));
+    assert_eq!(log.attach(1, endpoint(20, 1, "x")).ipv4(), Some(addresses[0]));
     // An endpoint does not take the address that its own alias has kept.
     log.refused(attach(1, vec![aliased(21, &["new"])]));
     log.ask(release(1, &[20]));
@@ -236,7 +239,7 @@ fn endpoints_of_one_command_share_virtual_ips() {
         panic!("the endpoints were refused")
     };
     assert_eq!(endpoints[0].virtuals, endpoints[1].virtuals);
-    assert_eq!(endpoints[1].ipv4(), Some(ip("172.30.0.4")));
+    assert_eq!(endpoints[1].ipv4(), Some([172, 30, 0, 4].into()));
 }
 
 #[test]
