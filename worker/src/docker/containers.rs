@@ -189,14 +189,13 @@ async fn apply_inspection(
     if let Some(sandbox) = sandbox {
         health.inspected(sandbox, requested_at, found);
     }
-    for (address, container_names) in
-        names(found).into_iter().filter(|(address, _)| endpoints.contains_key(address))
-    {
-        if let Err(e) = labels::apply(host, address, found).await {
+    for (address, container_names) in names(found) {
+        let Some(&(id, endpoint)) = endpoints.get(&address) else { continue };
+        if let Err(e) = labels::apply(host, id, endpoint, found).await {
             tracing::warn!("the labels of container {} are not applied: {e}", found.id);
             is_complete = false;
         }
-        if let Err(e) = sandbox::name_container(host, address, container_names).await {
+        if let Err(e) = sandbox::name_container(host, id, endpoint, container_names).await {
             tracing::warn!("the name of container {} is not registered yet: {e}", found.id);
             is_complete = false;
         }
@@ -303,19 +302,17 @@ async fn name_starting(host: &Arc<WorkerContext>, docker: &DockerClient, network
     let inspection = timeout(ANSWER_DEADLINE, docker.inspect_network(network)).await;
     let Ok(Ok(found)) = inspection else { return };
     let Some(connected) = found.containers.get(container) else { return };
-    if sandbox::find_container(host, &connected.endpoint_id).is_none() {
-        return;
-    }
-    let Some((address, container_names)) = names_of_starting(container, connected) else { return };
+    let Some((id, endpoint)) = sandbox::find_container(host, &connected.endpoint_id) else { return };
+    let Some((_, container_names)) = names_of_starting(container, connected) else { return };
     // These names lack the host name, so they would remove it from the endpoint of a task that restarts.
-    if sandbox::is_task_address(host, address) {
+    if sandbox::is_task_endpoint(host, id, endpoint) {
         return;
     }
     // The container's health is not known yet. If other endpoints have its name, only they should get connections for now.
-    if sandbox::shares_name(host, address, &container_names) {
+    if sandbox::shares_name(host, endpoint, &container_names) {
         return;
     }
-    if let Err(e) = sandbox::name_container(host, address, container_names).await {
+    if let Err(e) = sandbox::name_container(host, id, endpoint, container_names).await {
         tracing::debug!("the name of container {container} is not registered yet: {e}");
     }
 }

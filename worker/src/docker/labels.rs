@@ -8,10 +8,9 @@ use super::restarts::{EngineApi, Restarts};
 use super::transport::DockerError;
 use crate::WorkerError;
 use crate::context::WorkerContext;
-use crate::sandbox::{self, EndpointRef};
-use std::net::IpAddr;
+use crate::sandbox;
 use std::time::Duration;
-use swarm_model::{ALLOW_FROM_LABEL, Labels, NetworkLabels, Policy};
+use swarm_model::{ALLOW_FROM_LABEL, EndpointId, Labels, NetworkLabels, Policy, SandboxId};
 use tokio::time::timeout;
 
 /// Short, because the engine waits for the plugin in the meantime.
@@ -47,7 +46,8 @@ pub(super) async fn protect_joining(
         _ if !sandbox::supports_labels(host) => return Ok(()),
         _ => NetworkLabels { policy: Some(Policy::default()), ..NetworkLabels::default() },
     };
-    sandbox::label_container(host, &EndpointRef::ById(endpoint.to_owned()), &labels).await
+    let Some((id, endpoint)) = sandbox::find_container(host, endpoint) else { return Ok(()) };
+    sandbox::label_container(host, id, endpoint, &labels).await
 }
 
 async fn remember_policies(host: &WorkerContext) -> Result<(), WorkerError> {
@@ -81,13 +81,14 @@ async fn protected_labels(
     Ok(container.map(|container| container.labels.into_iter().collect()))
 }
 
-/// Gives the endpoint with this address all labels of its container.
+/// Gives the endpoint all labels of its container.
 pub(super) async fn apply(
     host: &WorkerContext,
-    address: IpAddr,
+    id: SandboxId,
+    endpoint: EndpointId,
     container: &ContainerDetails,
 ) -> Result<(), WorkerError> {
-    if sandbox::is_task_address(host, address) {
+    if sandbox::is_task_endpoint(host, id, endpoint) {
         return Ok(());
     }
     let labels: Labels = container.config.labels.clone().into_iter().collect();
@@ -99,5 +100,5 @@ pub(super) async fn apply(
     if labels.policy.is_some() {
         remember_policies(host).await?;
     }
-    sandbox::label_container(host, &EndpointRef::ByAddress(address), &labels).await
+    sandbox::label_container(host, id, endpoint, &labels).await
 }

@@ -1,13 +1,12 @@
 //! Checks the network labels of new sandboxes, and gives those of containers to their endpoints.
 
-use super::container::{EndpointRef, find_endpoint};
 use super::links::await_revision;
 use super::request::WantedEndpoint;
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::find_network;
 use std::sync::Arc;
-use swarm_model::{NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, POLICY_LEVEL};
+use swarm_model::{EndpointId, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, POLICY_LEVEL, SandboxId};
 use swarm_proto::v1;
 
 /// An older manager would ignore the labels.
@@ -39,10 +38,10 @@ pub(super) fn requested(
 /// Returns once this node's assignment has the labels. Does nothing for a task.
 pub(crate) async fn label_container(
     host: &WorkerContext,
-    reference: &EndpointRef,
+    id: SandboxId,
+    endpoint: EndpointId,
     labels: &NetworkLabels,
 ) -> Result<(), WorkerError> {
-    let Some((id, endpoint)) = find_endpoint(host, reference) else { return Ok(()) };
     let Some(sandbox) = host.sandboxes.store.get(id) else { return Ok(()) };
     if sandbox.link(endpoint).is_none_or(|link| link.is_of_task) {
         return Ok(());

@@ -16,7 +16,7 @@ mod task;
 
 pub(super) use arrival::{release_if_unused, watch_arrival};
 pub(crate) use dns_rules::renew_dns_rules;
-pub(crate) use naming::{ContainerNames, is_task_address, name_container, shares_name};
+pub(crate) use naming::{ContainerNames, is_task_endpoint, name_container, shares_name};
 pub(crate) use publish::publish_container;
 pub(crate) use release::{EndpointRef, release_endpoint, release_interface};
 pub(crate) use task::{hand_out, reserved_for_task, task_address, task_endpoint};

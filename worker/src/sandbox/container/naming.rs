@@ -1,13 +1,11 @@
 //! Names a container's endpoints, once the engine has reported the container's names.
 
-use super::release::{EndpointRef, find_endpoint};
 use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::Contents;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{DnsName, Endpoint, SandboxId, check_new_name};
+use swarm_model::{DnsName, Endpoint, EndpointId, SandboxId, check_new_name};
 use swarm_proto::v1;
 use tonic::Code;
 
@@ -22,21 +20,25 @@ pub(crate) struct ContainerNames {
     pub(crate) short_id: DnsName,
 }
 
-/// Gives the endpoint with this address the container's names. If another endpoint of the network already has the name, on any host,
-/// both endpoints answer to it, as in Docker.
+/// Gives the endpoint the container's names. If another endpoint of the network already has the name, on any
+/// host, both endpoints answer to it, as in Docker.
 pub(crate) async fn name_container(
     host: &Arc<WorkerContext>,
-    address: IpAddr,
+    id: SandboxId,
+    endpoint_id: EndpointId,
     new: ContainerNames,
 ) -> Result<(), WorkerError> {
-    let Some((id, endpoint_id)) = find_endpoint(host, &EndpointRef::ByAddress(address)) else {
+    // The engine may have released the endpoint since the caller found it.
+    let sandbox = host.sandboxes.store.get(id);
+    let Some(is_of_task) = sandbox.and_then(|sandbox| sandbox.link(endpoint_id).map(|link| link.is_of_task))
+    else {
         return Ok(());
     };
     let Some(endpoint) = host.cluster.assignments.read(|a| a.endpoints.get(&endpoint_id).cloned()) else {
         return Ok(());
     };
     let new = without_reserved(new);
-    if is_task_address(host, address) {
+    if is_of_task {
         return name_task(host, &endpoint, &new).await;
     }
     if keeps_earlier_name(&endpoint, id, &new) {
@@ -61,12 +63,10 @@ pub(crate) async fn name_container(
     }
 }
 
-/// True if the managers have allocated this address for a task.
-pub(crate) fn is_task_address(host: &WorkerContext, address: IpAddr) -> bool {
-    find_endpoint(host, &EndpointRef::ByAddress(address)).is_some_and(|(id, endpoint)| {
-        let sandbox = host.sandboxes.store.get(id);
-        sandbox.is_some_and(|sandbox| sandbox.link(endpoint).is_some_and(|link| link.is_of_task))
-    })
+/// True if the managers have allocated this endpoint for a task.
+pub(crate) fn is_task_endpoint(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> bool {
+    let sandbox = host.sandboxes.store.get(id);
+    sandbox.is_some_and(|sandbox| sandbox.link(endpoint).is_some_and(|link| link.is_of_task))
 }
 
 /// The endpoint of a task keeps the names that it has from its service. The managers add those of the container, except on `ingress`.
@@ -87,11 +87,9 @@ async fn name_task(
     host.cluster.calls.name_endpoint(request(endpoint, endpoint.sandbox, new)).await.map(drop)
 }
 
-/// True if another endpoint on the network of this address has one of the names.
-pub(crate) fn shares_name(host: &WorkerContext, address: IpAddr, new: &ContainerNames) -> bool {
-    let endpoint = find_endpoint(host, &EndpointRef::ByAddress(address));
-    let endpoint = endpoint
-        .and_then(|(_, id)| host.cluster.assignments.read(|assigned| assigned.endpoints.get(&id).cloned()));
+/// True if another endpoint on the same network has one of the names.
+pub(crate) fn shares_name(host: &WorkerContext, id: EndpointId, new: &ContainerNames) -> bool {
+    let endpoint = host.cluster.assignments.read(|assigned| assigned.endpoints.get(&id).cloned());
     endpoint.is_some_and(|endpoint| is_shared(host, &endpoint, new))
 }
 
