@@ -72,7 +72,18 @@ async fn read_due(host: &WorkerContext, mut before: WatchedInterfaces) -> Watche
     watched
 }
 
+fn has_ipv6_network(host: &WorkerContext) -> bool {
+    host.cluster.assignments.read(|assigned| {
+        let mut subnets = assigned.networks.values().flat_map(|network| &network.subnets);
+        subnets.any(|subnet| subnet.cidr.addr().is_ipv6())
+    })
+}
+
 fn dual_stack_interfaces(host: &WorkerContext) -> Vec<DualStackInterface> {
+    // This runs after each change of the assignment, and most nodes can skip the scan of their sandboxes.
+    if !has_ipv6_network(host) {
+        return Vec::new();
+    }
     let mut found: Vec<DualStackInterface> = Vec::new();
     host.sandboxes.store.read(|contents| {
         for sandbox in contents.sandboxes.values().filter(|sandbox| sandbox.has_programs_inside()) {
