@@ -164,7 +164,7 @@ pub use release::{
     ReleasedService, StackHistory,
 };
 pub use revision::Revision;
-pub use routes::{HostRoutes, destinations_in_use};
+pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};
 pub use secrets::{Generation, GossipKey, MAX_GENERATIONS, SecretBytes, SecretRing};
 pub use secrets_and_configs::{

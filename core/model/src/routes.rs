@@ -21,14 +21,26 @@ impl HostRoutes {
         &'a self,
         given: impl Iterator<Item = IpNet> + 'a,
     ) -> impl Iterator<Item = String> + 'a {
-        given.filter_map(move |subnet| {
-            let route = self.destinations.iter().find(|route| overlaps(route, &subnet))?;
-            Some(format!(
-                "{subnet} overlaps {route}, to which this host has a route; other hosts with an \
-                 address in {subnet} are unreachable from this network"
-            ))
+        given
+            .filter_map(move |subnet| self.overlap(subnet))
+            .map(|found| format!("{}; {}", found.cause, found.effect))
+    }
+
+    /// `None` if this host has no route to any address of the subnet.
+    pub fn overlap(&self, subnet: IpNet) -> Option<RouteOverlap> {
+        let route = self.destinations.iter().find(|route| overlaps(route, &subnet))?;
+        Some(RouteOverlap {
+            cause: format!("{subnet} overlaps {route}, to which this host has a route"),
+            effect: format!("other hosts with an address in {subnet} are unreachable from this network"),
         })
     }
+}
+
+/// The two clauses of a message about a subnet that overlaps a route.
+#[derive(Debug)]
+pub struct RouteOverlap {
+    pub cause: String,
+    pub effect: String,
 }
 
 /// Only this many leading bits of an address are counted.

@@ -77,10 +77,11 @@ pub async fn update(
         object.set(network.name().as_str(), network.id.as_str());
         // A subnet cannot be removed again, so unlike at creation a warning would come too late.
         let is_new = network.subnets.iter().all(|known| !given.contains(&known.cidr));
-        if let Some(warning) = warnings.first().filter(|_| is_new && !params.force) {
+        let overlap = given.first().and_then(|subnet| routes.overlap(*subnet));
+        if let Some(overlap) = overlap.filter(|_| is_new && !params.force) {
             return Err(Status::failed_precondition(format!(
-                "{}; choose another subnet, or use `--force`",
-                warning.replace("; ", ", so ")
+                "{}, so {}; choose another subnet, or use `--force`",
+                overlap.cause, overlap.effect
             )));
         }
         let avoid = state.cluster().map(|cluster| routes_to_avoid(&routes, &given, &cluster.settings));
