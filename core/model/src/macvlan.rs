@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// How many config-only networks a node reports.
 pub const MAX_CONFIG_NETWORKS: usize = 64;
 
-/// What a node needs to create the network in its engine. Since `MACVLAN_LEVEL`.
+/// The settings from which a node creates the network in its engine. Since `MACVLAN_LEVEL`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MacvlanNetwork {
     pub id: NetworkId,

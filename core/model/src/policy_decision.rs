@@ -3,7 +3,7 @@
 use crate::{Callers, DnsName, Endpoint, HostPort, NetworkLabels, Policy, PolicyRule};
 use alloc::format;
 
-/// What rules know about a caller or a receiver.
+/// The attributes of a caller or a receiver that rules match.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     /// The full name of its service, or else its own name.

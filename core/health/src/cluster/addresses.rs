@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 
 const NEARLY_FULL_PERCENT: u64 = 90;
-/// Of a suggested subnet.
+/// The longest prefix of a suggested subnet.
 const MAX_PREFIX: u32 = 24;
 
 /// A network that cannot grow by itself, or the default address pools.

@@ -43,7 +43,7 @@ struct EndpointNames {
     first_alias: Option<String>,
     /// The addresses that its names resolve to.
     ips: Vec<IpAddr>,
-    /// Its IPv6 address, if IPv6 is disabled on its interface.
+    /// The endpoint's IPv6 address, if IPv6 is disabled on its interface.
     unused_ips: Vec<IpAddr>,
     readiness: Readiness,
 }

@@ -41,7 +41,7 @@ pub enum ReturnPath {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndpointPath {
-    /// Its address on `ingress`.
+    /// The endpoint's address on `ingress`.
     pub address: Ipv4Addr,
     pub ingress_subnets: Arc<[Ipv4Net]>,
     /// The router of this host, or any if there is none.

@@ -11,7 +11,7 @@ use swarm_model::{HostPort, MacAddr, PolicyRule};
 pub enum PolicyElement {
     /// The port's endpoint has a policy.
     Protected(PortName),
-    /// Its policy is not in audit mode.
+    /// The policy of the port's endpoint is not in audit mode.
     Enforced(PortName),
     /// The endpoint with this MAC may connect to it: to one TCP or UDP port, or with any protocol.
     Caller { receiver: PortName, mac: MacAddr, port: Option<HostPort>, rule: RuleId },
