@@ -24,7 +24,7 @@ pub struct PolicyLsArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exits with 0 if the connection is possible, and with 1 if not.\n\nExample: swarmctl policy test shop_web shop_db:5432"
+    after_help = "Exits with 0 if the connection is possible on an overlay network, and with 1 if not.\n\nExample: swarmctl policy test shop_web shop_db:5432"
 )]
 pub struct PolicyTestArgs {
     /// Full name of the calling service, container or sandbox
