@@ -28,7 +28,7 @@ use crate::WorkerError;
 use crate::context::WorkerContext;
 use crate::store::{Contents, EngineEndpoint, Link, Origin, Phase, Sandbox, Stage};
 use release::engine_ifname;
-pub(super) use release::find_endpoint;
+use release::find_endpoint;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

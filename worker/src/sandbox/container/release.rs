@@ -26,7 +26,7 @@ pub(super) fn engine_ifname(endpoint: EndpointId) -> String {
     format!("sd-{}", endpoint.short())
 }
 
-pub(in crate::sandbox) fn find_endpoint(
+pub(super) fn find_endpoint(
     host: &WorkerContext,
     reference: &EndpointRef,
 ) -> Option<(SandboxId, EndpointId)> {
