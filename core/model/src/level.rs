@@ -83,9 +83,20 @@ pub const OUTDATED_LEVEL: u32 = 4;
 /// Every cluster has at least this level.
 pub const LOWEST_LEVEL: u32 = 1;
 
+/// The highest level among the features that are in use, each given as `(is_used, level)`.
+pub fn highest_level(features: &[(bool, u32)]) -> u32 {
+    features.iter().filter_map(|&(is_used, level)| is_used.then_some(level)).fold(LOWEST_LEVEL, u32::max)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::FEATURE_LEVEL;
+    use super::{FEATURE_LEVEL, highest_level};
+
+    #[test]
+    fn highest_used_level_wins_in_any_position() {
+        assert_eq!(highest_level(&[(true, 9), (false, 13), (true, 12), (true, 10)]), 12);
+        assert_eq!(highest_level(&[(false, 9)]), 1);
+    }
 
     /// `node ls` shows the version, so an operator reads each node's level from it.
     #[test]

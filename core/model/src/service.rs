@@ -4,6 +4,10 @@
 //! need, and clients expect them back unchanged. The manager that accepts a service extracts the values that scheduling depends on, so
 //! all managers use the same values even if their releases parse a document differently.
 
+use crate::level::{
+    BOUND_PORTS_LEVEL, IMAGES_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    highest_level,
+};
 use crate::node::text_enum;
 use crate::zero::is_zero;
 use crate::{
@@ -482,6 +486,17 @@ impl StoredSpec {
         self.host_ports().filter_map(|port| {
             Some(HostBinding { protocol: port.protocol, port: port.published?, ip: port.ip })
         })
+    }
+
+    /// The lowest feature level at which managers know every part of it.
+    pub fn level(&self) -> u32 {
+        SERVICES_LEVEL.max(highest_level(&[
+            (self.has_bound_ports(), BOUND_PORTS_LEVEL),
+            (self.schedule.is_some(), SCHEDULES_LEVEL),
+            (!self.routes.is_empty(), ROUTES_LEVEL),
+            (!self.images.is_empty(), IMAGES_LEVEL),
+            (self.has_gates(), RELEASES_LEVEL),
+        ]))
     }
 
     /// True if a new container has to pass a hook or canaries.

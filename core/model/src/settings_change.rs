@@ -1,5 +1,9 @@
 //! Changes of the settings of an existing cluster.
 
+use crate::level::{
+    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, IMAGES_LEVEL, ROUTES_LEVEL, SERVICES_LEVEL, SLOTS_LEVEL,
+    highest_level,
+};
 use crate::{ClusterSettings, HttpSettingsChange, ImageSettings};
 use alloc::vec::Vec;
 use ipnet::{IpNet, Ipv4Net};
@@ -44,9 +48,15 @@ pub struct SettingsChange {
 }
 
 impl SettingsChange {
-    /// True if it changes a setting that managers below `SERVICES_LEVEL` do not know.
-    pub fn needs_services_level(&self) -> bool {
-        self.task_history.is_some() || self.log_entries_kept.is_some()
+    /// The lowest feature level at which managers know every part of it.
+    pub fn level(&self) -> u32 {
+        FIRST_RELEASED_LEVEL.max(highest_level(&[
+            (self.task_history.is_some() || self.log_entries_kept.is_some(), SERVICES_LEVEL),
+            (self.is_scheduling_paused.is_some(), SLOTS_LEVEL),
+            (!self.added_addr_pools.is_empty(), GROWTH_LEVEL),
+            (!self.http.is_empty(), ROUTES_LEVEL),
+            (self.needs_images_level(), IMAGES_LEVEL),
+        ]))
     }
 
     pub fn needs_images_level(&self) -> bool {

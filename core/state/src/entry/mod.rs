@@ -1,4 +1,4 @@
-//! The entries of the Raft log and their commands. The rules are in `apply`, the feature levels in `verb`.
+//! The entries of the Raft log and their commands. The rules are in `apply`, the feature levels in `level`.
 //!
 //! The proposer chooses the time and everything random (ids, secrets), so that `apply` is deterministic.
 //!
@@ -10,6 +10,7 @@
 pub mod access;
 pub mod gates;
 pub mod jobs;
+mod level;
 pub mod releases;
 pub mod root;
 pub mod secrets_and_configs;
@@ -473,19 +474,6 @@ pub struct NewEndpoint {
 
 fn is_false(flag: &bool) -> bool {
     !flag
-}
-
-impl NewEndpoint {
-    /// True if managers below `FIRST_RELEASED_LEVEL` would reject it.
-    fn needs_first_released_level(&self) -> bool {
-        let publishes = self.is_router || !self.ports.is_empty();
-        publishes || self.second_ip.is_some() || self.aliases.iter().any(DnsName::has_dots)
-    }
-
-    /// True if managers below `READINESS_LEVEL` would ignore a part of it.
-    fn needs_readiness_level(&self) -> bool {
-        !self.readiness.is_ready() || !self.virtuals.is_empty()
-    }
 }
 
 // These two commands are printed without their secrets.

@@ -14,6 +14,7 @@ mod growth;
 mod hand_overs;
 mod images;
 mod key_generations;
+mod levels;
 mod losses;
 mod name_owners;
 mod network_labels;
