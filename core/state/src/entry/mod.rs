@@ -15,10 +15,7 @@ pub mod releases;
 pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
-mod verb;
 pub mod volumes;
-
-pub use verb::Verb;
 
 use access::{AdmitByToken, Confined, CreateToken, CreateUser};
 use alloc::boxed::Box;
@@ -39,6 +36,7 @@ use services::{
     AnnounceStop, ChangeTasks, CreateService, JudgeVersion, MoveTasks, NewTask, NoteEngine, ReassignVolumes,
     ReportTasks, UpdateService,
 };
+use strum::EnumDiscriminants;
 use swarm_model::{
     AcmeAccount, Availability, ClusterId, ClusterImage, ClusterSettings, DnsName, EndpointId, Epoch,
     ImageRef, Incarnation, JoinSecrets, Labels, MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec,
@@ -59,7 +57,10 @@ pub struct Entry {
 }
 
 /// A change that the proposer asks for. The arrow names the reply.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, EnumDiscriminants)]
+#[strum_discriminants(name(Verb), derive(Serialize, Deserialize))]
+#[strum_discriminants(doc = "A command's name, for logs and to detect a reused request id.")]
+#[strum_discriminants(doc = "Get it from [`Command::verb`], because `Verb::from` keeps `Confined`.")]
 pub enum Command {
     NoOp,
     /// Creates the cluster, its first node and `ingress`. Always the first command. → `Reply::Node`.
@@ -150,6 +151,7 @@ pub enum Command {
     },
     /// From the leader: adds a key generation. → `Done`.
     #[serde(rename = "TurnRing")]
+    #[strum_discriminants(serde(rename = "TurnRing"))]
     AddKeyGeneration(AddKeyGeneration),
     /// From the dispatcher: the daemon's new incarnation, from which its keys for encrypted networks are derived. → `Done`.
     NoteIncarnation(NoteIncarnation),
@@ -247,6 +249,16 @@ pub enum Command {
     AdvanceHook(AdvanceHook),
     /// → `Done`.
     Promote(Promote),
+}
+
+impl Command {
+    /// Never `Verb::Confined`: snapshots store verbs, and older managers cannot read that name.
+    pub fn verb(&self) -> Verb {
+        match self {
+            Self::Confined(confined) => confined.command.verb(),
+            other => other.into(),
+        }
+    }
 }
 
 /// A container engine asks for an endpoint before it says which container, and so which labels, the endpoint is for.

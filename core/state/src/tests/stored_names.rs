@@ -25,3 +25,10 @@ fn renamed_commands_and_fields_keep_their_stored_names() {
     assert!(is_stored_as(&Command::SetFeatureLevel { level: 1, leader_records: None }, "settled"));
     assert!(is_stored_as(&Command::ReplaceManagers(Box::new(recovery)), "drawn"));
 }
+
+#[test]
+fn verb_of_a_confined_command_is_stored_as_the_inner_name() {
+    let confined = Confined { user: id(1), checked_at: 0, command: Command::PruneNetworks };
+    let verb = Command::Confined(Box::new(confined)).verb();
+    assert_eq!(rmp_serde::to_vec_named(&verb).unwrap(), rmp_serde::to_vec("PruneNetworks").unwrap());
+}
