@@ -47,22 +47,11 @@ impl MacAddr {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{given:?} is not a MAC address: expected six hexadecimal bytes as in 02:42:0a:00:00:05")]
 pub struct ParseMacError {
     pub given: String,
 }
-
-impl fmt::Display for ParseMacError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not a MAC address: expected six hexadecimal bytes as in 02:42:0a:00:00:05",
-            self.given
-        )
-    }
-}
-
-impl core::error::Error for ParseMacError {}
 
 impl FromStr for MacAddr {
     type Err = ParseMacError;

@@ -13,7 +13,6 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -151,24 +150,13 @@ pub enum Assignment {
 }
 
 /// An incremental message that does not apply to the revision that the worker has. The session must start again with `Complete`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("assignment {applies_to} → {results_in} does not follow revision {held}")]
 pub struct RevisionGapError {
     pub held: Revision,
     pub applies_to: Revision,
     pub results_in: Revision,
 }
-
-impl fmt::Display for RevisionGapError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "assignment {} → {} does not follow revision {}",
-            self.applies_to, self.results_in, self.held
-        )
-    }
-}
-
-impl core::error::Error for RevisionGapError {}
 
 impl NodeAssignment {
     /// Applies the next message. On a gap nothing is changed.

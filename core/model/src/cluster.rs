@@ -6,7 +6,6 @@ use crate::{
 };
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt;
 use core::ops::{Add, Div};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
@@ -233,58 +232,40 @@ impl ClusterSettings {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
+    #[error("data path port {port} is not in valid range: 1024 to 49151")]
     DataPathPort { port: u16 },
+    #[error("certificate expiry is out of range: 1h to 10 years")]
     CertExpiry,
+    #[error("grace period of certificates is out of range: 0s to 10 years")]
     CertGrace,
+    #[error("key rotation is out of range: 10s to 30 days")]
     KeyRotation,
+    #[error("dispatcher heartbeat is out of range: 100ms to 60s")]
     Heartbeat,
+    #[error("snapshot interval is out of range: 1 to 1000000 entries")]
     SnapshotInterval,
+    #[error("number of old snapshots is out of range: 0 to 100")]
     MaxSnapshots,
+    #[error("number of log entries for slow followers is out of range: 1 to 1000000")]
     LogEntriesKept,
+    #[error("{0}")]
     Http(&'static str),
+    #[error("at least one default address pool is needed")]
     NoPool,
+    #[error("default address pool {pool} has host bits set: did you mean {}?", .pool.trunc())]
     PoolHostBits { pool: Ipv4Net },
+    #[error("default address pool {pool} is not for hosts (loopback, multicast or reserved)")]
     PoolNotUnicast { pool: Ipv4Net },
+    #[error("default address pools {one} and {other} overlap")]
     PoolOverlap { one: Ipv4Net, other: Ipv4Net },
+    #[error(
+        "subnets of length /{prefix} cannot be cut from pool {pool}: the length must be 16 to 30 and not \
+         shorter than the pool's"
+    )]
     SubnetPrefix { prefix: u8, pool: Ipv4Net },
 }
-
-impl fmt::Display for SettingsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::DataPathPort { port } => {
-                write!(f, "data path port {port} is not in valid range: 1024 to 49151")
-            }
-            Self::CertExpiry => f.write_str("certificate expiry is out of range: 1h to 10 years"),
-            Self::CertGrace => f.write_str("grace period of certificates is out of range: 0s to 10 years"),
-            Self::KeyRotation => f.write_str("key rotation is out of range: 10s to 30 days"),
-            Self::Heartbeat => f.write_str("dispatcher heartbeat is out of range: 100ms to 60s"),
-            Self::SnapshotInterval => f.write_str("snapshot interval is out of range: 1 to 1000000 entries"),
-            Self::MaxSnapshots => f.write_str("number of old snapshots is out of range: 0 to 100"),
-            Self::LogEntriesKept => {
-                f.write_str("number of log entries for slow followers is out of range: 1 to 1000000")
-            }
-            Self::Http(message) => f.write_str(message),
-            Self::NoPool => f.write_str("at least one default address pool is needed"),
-            Self::PoolHostBits { pool } => {
-                write!(f, "default address pool {pool} has host bits set: did you mean {}?", pool.trunc())
-            }
-            Self::PoolNotUnicast { pool } => {
-                write!(f, "default address pool {pool} is not for hosts (loopback, multicast or reserved)")
-            }
-            Self::PoolOverlap { one, other } => write!(f, "default address pools {one} and {other} overlap"),
-            Self::SubnetPrefix { prefix, pool } => write!(
-                f,
-                "subnets of length /{prefix} cannot be cut from pool {pool}: \
-                 the length must be 16 to 30 and not shorter than the pool's"
-            ),
-        }
-    }
-}
-
-impl core::error::Error for SettingsError {}
 
 impl Cluster {
     /// PEM: only the certificate of the root that join tokens name.

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 #[serde(into = "String", try_from = "String")]
 pub struct Digest(pub [u8; 32]);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid digest {0:?}: expected sha256: and 64 hexadecimal digits")]
 pub struct DigestError(String);
 
 impl Digest {
@@ -68,14 +69,6 @@ impl fmt::Debug for Digest {
         fmt::Display::fmt(self, f)
     }
 }
-
-impl fmt::Display for DigestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid digest {:?}: expected sha256: and 64 hexadecimal digits", self.0)
-    }
-}
-
-impl core::error::Error for DigestError {}
 
 #[cfg(test)]
 #[test]

@@ -15,18 +15,11 @@ pub struct Id<K> {
     kind: PhantomData<fn() -> K>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{given:?} is not an ID: expected {ID_LEN} characters of 0-9a-z")]
 pub struct IdParseError {
     pub given: String,
 }
-
-impl fmt::Display for IdParseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not an ID: expected {ID_LEN} characters of 0-9a-z", self.given)
-    }
-}
-
-impl core::error::Error for IdParseError {}
 
 impl<K> Id<K> {
     /// Makes an id from 16 random bytes: the number in base 36, padded on the left to 25 characters.

@@ -25,7 +25,10 @@ pub struct ImageRef {
     config: Digest,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid image {0:?}: an image of the cluster needs its whole digest, as in {PREFIX}STACK/NAME@sha256:…"
+)]
 pub struct ImageRefError(String);
 
 impl ImageRef {
@@ -144,18 +147,6 @@ impl fmt::Display for ImageRef {
         write!(f, "{PREFIX}{}@{}", self.path, self.config)
     }
 }
-
-impl fmt::Display for ImageRefError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "invalid image {:?}: an image of the cluster needs its whole digest, as in {PREFIX}STACK/NAME@sha256:…",
-            self.0
-        )
-    }
-}
-
-impl core::error::Error for ImageRefError {}
 
 #[cfg(test)]
 mod tests {

@@ -36,23 +36,14 @@ pub fn is_dns_name(text: &str) -> bool {
 #[serde(transparent)]
 pub struct DnsName(String);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{given:?} is not a valid name: use 1 to {MAX_DNS_LABEL} letters, digits, '-' or '_', beginning and \
+     ending with a letter or digit"
+)]
 pub struct NameError {
     pub given: String,
 }
-
-impl fmt::Display for NameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not a valid name: use 1 to {MAX_DNS_LABEL} letters, digits, '-' or '_', \
-             beginning and ending with a letter or digit",
-            self.given
-        )
-    }
-}
-
-impl core::error::Error for NameError {}
 
 impl DnsName {
     pub fn as_str(&self) -> &str {
@@ -147,30 +138,17 @@ impl<'de> Deserialize<'de> for DnsName {
 /// Labels of one object, by key.
 pub type Labels = BTreeMap<String, String>;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelsError {
+    #[error("{count} labels are too many: at most {MAX_LABELS} per object")]
     TooMany { count: usize },
+    #[error("labels of {bytes} bytes are too long: at most {MAX_LABEL_BYTES} bytes per object")]
     TooLong { bytes: usize },
+    #[error("a label's key must not be empty: write KEY=VALUE")]
     EmptyKey,
+    #[error(transparent)]
     Text(TextError),
 }
-
-impl fmt::Display for LabelsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooMany { count } => {
-                write!(f, "{count} labels are too many: at most {MAX_LABELS} per object")
-            }
-            Self::TooLong { bytes } => {
-                write!(f, "labels of {bytes} bytes are too long: at most {MAX_LABEL_BYTES} bytes per object")
-            }
-            Self::EmptyKey => f.write_str("a label's key must not be empty: write KEY=VALUE"),
-            Self::Text(error) => fmt::Display::fmt(error, f),
-        }
-    }
-}
-
-impl core::error::Error for LabelsError {}
 
 /// Checks labels that are about to be set.
 pub fn check_labels(labels: &Labels) -> Result<(), LabelsError> {

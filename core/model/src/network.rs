@@ -156,113 +156,62 @@ impl Network {
 }
 
 /// Why a spec is invalid, whatever the state of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
+    #[error("subnet {subnet} has host bits set: did you mean {}?", .subnet.trunc())]
     HostBits { subnet: IpNet },
+    #[error("subnet {subnet} is too large: a network is at most a /{SHORTEST_IPV4_PREFIX} (IPv6: /48)")]
     TooLarge { subnet: IpNet },
+    #[error(
+        "subnet {subnet} is too small: it needs room for a gateway and an endpoint, at least a /30 (IPv6: \
+         /126)"
+    )]
     TooSmall { subnet: IpNet },
+    #[error("gateway {gateway} is not in subnet {subnet}: choose an address inside it")]
     GatewayOutside { gateway: IpAddr, subnet: IpNet },
+    #[error("gateway {gateway} is the network or broadcast address of {subnet}: choose another")]
     GatewayUnusable { gateway: IpAddr, subnet: IpNet },
+    #[error("gateway {gateway} lies in none of the subnets given: give its --subnet too")]
     GatewayWithoutSubnet { gateway: IpAddr },
+    #[error("ip-range {range} is not inside subnet {subnet}")]
     RangeOutside { range: IpNet, subnet: IpNet },
+    #[error("ip-range {range} lies in none of the subnets given: give its --subnet too")]
     RangeWithoutSubnet { range: IpNet },
+    #[error("aux-address {name}={address} lies in none of the subnets given")]
     AuxOutside { name: String, address: IpAddr },
+    #[error("subnets {one} and {other} overlap")]
     Overlap { one: IpNet, other: IpNet },
+    #[error("subnet {subnet} is not for hosts (loopback, link-local, multicast or unspecified)")]
     NotUnicast { subnet: IpNet },
+    #[error("subnet {subnet} gives only a size, which requires an overlay network: give its address too")]
     SizeWithoutOverlay { subnet: IpNet },
+    #[error("subnet {subnet} is IPv6: add --ipv6")]
     Ipv6NotEnabled { subnet: IpNet },
+    #[error("mtu {mtu} is out of range: 576 to 65535 (1280 at least with --ipv6)")]
     MtuOutOfRange { mtu: u16 },
+    #[error("option {option:?} is not known: expected encrypted, mtu=N, vni=N or vip")]
     UnknownOption { option: String },
+    #[error("option {option}={value:?} is not valid: expected {expected}")]
     BadOption { option: String, value: String, expected: &'static str },
+    #[error("--config-from requires the macvlan driver: add -d macvlan")]
     ConfigFromWithoutMacvlan,
+    #[error(
+        "--config-from takes the name of a config-only network, of at most {MAX_CONFIG_NETWORK_NAME} \
+         characters"
+    )]
     ConfigFromName,
+    #[error("a network cannot have the name of its config-only network: choose another")]
     ConfigFromItself,
+    #[error(
+        "{flag} cannot be combined with --config-from: the network has only the settings of each node's \
+         config-only network"
+    )]
     ConfigFromWith { flag: &'static str },
+    #[error(transparent)]
     Labels(LabelsError),
+    #[error(transparent)]
     Text(TextError),
 }
-
-impl fmt::Display for SpecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::HostBits { subnet } => {
-                write!(f, "subnet {subnet} has host bits set: did you mean {}?", subnet.trunc())
-            }
-            Self::TooLarge { subnet } => {
-                write!(
-                    f,
-                    "subnet {subnet} is too large: a network is at most a /{SHORTEST_IPV4_PREFIX} (IPv6: /48)"
-                )
-            }
-            Self::TooSmall { subnet } => {
-                write!(
-                    f,
-                    "subnet {subnet} is too small: it needs room for a gateway and an endpoint, at least a /30 (IPv6: /126)"
-                )
-            }
-            Self::GatewayOutside { gateway, subnet } => {
-                write!(f, "gateway {gateway} is not in subnet {subnet}: choose an address inside it")
-            }
-            Self::GatewayUnusable { gateway, subnet } => {
-                write!(f, "gateway {gateway} is the network or broadcast address of {subnet}: choose another")
-            }
-            Self::GatewayWithoutSubnet { gateway } => {
-                write!(f, "gateway {gateway} lies in none of the subnets given: give its --subnet too")
-            }
-            Self::RangeOutside { range, subnet } => {
-                write!(f, "ip-range {range} is not inside subnet {subnet}")
-            }
-            Self::RangeWithoutSubnet { range } => {
-                write!(f, "ip-range {range} lies in none of the subnets given: give its --subnet too")
-            }
-            Self::AuxOutside { name, address } => {
-                write!(f, "aux-address {name}={address} lies in none of the subnets given")
-            }
-            Self::Overlap { one, other } => write!(f, "subnets {one} and {other} overlap"),
-            Self::NotUnicast { subnet } => {
-                write!(f, "subnet {subnet} is not for hosts (loopback, link-local, multicast or unspecified)")
-            }
-            Self::SizeWithoutOverlay { subnet } => {
-                write!(
-                    f,
-                    "subnet {subnet} gives only a size, which requires an overlay network: give its address too"
-                )
-            }
-            Self::Ipv6NotEnabled { subnet } => write!(f, "subnet {subnet} is IPv6: add --ipv6"),
-            Self::MtuOutOfRange { mtu } => {
-                write!(f, "mtu {mtu} is out of range: 576 to 65535 (1280 at least with --ipv6)")
-            }
-            Self::UnknownOption { option } => {
-                write!(f, "option {option:?} is not known: expected encrypted, mtu=N, vni=N or vip")
-            }
-            Self::BadOption { option, value, expected } => {
-                write!(f, "option {option}={value:?} is not valid: expected {expected}")
-            }
-            Self::ConfigFromWithoutMacvlan => {
-                f.write_str("--config-from requires the macvlan driver: add -d macvlan")
-            }
-            Self::ConfigFromName => {
-                write!(
-                    f,
-                    "--config-from takes the name of a config-only network, of at most {MAX_CONFIG_NETWORK_NAME} characters"
-                )
-            }
-            Self::ConfigFromItself => {
-                f.write_str("a network cannot have the name of its config-only network: choose another")
-            }
-            Self::ConfigFromWith { flag } => {
-                write!(
-                    f,
-                    "{flag} cannot be combined with --config-from: the network has only the settings of each node's config-only network"
-                )
-            }
-            Self::Labels(e) => fmt::Display::fmt(e, f),
-            Self::Text(e) => fmt::Display::fmt(e, f),
-        }
-    }
-}
-
-impl core::error::Error for SpecError {}
 
 impl NetworkSpec {
     /// The spec of `network create -d DRIVER NAME`.

@@ -1,23 +1,15 @@
 //! Names that cannot be given to anything new, because they mean something on every host. Existing names are not checked.
 
 use alloc::string::{String, ToString};
-use core::fmt;
 
 /// The names in every sandbox's `/etc/hosts`: for the loopback addresses, and for all nodes and all routers on the link.
 const RESERVED_NAMES: [&str; 5] =
     ["localhost", "ip6-localhost", "ip6-loopback", "ip6-allnodes", "ip6-allrouters"];
 
 /// The name has a meaning on every host already.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is reserved, because it has a meaning on every host: choose another name")]
 pub struct ReservedName(String);
-
-impl fmt::Display for ReservedName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is reserved, because it has a meaning on every host: choose another name", self.0)
-    }
-}
-
-impl core::error::Error for ReservedName {}
 
 /// Checks a new name of a sandbox or network, or a new alias.
 pub fn check_new_name(name: &str) -> Result<(), ReservedName> {

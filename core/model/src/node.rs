@@ -105,19 +105,12 @@ pub struct ManagerInfo {
 }
 
 /// The text is not a value of the expected enum.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid value {given:?}: expected {expected}")]
 pub struct UnknownValue {
     pub given: String,
     pub expected: &'static str,
 }
-
-impl fmt::Display for UnknownValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid value {:?}: expected {}", self.given, self.expected)
-    }
-}
-
-impl core::error::Error for UnknownValue {}
 
 /// An enum whose values are written as fixed texts. Reading ignores letter case and surrounding spaces.
 macro_rules! text_enum {

@@ -2,7 +2,6 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt;
 
 /// The text format of a kind of secret.
 #[derive(Debug)]
@@ -21,28 +20,15 @@ pub const UNLOCK_KEY: SecretForm =
     SecretForm { name: "unlock key", prefix: "SWMKEY-", length: 52, other_characters: &['-', '+', '/'] };
 
 /// The text does not contain exactly one secret of the kind. No variant contains any of the text, because it may be secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PasteError {
+    #[error("it is empty where the {wanted} is expected")]
     Empty { wanted: &'static str },
+    #[error("it holds another secret ({found}) where the {wanted} is expected")]
     OtherSecret { wanted: &'static str, found: &'static str },
+    #[error("it contains {found} different {wanted}s; keep only one")]
     Several { wanted: &'static str, found: usize },
 }
-
-impl fmt::Display for PasteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty { wanted } => write!(f, "it is empty where the {wanted} is expected"),
-            Self::OtherSecret { wanted, found } => {
-                write!(f, "it holds another secret ({found}) where the {wanted} is expected")
-            }
-            Self::Several { wanted, found } => {
-                write!(f, "it contains {found} different {wanted}s; keep only one")
-            }
-        }
-    }
-}
-
-impl core::error::Error for PasteError {}
 
 impl SecretForm {
     /// The one secret of this kind in a text. If nothing in the text has its prefix, the text itself is returned without spaces

@@ -58,19 +58,12 @@ pub struct Constraint {
 }
 
 /// The text is not a constraint, or names a property that nodes do not have.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid constraint {given:?}: expected {expected}")]
 pub struct ConstraintError {
     pub given: String,
     pub expected: &'static str,
 }
-
-impl fmt::Display for ConstraintError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid constraint {:?}: expected {}", self.given, self.expected)
-    }
-}
-
-impl core::error::Error for ConstraintError {}
 
 const EXPECTED_FORM: &str = "PROPERTY==VALUE or PROPERTY!=VALUE, as in node.labels.disk==ssd";
 const EXPECTED_PROPERTIES: &str = "node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, \

@@ -43,29 +43,18 @@ pub fn escape_json(json: &str) -> String {
     escaped
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
+    #[error(
+        "{what} {given:?} is not one line of plain text: leave out line breaks and other control characters"
+    )]
     NotPlain { what: String, given: String },
+    #[error(
+        "host name {given:?} is not a DNS name: labels of 1 to 63 letters, digits, '-' or '_', with dots \
+         between them; choose one with `swarmd --hostname`"
+    )]
     NotAHostName { given: String },
 }
-
-impl fmt::Display for TextError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotPlain { what, given } => write!(
-                f,
-                "{what} {given:?} is not one line of plain text: leave out line breaks and other control characters"
-            ),
-            Self::NotAHostName { given } => write!(
-                f,
-                "host name {given:?} is not a DNS name: labels of 1 to 63 letters, digits, '-' or '_', with dots \
-                 between them; choose one with `swarmd --hostname`"
-            ),
-        }
-    }
-}
-
-impl core::error::Error for TextError {}
 
 /// Rejects control characters.
 pub fn check_text(what: &str, text: &str) -> Result<(), TextError> {

@@ -118,19 +118,12 @@ pub struct Publication {
 }
 
 /// The text does not describe a published port.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{given:?} cannot be published: expected {expected}")]
 pub struct PublishError {
     pub given: String,
     pub expected: &'static str,
 }
-
-impl fmt::Display for PublishError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} cannot be published: expected {}", self.given, self.expected)
-    }
-}
-
-impl core::error::Error for PublishError {}
 
 // The values of `PublishError::expected`.
 const BOTH_FORMS: &str =

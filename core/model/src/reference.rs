@@ -1,7 +1,6 @@
 //! Decides which id prefixes a command accepts in place of the whole id.
 
 use alloc::string::String;
-use core::fmt;
 
 /// Why a command looks an object up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,20 +26,13 @@ impl Purpose {
 }
 
 /// An id prefix is too short for a command that changes something.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "\"{0}\" is too short for an ID; to change an object, specify its full name or at least the first \
+     {least} characters of its ID",
+    least = Purpose::MIN_PREFIX
+)]
 pub struct ShortPrefix(String);
-
-impl fmt::Display for ShortPrefix {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (given, least) = (&self.0, Purpose::MIN_PREFIX);
-        write!(
-            f,
-            "\"{given}\" is too short for an ID; to change an object, specify its full name or at least the first {least} characters of its ID"
-        )
-    }
-}
-
-impl core::error::Error for ShortPrefix {}
 
 #[cfg(test)]
 mod tests {

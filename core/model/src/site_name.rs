@@ -14,19 +14,12 @@ const MAX_LABEL_BYTES: usize = 63;
 #[serde(transparent)]
 pub struct SiteName(String);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid host name {given:?}: {reason}")]
 pub struct SiteNameError {
     given: String,
     reason: &'static str,
 }
-
-impl fmt::Display for SiteNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid host name {:?}: {}", self.given, self.reason)
-    }
-}
-
-impl core::error::Error for SiteNameError {}
 
 impl SiteName {
     pub fn as_str(&self) -> &str {

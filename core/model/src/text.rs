@@ -2,28 +2,18 @@
 
 use alloc::borrow::Cow;
 use alloc::string::String;
-use core::fmt;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The bytes are not valid text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextDecodeError {
     /// The number of the line with the first invalid byte, counted from 1.
+    #[error("line {0} is not UTF-8; save the file as UTF-8")]
     Line(usize),
+    #[error("it contains invalid UTF-16; save the file as UTF-8")]
     Utf16,
 }
-
-impl fmt::Display for TextDecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line(line) => write!(f, "line {line} is not UTF-8; save the file as UTF-8"),
-            Self::Utf16 => f.write_str("it contains invalid UTF-16; save the file as UTF-8"),
-        }
-    }
-}
-
-impl core::error::Error for TextDecodeError {}
 
 /// Decodes UTF-8, or UTF-16 as Windows writes it. Removes the byte-order mark.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {

@@ -22,16 +22,9 @@ const CHALLENGE_PATH: &str = "/.well-known/acme-challenge";
 const EXPECTED_FORM: &str = "expected HOST:PORT/https or HOST:PORT/http, as in shop.example.com:8000/https";
 
 /// The message for the user.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct RouteError(String);
-
-impl fmt::Display for RouteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl core::error::Error for RouteError {}
 
 fn error(message: impl ToString) -> RouteError {
     RouteError(message.to_string())
