@@ -98,5 +98,23 @@ pub fn promotable_since_ms(service: &v1::Service) -> Option<u64> {
 }
 
 pub fn is_canary(service: &v1::Service, task: &v1::Task) -> bool {
+    task.is_canary.unwrap_or_else(|| has_unpromoted_version(service, task))
+}
+
+/// An estimate for older managers, which do not mark canaries. Two versions can have the same container.
+fn has_unpromoted_version(service: &v1::Service, task: &v1::Task) -> bool {
     awaits_promotion(service) && !awaits_hook(service) && task.wanted && task.version == service.version
+}
+
+#[cfg(test)]
+#[test]
+fn versions_identify_a_canary_only_if_the_manager_does_not() {
+    let gates = v1::Gates { awaits_promotion: true, ..Default::default() };
+    let service = v1::Service { version: 5, gates: Some(gates), ..Default::default() };
+    for (sent, version, expected) in
+        [(Some(true), 4, true), (Some(false), 5, false), (None, 5, true), (None, 4, false)]
+    {
+        let task = v1::Task { is_canary: sent, version, wanted: true, ..Default::default() };
+        assert_eq!(is_canary(&service, &task), expected, "{task:?}");
+    }
 }

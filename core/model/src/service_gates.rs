@@ -25,6 +25,11 @@ impl Service {
             && self.gates.awaiting_promotion.contains(&self.container_of(task.version))
     }
 
+    /// True for a canary that a promotion would keep. Canaries of a superseded version are replaced.
+    pub fn is_current_canary(&self, task: &Task) -> bool {
+        self.is_canary(task) && self.container_of(task.version) == self.container()
+    }
+
     /// The hook of the current container. `None` before its first step.
     pub fn current_hook(&self) -> Option<&HookRun> {
         let hook = self.gates.hook.as_ref();

@@ -6030,6 +6030,9 @@ pub struct Task {
     /// the id of the service whose pre_start step it runs; empty: none, or its job was removed
     #[prost(string, tag = "38")]
     pub step_of: ::prost::alloc::string::String,
+    /// it may run, and its container awaits promotion; unset: an older manager
+    #[prost(bool, optional, tag = "39")]
+    pub is_canary: ::core::option::Option<bool>,
     /// only for a pending task without a node
     #[prost(message, optional, tag = "31")]
     pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,

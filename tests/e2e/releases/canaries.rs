@@ -11,6 +11,12 @@ use swarm_tests::{Setup, eventually, scenario};
 const STAGED: Web<'static> = Web { replicas: 2, update: "x-canary: 1", ..WEB };
 const WAITING: &str = "waiting for promotion";
 
+fn ensure_listed_canaries(shop: &Shop<'_>, count: usize) -> Result<()> {
+    let listed = shop.ctl("service ps shop_web")?.ok()?;
+    ensure!(listed.matches("(canary)").count() == count, "{listed}");
+    Ok(())
+}
+
 #[test]
 fn canary_waits_until_the_command_of_doctor_promotes_it() {
     scenario(Setup::hosts(1), |w| {
@@ -20,12 +26,14 @@ fn canary_waits_until_the_command_of_doctor_promotes_it() {
         ensure_contains(&shown, &["incomplete", "service promote", "service rollback"])?;
         let waiting = shop.wait_for_versions("12")?;
         ensure_contains(&shop.ctl("service ls")?.ok()?, &[WAITING])?;
+        ensure_listed_canaries(&shop, 1)?;
         shop.wait_for_results(&["succeeded", "awaiting promotion"])?;
 
         let promote = commands::promote_service("shop_web");
         eventually("doctor has a note", || ensure_contains(&printed(shop.ctl("doctor")?, 0)?, &[&promote]))?;
         run_as_operator(shop.manager, &promote)?.ok()?;
         ensure!(shop.wait_for_versions("22")?.contains(&waiting[1]), "the canary was replaced");
+        ensure_listed_canaries(&shop, 0)?;
         shop.wait_for_results(&["succeeded"; 2]).map(drop)
     });
 }

@@ -192,3 +192,16 @@ fn rollback_of_a_stack_has_no_canary_stage() {
     cluster.run_for(MINUTE_MS);
     assert_eq!(cluster.images(), "v0 v0 v0");
 }
+
+#[test]
+fn superseded_canary_is_still_a_canary_but_not_a_current_one() {
+    let cluster = awaiting_promotion();
+    let mut service = cluster.service(1);
+    let canary = cluster.live(1).into_iter().find(|task| task.version == service.version).unwrap();
+    assert!(service.is_current_canary(&canary));
+    assert!(!service.is_current_canary(&Task { is_held: true, ..canary.clone() }));
+    service.version += 1;
+    service.gates.awaiting_promotion.insert(service.version);
+    assert!(service.is_canary(&canary));
+    assert!(!service.is_current_canary(&canary));
+}

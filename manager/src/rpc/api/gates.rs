@@ -44,13 +44,8 @@ pub fn to_message(state: &State, service: &Service, has_details: bool) -> Option
 }
 
 fn count_canaries(state: &State, service: &Service) -> usize {
-    let is_running = |task: &&Task| task.wanted && task.is_running() && !is_task_lost(state, task, now_ms());
-    state.tasks_of(&service.id).filter(|task| is_canary(service, task)).filter(is_running).count()
-}
-
-/// True if the task has the container that awaits its promotion.
-pub fn is_canary(service: &Service, task: &Task) -> bool {
-    service.awaits_promotion() && service.container_of(task.version) == service.container()
+    let is_running = |task: &&Task| task.is_running() && !is_task_lost(state, task, now_ms());
+    state.tasks_of(&service.id).filter(|task| service.is_current_canary(task)).filter(is_running).count()
 }
 
 /// `None` if the hook was superseded.

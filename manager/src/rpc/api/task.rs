@@ -52,6 +52,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         last_failure_ms,
         is_node_down: is_node_down && !task.status.state.is_final(),
         step_of: step_owner(state, &task.service).map(|owner| owner.service.to_string()).unwrap_or_default(),
+        is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_canary(task))),
         unsuitable_nodes: None,
     }
 }
@@ -96,6 +97,7 @@ pub fn failed_attempts(task: &Task) -> impl Iterator<Item = v1::Task> {
             // Clients treat the newest task of a slot as the current one. So attempts are dated before the task, 1 ms apart.
             created_ms: task.created_ms.saturating_sub(u64::from(last.saturating_sub(end.number)) + 1),
             revision: task.revision,
+            is_canary: Some(false),
             ..v1::Task::default()
         }
     })
@@ -162,6 +164,7 @@ fn task_without_record(service: &Service, slot: Option<SlotId>, status: v1::Task
         created_ms: status.since_ms,
         status: Some(status),
         revision: service.revision,
+        is_canary: Some(false),
         ..v1::Task::default()
     }
 }

@@ -8,7 +8,6 @@ use crate::access::{
 };
 use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
-use crate::rpc::api::gates::is_canary;
 use crate::rpc::failure::refusal;
 use std::time::Duration;
 use swarm_deployer::StackScope;
@@ -189,7 +188,7 @@ fn find_task<'s>(state: &'s State, visible: &StackScope, reference: &str) -> Res
         (
             state.session(&task.node).is_none(),
             !task.wanted,
-            !is_canary(service, task),
+            !service.is_current_canary(task),
             task.status.state != TaskState::Running,
             task.slot,
         )
