@@ -1,5 +1,13 @@
 //! `swarmctl`, the command line of swarmd: parses a command, sends a request to the local daemon or to a manager, and prints the
 //! response.
+//!
+//! Entry points:
+//!
+//! - `args/`: flags and their values
+//! - `verbs/`: the commands
+//! - `client/`: contexts, and failover between managers
+//! - `render/`: output
+//! - `live/`: the data behind `top` and `ui`
 
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux has the sandbox commands"))]
 

@@ -2,6 +2,13 @@
 //!
 //! This crate starts and stops the worker and the manager, and manages this host's membership. The rules of the cluster are in
 //! `core/state` and `manager`.
+//!
+//! Entry points:
+//!
+//! - `membership/`: joining, leaving, recovery and restore
+//! - `local_api/`: the local socket
+//! - `upkeep/`: follows changes of the node's role, certificate and address
+//! - `process/standby.rs`, `process/proxy.rs`: the helper processes
 
 // Each module uses only modules above it.
 mod args;

@@ -8,9 +8,17 @@
 //! `scripts/layers.py` checks that.
 //!
 //! How the daemon uses it: call `Manager::start`. Serve `tls_routes()` on TCP 2377 with `swarm_identity::Listener`,
-//! and `local_control()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`
+//! and `local_control_server()` on the local socket. In a new directory, call `bootstrap` or `join_raft` next. Call `leave`
 //! if the node leaves the cluster. Call `shutdown` before the connections are closed. Otherwise the nodes with a
 //! session here are recorded as lost.
+//!
+//! Entry points:
+//!
+//! - `control_rpcs.rs`, `rpc/api/`: the control RPCs and their handlers
+//! - `consensus/propose.rs`: submits a command to Raft
+//! - `rpc/dispatcher/`: the sessions of workers
+//! - `rpc/streams/`: exec, logs, uploads and volume data
+//! - `leader/services.rs`: runs the scheduler
 // The futures of the control RPCs nest deeper than the default allows.
 #![recursion_limit = "256"]
 

@@ -1,5 +1,10 @@
 //! The wire format between all binaries: types and services generated from `swarm/v1/*.proto`, and
-//! conversions to the types of swarm-model and swarm-health. A failed conversion names the invalid field.
+//! conversions to the types of swarm-model. A failed conversion names the invalid field.
+//!
+//! Entry points:
+//!
+//! - `stream.rs`: the frames of streams
+//! - `error_reason.rs`: the reasons that errors carry
 
 mod access;
 mod assignment;

@@ -1,6 +1,6 @@
 //! Runs a real cluster under random faults and checks what its clients saw. First faults happen on a schedule from a
 //! seed. Then they end, and the cluster must recover in time. At last the clients' history must be linearizable, and
-//! the invariants in `ARCHITECTURE.md` must hold.
+//! the invariants in `docs/development/invariants.md` must hold.
 //!
 //! `CHAOS_SEED=s CHAOS_SECONDS=n cargo test -p swarm-tests --test chaos -- --nocapture` runs one seed with faults for
 //! n seconds. Without these variables, a short run with a fixed seed. Needs root.

@@ -2,6 +2,15 @@
 //!
 //! It has a session with one manager, and runs the sandboxes, the name servers and the kernel configuration of this host. It does not know
 //! Raft, the replicated state, or permissions.
+//!
+//! Entry points:
+//!
+//! - `cluster/`: the session, the assignment and gossip
+//! - `host/loops.rs`: applies assignments to the host
+//! - `service_tasks/supervisor.rs`: runs tasks
+//! - `sandbox/`, `docker/`: sandboxes, and the engine's network plugin
+//! - `mesh/`, `dns/`: load balancing and service discovery
+//! - `edge/`: supervises the HTTP proxy
 
 mod cluster;
 mod concurrency;

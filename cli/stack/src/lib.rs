@@ -2,6 +2,13 @@
 //! deploy the same file in turn without replacing any task. `export` does the reverse: it writes running services as stack files.
 //!
 //! The crate does no I/O. Files and variables come from functions that the caller provides.
+//!
+//! Entry points:
+//!
+//! - `load/`: reads stack files
+//! - `plan/`: computes the steps of a deploy
+//! - `build/`: describes the images to build
+//! - `release/`: turns a release back into a stack
 
 mod budget;
 mod build;

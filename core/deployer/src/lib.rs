@@ -4,6 +4,12 @@
 //! `apply` rejects the command if the stack has changed in between. The other methods of [`StackScope`] limit what a request reads.
 //!
 //! A rejection is the same for an object of another stack as for one that does not exist.
+//!
+//! Entry points:
+//!
+//! - `aliases.rs`: a deployer's DNS aliases
+//! - `uploads.rs`: the disk space of its uploads
+//! - `history.rs`: its releases
 #![no_std]
 
 extern crate alloc;

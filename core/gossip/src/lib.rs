@@ -4,6 +4,11 @@
 //!
 //! The crate is `no_std`: it has no sockets, clocks or ciphers. The caller passes the time with each event, and a seed
 //! for random numbers. Whatever has to be sent or done is returned as an [`Effect`].
+//!
+//! Entry points:
+//!
+//! - `gossip/`: the protocol
+//! - `frame.rs`: the format of its messages
 #![no_std]
 
 extern crate alloc;

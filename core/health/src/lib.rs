@@ -4,6 +4,14 @@
 //! all nodes.
 //!
 //! The crate is `no_std`: `worker` reads the kernel for the checks, and passes the time with each call.
+//!
+//! Entry points:
+//!
+//! - `host/`, `sandbox/`: the checks of one node
+//! - `data_path/`, `control_ports/`: connectivity between nodes
+//! - `cluster/`, `merge/`: the report of `swarmctl doctor`
+//! - `sites/`: routes and their certificates
+//! - `trace/`: the steps of `swarmctl trace`
 #![no_std]
 
 extern crate alloc;

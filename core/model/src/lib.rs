@@ -2,6 +2,14 @@
 //!
 //! A type checks only what can be checked without looking at the cluster (a name is a DNS label, a CIDR has no host bits). The
 //! crate is `no_std`, so it has no sockets, clocks, threads or randomness.
+//!
+//! Entry points:
+//!
+//! - `level.rs`: feature levels
+//! - `reference.rs`: lookup by name or ID prefix
+//! - `epoch.rs`: forced recoveries
+//! - `finding.rs`: the problems that `swarmctl doctor` reports
+//! - `policy_decision.rs`: whether a network policy allows a connection
 #![no_std]
 
 extern crate alloc;

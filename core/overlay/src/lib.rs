@@ -2,6 +2,14 @@
 //! and the steps that lead there from the observed state.
 //!
 //! The crate is `no_std` and only computes values. The worker uses netlink, files and clocks.
+//!
+//! Entry points:
+//!
+//! - `desired/`: the desired state
+//! - `diff.rs`: the steps that lead to it
+//! - `mesh/`: the routing mesh and virtual IPs
+//! - `dns/`: DNS responses
+//! - `policy/`, `esp/`: network policies and encryption
 #![no_std]
 
 extern crate alloc;

@@ -2,6 +2,13 @@
 //! stop and restart.
 //!
 //! Managers read services with it, nodes run tasks with it. The crate is `no_std`, so it has no I/O, clocks or randomness.
+//!
+//! Entry points:
+//!
+//! - `document/`: reads and validates a spec
+//! - `container/`: describes a task's container
+//! - `work.rs`: the next step of a task on its node
+//! - `schedule/`: cron schedules
 #![no_std]
 
 extern crate alloc;

@@ -2,6 +2,12 @@
 //! these types. The replicated state stores a spec as text, in `swarm_model::StoredSpec`.
 //!
 //! Durations are in nanoseconds, as in Docker's API.
+//!
+//! Entry points:
+//!
+//! - `service.rs`, `defaults.rs`: the spec and its defaults
+//! - `data.rs`: what data a task has
+//! - `host_access.rs`: what gives a task access to its host
 #![no_std]
 
 extern crate alloc;

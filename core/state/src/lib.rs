@@ -2,6 +2,13 @@
 //!
 //! It also says which nodes a change concerns. The crate is `no_std`, so it has no I/O, clocks or randomness: times, ids and
 //! secrets are chosen before an entry is proposed and travel in it.
+//!
+//! Entry points:
+//!
+//! - `state.rs`: the records
+//! - `apply/`: validates commands and changes the records
+//! - `assigned.rs`: each node's assignment
+//! - `query/`: reads
 #![no_std]
 
 extern crate alloc;

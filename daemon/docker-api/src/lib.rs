@@ -3,6 +3,12 @@
 //!
 //! `route` decides which of the two handles a request. The modules beside it translate between Docker's objects and the cluster's, without any I/O.
 //! The modules in `handlers` call the cluster and the engine.
+//!
+//! Entry points:
+//!
+//! - `route.rs`, `handlers/`: the path of a request
+//! - `remote/`: `docker exec`, `cp` and others across nodes
+//! - `read_only.rs`: the read-only socket
 
 mod accept;
 mod arrivals;

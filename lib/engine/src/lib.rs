@@ -1,6 +1,12 @@
 //! The Docker engine on this host: finds its process, and is a client of its API.
 //!
 //! The network plugin and the Docker API socket share this crate. It does not know the cluster.
+//!
+//! Entry points:
+//!
+//! - `client.rs`, `client/`: the calls
+//! - `transport.rs`: the connection
+//! - `failure.rs`: why a call failed
 
 pub mod api;
 pub mod client;

@@ -8,6 +8,12 @@
 //! certificate, although the certificate may have been renewed or its CA replaced since.
 //!
 //! The manager's permission table decides what a peer may do; this crate does not.
+//!
+//! Entry points:
+//!
+//! - `token.rs`: join tokens
+//! - `issue/`, `renewal.rs`: issuing and renewing certificates
+//! - `listen/`: the listener and its connection limits
 
 mod base36;
 mod credentials;

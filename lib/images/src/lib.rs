@@ -1,4 +1,9 @@
 //! The formats of images: configs, compressed layers, and the archives of `docker save` and `docker load`.
+//!
+//! Entry points:
+//!
+//! - `saved/`: reads the output of `docker save`
+//! - `load.rs`: writes the input of `docker load`
 
 mod config;
 mod inflate;

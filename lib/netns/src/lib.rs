@@ -1,6 +1,11 @@
 //! Network namespaces: creates, names and enters them, and starts commands inside.
 //!
 //! This is the only crate with unsafe code, so the system calls that need it are here.
+//!
+//! Entry points:
+//!
+//! - `spawn.rs`: starts a command in a namespace
+//! - `socket_mounts.rs`: mounts a socket in a running container
 #![deny(unsafe_op_in_unsafe_fn)]
 
 mod bpf_map;

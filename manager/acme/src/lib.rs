@@ -1,6 +1,12 @@
 //! The certificates of sites: an ACME client, a check that a name resolves to this cluster, and a reader for PEM.
 //!
 //! The client keeps no state. Each call takes and returns the records of `swarm_model`, so any manager can continue an order.
+//!
+//! Entry points:
+//!
+//! - `order.rs`: orders a certificate
+//! - `site_check.rs`: checks that a name resolves to this cluster
+//! - `certificate.rs`: reads a certificate
 
 mod account;
 mod certificate;

@@ -1,6 +1,13 @@
 //! Replicates an encrypted log of commands between managers and applies it to a [`ReplicatedStateMachine`].
 //!
 //! This crate must not know what a command means, who may propose one, or what a node of the cluster is.
+//!
+//! Entry points:
+//!
+//! - `node.rs`: proposes entries
+//! - `apply.rs`: applies them
+//! - `log/`, `snapshots.rs`: storage
+//! - `file_check.rs`: detects a disk that was restored from a snapshot
 
 mod api;
 mod apply;

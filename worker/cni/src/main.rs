@@ -1,6 +1,11 @@
 //! `swarm-cni` attaches containers of other runtimes to the cluster's networks. Runtimes call it as a CNI
 //! plugin if the variable CNI_COMMAND is set, and otherwise as a netavark plugin with a verb as the first
 //! argument.
+//!
+//! Entry points:
+//!
+//! - `cni/`: the CNI plugin
+//! - `netavark/`: the netavark plugin
 
 mod cni;
 mod container;

@@ -1,4 +1,9 @@
 //! The decisions of the HTTP proxy: which route a request takes, and how its head is rewritten. There is no I/O.
+//!
+//! Entry points:
+//!
+//! - `router.rs`: finds a request's route
+//! - `rewrite.rs`, `forwarded.rs`: rewrite its headers
 
 mod fields;
 mod forwarded;

@@ -3,6 +3,13 @@
 //! The desired state flows in one direction. [`reconcile`] decides which operations are needed and when, `scope`
 //! executes them, and `netlink` and `netfilter` send them to the kernel. [`esp`] does the same for encryption. This
 //! crate does not talk to managers: its callers give it the desired state.
+//!
+//! Entry points:
+//!
+//! - `reconcile/handle.rs`: takes the desired state
+//! - `reconcile/pass.rs`: one pass over a network
+//! - `scope/execute.rs`: executes its operations
+//! - `inspect/`: read-only queries
 
 mod error;
 pub mod esp;

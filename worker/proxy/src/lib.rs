@@ -1,4 +1,10 @@
 //! The HTTP proxy of an edge node, and the socket on which the daemon controls it.
+//!
+//! Entry points:
+//!
+//! - `client/`, `tls.rs`: connections from clients
+//! - `forward.rs`, `task/`: requests to tasks
+//! - `control/`: both ends of the control socket
 
 mod activity;
 mod client;

@@ -1,4 +1,5 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 of ARCHITECTURE.md.
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 of
+//! `docs/development/invariants.md`.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
 //! and clocks are models. A seed always gives the same run.
