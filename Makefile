@@ -127,7 +127,7 @@ fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_
 # in software takes too long for every change.
 test-vm: ## test encrypted networks in virtual machines (root, ten minutes)
 	cargo build --locked --workspace --bins
-	cargo test --locked --workspace --no-run --test kernel_esp --test kernel_guard --test kernel_slice
+	cargo test --locked --workspace --no-run --test kernel
 	bash tests/vm/run.sh
 
 test-arm64: ## build for ARM64 Linux, and run the unit tests under qemu-user (root)

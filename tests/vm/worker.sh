@@ -3,16 +3,11 @@
 # tests of the fast path and of policies run here too, because this kernel is older than that of most machines.
 # TEST_DIR: the directory of the test programs (default: target/debug/deps).
 . "$(dirname "$0")/lib.sh"
-programs=()
-tests=(kernel_esp kernel_guard kernel_slice)
-for test in "${tests[@]}"; do
-  program=$(find "${TEST_DIR:-target/debug/deps}" -name "$test-*" ! -name '*.*' -printf '%T@ %p\n' | sort -rn | head -n 1 | cut -d' ' -f2-)
-  [ -n "$program" ] || { echo "no $test: build the tests first (cargo test --no-run -p swarm-kernel)"; exit 1; }
-  strip -o "$WORK/$test" "$program"; programs+=("$WORK/$test")
-done
-PATH=$WORK:$PATH image "${programs[@]}"; machines 1; echo "up after $SECONDS s"
-for test in "${tests[@]}"; do
-  case $test in kernel_slice) only="fast_path:: spoofing:: policy::" ;; *) only="" ;; esac
-  (LONGEST=600 on 1 "cd /tmp; modprobe vxlan; modprobe veth; modprobe bridge; modprobe xfrm_user; modprobe esp4; modprobe gcm; $test --test-threads 1 --nocapture $only") || FAILED=1
+program=$(find "${TEST_DIR:-target/debug/deps}" -name 'kernel-*' ! -name '*.*' -printf '%T@ %p\n' | sort -rn | head -n 1 | cut -d' ' -f2-)
+[ -n "$program" ] || { echo "no kernel tests: build them first (cargo test --no-run -p swarm-kernel)"; exit 1; }
+strip -o "$WORK/kernel_tests" "$program"
+PATH=$WORK:$PATH image "$WORK/kernel_tests"; machines 1; echo "up after $SECONDS s"
+for only in esp:: guard:: "slice::fast_path:: slice::spoofing:: slice::policy::"; do
+  (LONGEST=600 on 1 "cd /tmp; modprobe vxlan; modprobe veth; modprobe bridge; modprobe xfrm_user; modprobe esp4; modprobe gcm; kernel_tests --test-threads 1 --nocapture $only") || FAILED=1
 done
 exit $FAILED

@@ -6,7 +6,8 @@
 #![allow(clippy::restriction, reason = "test code may panic")]
 #![allow(clippy::unwrap_used, reason = "a failed measurement ends the program")]
 
-#[path = "../tests/net/mod.rs"]
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../tests/kernel/net/mod.rs"]
 mod net;
 #[path = "kernel_tables/raw.rs"]
 mod raw;
