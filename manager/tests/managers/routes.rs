@@ -85,6 +85,10 @@ async fn certificate_drops_a_host_only_together_with_its_route() {
     let listed = control.list_certificates(v1::ListCertificatesRequest {}).await.unwrap().into_inner();
     let listed = &listed.certificates[0];
     assert_eq!((listed.source.as_str(), listed.state()), ("tls", v1::CertificateState::Valid));
+
+    let renewal = v1::RenewCertificateRequest { host: "b.test".into(), ..Default::default() };
+    let error = control.renew_certificate(renewal).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::FailedPrecondition, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

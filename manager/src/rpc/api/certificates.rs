@@ -2,6 +2,7 @@
 
 use super::certificate_secrets::{check_host, read_secret};
 use crate::access::Authorized;
+use crate::consensus::ProposeFailed;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use swarm_deployer::StackScope;
 use swarm_model::{SecretOrConfig, SiteCertificate, SiteName};
 use swarm_os::now_ms;
 use swarm_proto::v1::{self, CertificateState};
-use swarm_state::{CertificateSource, Command, Reply, State};
+use swarm_state::{CertificateSource, Command, Refusal, Reply, State};
 use tonic::Status;
 
 pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListCertificatesResponse {
@@ -123,11 +124,20 @@ pub async fn renew(
     let request = request_id(&permit.request().request_id)?;
     let host =
         permit.request().host.parse::<SiteName>().map_err(|e| Status::invalid_argument(e.to_string()))?;
-    let done = ctx.proposer.propose(permit.map(|_| Command::RenewCertificate { host }), request).await?;
+    let proposed = ctx.proposer.propose(permit.map(|_| Command::RenewCertificate { host }), request).await;
+    let done = proposed.map_err(renewal_failure)?;
     let Reply::Done = done.reply else { return Err(unexpected(&done.reply)) };
     // The caller's next list must not show the state from before its request.
     ctx.linearizer.applied_here(done.index).await?;
     Ok(v1::RenewCertificateResponse {})
+}
+
+/// `apply` rejects a host with its own certificate as `Invalid`, but the API's code for that is another.
+fn renewal_failure(failed: ProposeFailed) -> Status {
+    match failed {
+        ProposeFailed::Refused(Refusal::Invalid(reason)) => Status::failed_precondition(reason),
+        other => other.into(),
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ mod drain;
 mod endpoint;
 mod events;
 mod freshness;
-pub(super) mod gates;
+mod gates;
 mod health;
 mod image;
 mod job;
