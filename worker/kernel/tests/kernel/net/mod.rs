@@ -386,18 +386,3 @@ impl Drop for World {
         let _ = swarm_netns::remove(&self.fabric_path);
     }
 }
-
-/// Describes everything in a namespace, for the message of a failed test.
-pub fn show(ns: &NetNs) -> String {
-    [
-        "ip -d -br link",
-        "ip address",
-        "ip route show table all",
-        "ip neigh",
-        "bridge -d link",
-        "bridge fdb",
-        "nft list ruleset",
-    ]
-    .map(|command| format!("# {command}\n{}\n", run(ns, command).unwrap_or_else(|e| e)))
-    .concat()
-}
