@@ -99,11 +99,11 @@ test: packages quick lint-scripts $(NEXTEST) ## run the lints, the crate tests, 
 	$(BUILD_TESTS)
 	$(WITH_NEXTEST) $(WITH_DOCKER) scripts/run_tests.py quick
 
-# Only the tests of swarm-tests need the programs and Docker.
+# Only the tests of swarm-tests need the programs and Docker. With the examples, Cargo selects the features of the tests.
 test-one: $(NEXTEST) ## test one package with the build of `make test`: make test-one PACKAGE=swarm-overlay ONLY=dns
 	$(if $(PACKAGE),,$(error name a package, as in `make test-one PACKAGE=swarm-overlay`))
 ifeq ($(PACKAGE),swarm-tests)
-	scripts/clippy.sh cargo build --locked $(SAME_FEATURES) $(PROGRAMS) --bins
+	scripts/clippy.sh cargo build --locked --workspace --bins --examples
 endif
 	PROPTEST_RNG_SEED=$(or $(SEED),1) CRASH_SEED=$(or $(SEED),1) scripts/clippy.sh $(if $(filter swarm-tests,$(PACKAGE)),$(WITH_DOCKER)) \
 	  $(NEXTEST) nextest run --locked $(SAME_FEATURES) -p $(PACKAGE) $(ONLY)
