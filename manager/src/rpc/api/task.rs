@@ -52,7 +52,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         last_failure_ms,
         is_node_down: is_node_down && !task.status.state.is_final(),
         step_of: step_owner(state, &task.service).map(|owner| owner.service.to_string()).unwrap_or_default(),
-        is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_canary(task))),
+        is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_current_canary(task))),
         unsuitable_nodes: None,
     }
 }
