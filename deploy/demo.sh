@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a cluster of three hosts made of namespaces. A sandbox on each host pings the others by name. Each host also gets a
-# Docker engine of its own, and the demo deploys and updates a stack, and builds and serves a site. On Debian, a missing
-# engine or buildx is unpacked into target/tools; elsewhere, the parts that need it are skipped. Prints each command and its
+# Docker engine of its own, and the demo deploys and updates a stack, and builds and serves a site. Without Docker or buildx,
+# it unpacks both into target/tools on Debian, and elsewhere skips the parts that need them. Prints each command and its
 # output, and fails if any command does. The hosts exit when this shell closes its pipes to them.
 #   SWARM_BIN_DIR=DIR   use the binaries there and build nothing
 #   DEMO_STRICT=1       fail instead of skipping the stack or the site

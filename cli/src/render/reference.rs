@@ -1,6 +1,6 @@
 //! Renders docs/reference/cli.md from the definitions that also parse the command line, and checks that the page in the repository is current.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` regenerates the page. Review the diff before you commit it.
+//! `UPDATE_GOLDEN=1 make test-one PACKAGE=swarmctl` regenerates the page. Review the diff before you commit it.
 
 use crate::args::Cli;
 use crate::args::groups::GROUPS;
@@ -20,7 +20,7 @@ const SEE_ALSO: [&str; GROUPS.len()] = [
 ];
 
 const HEAD: &str = "\
-<!-- Generated from cli/src/args by `UPDATE_GOLDEN=1 cargo test -p swarmctl`. Change the help texts there, not this page. -->
+<!-- Generated from cli/src/args by `UPDATE_GOLDEN=1 make test-one PACKAGE=swarmctl`. Change the help texts there, not this page. -->
 
 # Commands
 
@@ -246,7 +246,7 @@ fn page_in_the_repository_is_current() {
     if kept != page {
         let (nth, (kept, page)) = lines.find(|(_, (kept, page))| kept != page).unwrap_or_default();
         panic!(
-            "docs/reference/cli.md is out of date; regenerate it with `UPDATE_GOLDEN=1 cargo test -p swarmctl`\n\
+            "docs/reference/cli.md is out of date; regenerate it with `UPDATE_GOLDEN=1 make test-one PACKAGE=swarmctl`\n\
              line {}:\n  page: {kept}\n  now:  {page}",
             nth + 1
         );

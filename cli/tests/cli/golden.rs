@@ -1,6 +1,6 @@
 //! Compares the output of many commands with the transcripts in `tests/golden`.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p swarmctl` regenerates the transcripts. Review the diff before you commit it.
+//! `UPDATE_GOLDEN=1 make test-one PACKAGE=swarmctl` regenerates the transcripts. Review the diff before you commit it.
 
 use crate::daemon::{Daemon, Outcome, finish, swarmctl, words};
 use crate::{data, service_data};

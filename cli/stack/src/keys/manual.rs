@@ -7,7 +7,7 @@ use super::{Row, Section, Support};
 
 const HEAD: &str = "# Compose support
 
-<!-- Generated from cli/stack/src/keys by `UPDATE_GOLDEN=1 cargo test -p swarm-stack`. Change the table there, not this page. -->
+<!-- Generated from cli/stack/src/keys by `UPDATE_GOLDEN=1 make test-one PACKAGE=swarm-stack`. Change the table there, not this page. -->
 
 What [`swarmctl stack deploy`](stack-files.md) does with each key of the [Compose specification](https://compose-spec.io):
 
@@ -69,6 +69,6 @@ fn manual_matches_the_table() {
     let is_current = std::fs::read_to_string(path).unwrap() == page();
     assert!(
         is_current,
-        "docs/reference/compose-support.md is out of date; run `UPDATE_GOLDEN=1 cargo test -p swarm-stack`"
+        "docs/reference/compose-support.md is out of date; run `UPDATE_GOLDEN=1 make test-one PACKAGE=swarm-stack`"
     );
 }
