@@ -155,9 +155,11 @@ planted: packages ## add known bugs, which the tests must find: make planted BUG
 	scripts/planted.sh $(BUGS)
 
 bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
-	cargo build --profile dist --locked $(PROGRAMS)
-	cargo build --profile dist --locked -p swarm-kernel --example kernel_tables
-	scripts/with-docker.sh testing classic cargo run --profile dist --locked -p swarm-tests --bin bench -- $(ONLY)
+	cargo build --release --locked $(PROGRAMS) -p swarm-tests --bins
+ifneq ($(filter tables,$(or $(ONLY),tables)),)
+	cargo build --release --locked -p swarm-kernel --example kernel_tables
+endif
+	scripts/with-docker.sh testing classic $(or $(CARGO_TARGET_DIR),target)/release/bench $(ONLY)
 
 packages:
 	@echo "The tests need these Debian packages, and install those that are missing: $(PACKAGES)"

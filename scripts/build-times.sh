@@ -41,9 +41,9 @@ for command; do
     change)
       # Uses the clone of `check` or `test`, where everything is built already.
       [ -d "$dir/clone/target/debug" ] || { fresh; make check >"$dir/log" 2>&1; }
-      cargo test --locked -p swarm-manager >"$dir/log" 2>&1
+      make test-one PACKAGE=swarm-manager >"$dir/log" 2>&1
       sed -i 's/the cluster has no leader/this cluster has no leader/' manager/src/consensus/propose.rs
-      timed 'one line of `manager` changed: its own tests built and run' '60 s' cargo test --locked -p swarm-manager
+      timed 'one line of `manager` changed: its own tests built and run' '60 s' make test-one PACKAGE=swarm-manager
       ;;
     *) echo "build-times: $command is not demo, build, check, test or change" >&2; exit 2 ;;
   esac

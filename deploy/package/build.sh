@@ -24,8 +24,8 @@ done
 deploy/packages.sh "${needed[@]}"
 
 if [ -z "${SWARM_BIN_DIR:-}" ]; then
-  cargo build --profile dist --locked -p swarmd -p swarmctl -p swarm-cni
-  SWARM_BIN_DIR=${CARGO_TARGET_DIR:-target}/dist
+  cargo build --release --locked -p swarmd -p swarmctl -p swarm-cni
+  SWARM_BIN_DIR=${CARGO_TARGET_DIR:-target}/release
 fi
 for program in swarmd swarmctl swarm-cni; do
   [ -x "$SWARM_BIN_DIR/$program" ] || die "no $program in $SWARM_BIN_DIR"
@@ -46,7 +46,7 @@ umask 022
 tree=$work/tree
 symbols=$work/symbols
 
-# program NAME PATH: installs a binary without its debug information. That goes to the path where gdb and backtraces look
+# program NAME PATH: installs a binary without its symbols. Those go to the path where gdb and backtraces look
 # for it.
 program() {
   local to=$tree/$2 debug=$symbols/usr/lib/debug/$2.debug

@@ -139,7 +139,7 @@ struct Program {
 impl Program {
     fn start(space: &Space, dir: &Path) -> Result<Self> {
         let path = binary(PROGRAM)
-            .context("`cargo build --profile dist -p swarm-kernel --example kernel_tables` builds it")?;
+            .context("`cargo build --release -p swarm-kernel --example kernel_tables` builds it")?;
         let mut command: Command = space.command(&path);
         let mut outer = command.env("TMPDIR", dir).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let input = outer.stdin.take().context("no pipe")?;
