@@ -1,4 +1,4 @@
-//! Edge nodes are lost, reboot, stop being selected, and leave.
+//! Edge nodes are lost, reboot, stop being selected, leave, and are removed.
 
 use super::{Cluster, Echo, WEB};
 use anyhow::{Result, ensure};
@@ -72,4 +72,20 @@ fn ensure_all_serve(sites: &[Site], limit: Duration) -> Result<()> {
         (0..REQUESTS_IN_A_ROW).try_for_each(|_| connection.post()?.ensure_status(200))?;
     }
     Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn removed_node_closes_the_ports_of_its_routes() {
+        scenario(Setup::hosts(2), |w| {
+            let cluster = Cluster::form(w, 1)?;
+            cluster.deploy(&WEB.yaml())?.ok()?;
+            cluster.wait_until_served(w.host(2))?;
+            cluster.ctl("node rm --force h2")?.ok()?;
+            cluster.wait_until_closed(w.host(2))?;
+            cluster.site(w.host(1))?.version().map(drop)
+        });
+    }
 }

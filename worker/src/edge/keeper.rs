@@ -6,6 +6,7 @@ use super::replacement::{Replacement, decide};
 use super::silent_targets::probe_doubted;
 use super::table::{Reachability, WantedRoutes};
 use super::{listeners, router_namespace};
+use crate::cluster::departure::Departure;
 use crate::context::WorkerContext;
 use crate::context::edge_status::ProxyStatus;
 use std::collections::BTreeSet;
@@ -74,6 +75,7 @@ impl ProxyKeeper {
         let (mut revisions, mut in_kernel) =
             (host.cluster.assignments.watch(), host.edge.in_kernel.subscribe());
         let (mut doubts, mut silent) = (host.cluster.liveness.watch_doubts(), self.silent.clone());
+        let mut departures = host.cluster.departure.watch();
         let mut checks = interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -85,6 +87,7 @@ impl ProxyKeeper {
                     Ok(()) = in_kernel.changed() => false,
                     Ok(()) = doubts.changed() => false,
                     Ok(()) = silent.changed() => false,
+                    Ok(()) = departures.changed() => false,
                     () = exit_of(self.proxy.as_mut()) => true,
                     _ = checks.tick(), if needs_checks => true,
                 };
@@ -164,6 +167,8 @@ impl ProxyKeeper {
             self.host.cluster.assignments.read(|assigned| {
                 (assigned.revision, WantedRoutes::derive(assigned, &reachability, arrivals))
             });
+        // A removed node keeps its last assignment, but reaches no task. Closed ports send clients elsewhere.
+        let wanted = wanted.filter(|_| self.host.cluster.departure.get() != Some(Departure::Removed));
         let to_probe = wanted.as_ref().map(|wanted| wanted.doubted.clone()).unwrap_or_default();
         if *self.doubted.borrow() != to_probe {
             self.doubted.send_replace(to_probe);
