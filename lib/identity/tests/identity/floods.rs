@@ -223,23 +223,37 @@ async fn full_node_cap_does_not_block_other_nodes() {
 
 mod slow {
     use super::*;
+    use std::sync::atomic::Ordering;
+    use tokio::io::AsyncReadExt;
 
-    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    /// These open both windows to 1 GiB, allow frames larger than the TLS buffer, and call `GetRootCa`.
+    const CALL: [&[u8]; 5] = [
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+        b"\0\0\x0c\x04\0\0\0\0\0\0\x04\x40\0\0\0\0\x05\0\xff\xff\xff", // SETTINGS
+        b"\0\0\x04\x08\0\0\0\0\0\x40\0\0\0",                           // WINDOW_UPDATE
+        b"\0\0\x1d\x01\x04\0\0\0\x01\x83\x87\x01\x01m\x04\x16/swarm.v1.Ca/GetRootCa", // HEADERS
+        b"\0\0\x05\0\x01\0\0\0\x01\0\0\0\0\0",                         // DATA
+    ];
     const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0abcdefgh";
     const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 
-    /// The server stops reading once its responses to the pings have filled the socket.
+    /// A large response fills all buffers. The server then cannot answer a ping, and stops reading.
     #[tokio::test]
     async fn node_that_does_not_read_is_still_disconnected() {
         let cluster = Cluster::new();
         let manager = Manager::start(cluster.credentials(Role::Manager), patient_limits()).await;
         let worker = cluster.subject(Role::Worker);
         let mut stream = connect(&manager, &client_as(&cluster, &worker)).await.expect("connected");
-        stream.write_all(PREFACE_AND_SETTINGS).await.expect("written");
-        eventually("the node is connected", || manager.connections.nodes() == [worker.node]).await;
+        manager.calls.padding.store(64 << 20, Ordering::SeqCst);
+        stream.write_all(&CALL.concat()).await.expect("written");
+        timeout(LONG, stream.read_exact(&mut [0; 4096]))
+            .await
+            .expect("in time")
+            .expect("the response begins");
         let pings = PING.repeat(1_000);
         while matches!(timeout(BLOCKED_AFTER, stream.write_all(&pings)).await, Ok(Ok(()))) {}
 
+        assert_eq!(manager.connections.nodes(), [worker.node]);
         manager.connections.close_node(worker.node);
         eventually("the connection is closed", || manager.connections.counts().members == 0).await;
     }

@@ -100,6 +100,8 @@ impl Drop for Manager {
 pub struct Calls {
     now: AtomicUsize,
     most: AtomicUsize,
+    /// `GetRootCa` appends this many spaces to its response.
+    pub padding: AtomicUsize,
 }
 
 impl Calls {
@@ -142,6 +144,7 @@ impl Ca for IdentityEcho {
             Some(peer) => format!("{} {}", peer.role, peer.node),
             None => "unauthenticated".to_owned(),
         };
+        let root_ca_cert = root_ca_cert + &" ".repeat(self.0.padding.load(Ordering::SeqCst));
         Ok(Response::new(GetRootCaResponse { root_ca_cert, now_ms: 0 }))
     }
 
