@@ -2,8 +2,14 @@
 
 /// The highest feature level this version knows. It rises with every release that adds commands to the log, because a manager
 /// below the cluster's level could not read them.
-pub const FEATURE_LEVEL: u32 = 11;
+pub const FEATURE_LEVEL: u32 = 12;
 
+/// The first level at which files of a project travel with a release, and nodes mount them.
+pub const PROJECT_FILES_LEVEL: u32 = 12;
+/// The first level at which a slot keeps its anonymous volumes on its node.
+pub const ANONYMOUS_VOLUMES_LEVEL: u32 = 12;
+/// The first level at which tasks that have ended keep no image in the cluster.
+pub const IMAGE_TURNOVER_LEVEL: u32 = 12;
 /// The first level with the history of stacks, `pre_start` hooks and canaries.
 pub const RELEASES_LEVEL: u32 = 11;
 /// The first level at which managers store images, and nodes fetch them.
