@@ -167,6 +167,7 @@ impl Cluster {
             login: None,
             routes: Vec::new(),
             images: Vec::new(),
+            has_project_files: false,
             hook_steps: 0,
             canaries: 0,
         };

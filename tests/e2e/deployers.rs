@@ -81,7 +81,7 @@ fn check_reads(w: &World) -> Result<()> {
 
 fn check_rejections(w: &World) -> Result<()> {
     for (keys, rest, reason) in [
-        ("volumes: ['./key:/key']", "", "bind mount"),
+        ("volumes: ['/srv/key:/key']", "", "bind mount"),
         ("ports: ['443:80']", "", "--allow-port 443"),
         ("volumes: ['a_data:/data']", "volumes: {a_data: }", "--allow-volume"),
         ("networks: [shop_a_default]", "networks: {shop_a_default: {external: true}}", "--allow-network"),

@@ -165,6 +165,11 @@ impl WorkerConfig {
         self.run_dir.join("task-files")
     }
 
+    /// Has a mount point for each archive of project files.
+    pub(crate) fn project_files_dir(&self) -> PathBuf {
+        self.run_dir.join("project-files")
+    }
+
     pub(crate) fn netns_dir(&self) -> PathBuf {
         self.run_dir.join("netns")
     }

@@ -8,6 +8,7 @@
 //! - `load/`: reads stack files
 //! - `plan/`: computes the steps of a deploy
 //! - `build/`: describes the images to build
+//! - `project_mounts/`: decides which bind mounts travel with a release
 //! - `release/`: turns a release back into a stack
 
 mod budget;
@@ -35,6 +36,7 @@ mod objects;
 pub mod plan;
 mod ports;
 mod problem;
+pub mod project_mounts;
 mod redirects;
 mod relations;
 pub mod release;

@@ -3,6 +3,7 @@
 use crate::clean_path::clean;
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
+use crate::project_mounts::ClientPath;
 use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};
@@ -207,13 +208,6 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
             // A CI job runs in a different directory each time, so a database would start on a new, empty one.
             if scope.is_remote && !path.starts_with('/') {
                 mount.bind.create_mountpoint = false;
-                let advice = "use a volume, a config or an absolute path";
-                findings.note(
-                    at,
-                    format!(
-                        "this relative path is resolved on this machine, but must exist on the node; {advice}"
-                    ),
-                );
             }
             // A node that lacks a file or a socket would get a directory in its place. Only a directory exists with a slash appended.
             let is_file = (scope.inputs.exists)(path) && !(scope.inputs.exists)(&format!("{path}/"));
@@ -222,7 +216,10 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
             }
             // A node may lack the directories that a relative path passes through, such as that of the stack file.
             let absolute = (scope.inputs.absolute)(path);
-            mount.source = if path.starts_with('/') { absolute } else { clean(&absolute) };
+            let source = if path.starts_with('/') { absolute } else { clean(&absolute) };
+            let written = std::mem::replace(&mut mount.source, source);
+            let project = (scope.inputs.absolute)("./");
+            scope.client_paths.borrow_mut().extend(ClientPath::of(&mount, at, &written, &project));
         }
         (Some(MountType::Image), "") => findings.error(at, "an image mount requires `source`, the image"),
         (Some(MountType::Image), _) | (_, "") => {}

@@ -4,8 +4,10 @@ use crate::budget::Budget;
 use crate::build::BuildPolicy;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
+use crate::project_mounts::ClientPath;
 use crate::secrets_and_configs::DeclaredSecretOrConfig;
 use crate::stack::StackNetwork;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use swarm_model::SecretOrConfigKind;
 
@@ -19,4 +21,6 @@ pub struct Scope<'s> {
     pub volumes: BTreeMap<String, Volume>,
     pub files: BTreeMap<(SecretOrConfigKind, String), DeclaredSecretOrConfig>,
     pub budget: Budget,
+    /// Those of the service that is being read.
+    pub client_paths: RefCell<Vec<ClientPath>>,
 }

@@ -43,6 +43,7 @@ pub fn read_sections(
         volumes: read_volumes(&top, inputs),
         files: read_secrets_and_configs(&top, inputs.stack),
         budget: Budget::default(),
+        client_paths: Vec::new().into(),
     };
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {
         top.accept("name");

@@ -43,7 +43,20 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     let relations = Relations::read(&fields);
     fields.finish();
     let source = ImageSource::Named;
-    (StackService { at: *at, key: key.clone(), name, image, source, spec, depends_on: Vec::new() }, relations)
+    let client_paths = scope.client_paths.take();
+    (
+        StackService {
+            at: *at,
+            key: key.clone(),
+            name,
+            image,
+            source,
+            spec,
+            depends_on: Vec::new(),
+            client_paths,
+        },
+        relations,
+    )
 }
 
 fn service_spec(key: &str, image: &str, fields: &Fields<'_>, scope: &Scope<'_>) -> ServiceSpec {

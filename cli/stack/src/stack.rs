@@ -3,6 +3,7 @@
 use crate::At;
 use crate::build::{Build, ImageSource};
 use crate::problem::Problem;
+use crate::project_mounts::ClientPath;
 use std::collections::BTreeMap;
 use swarm_model::{CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
@@ -20,6 +21,7 @@ pub struct StackService {
     /// Networks, secrets and configs are named, and have no IDs yet.
     pub spec: ServiceSpec,
     pub depends_on: Vec<Dependency>,
+    pub client_paths: Vec<ClientPath>,
 }
 
 impl StackService {

@@ -41,7 +41,21 @@ pub struct ClusterImage {
     pub revision: Revision,
 }
 
+/// The operating system and architecture of an image that holds project files instead of programs.
+const PROJECT_FILES_PLATFORM: [&str; 2] = ["project", "files"];
+
+impl Platform {
+    pub fn of_project_files() -> Self {
+        let [os, architecture] = PROJECT_FILES_PLATFORM.map(Into::into);
+        Self { os, architecture }
+    }
+}
+
 impl ClusterImage {
+    pub fn has_project_files(&self) -> bool {
+        [&self.platform.os, &self.platform.architecture] == PROJECT_FILES_PLATFORM
+    }
+
     /// The config, then the layers.
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
         core::iter::once(&self.config).chain(&self.layers)

@@ -81,6 +81,9 @@ pub struct StoredSpec {
     /// The images of the cluster that it names for its container, its mounts and its steps. Sorted. Since `IMAGES_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<ImageRef>,
+    /// True if some of `images` hold project files. Since `PROJECT_FILES_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_project_files: bool,
     /// The number of steps in its label `swarm.pre-start`. This field and the next exist since `RELEASES_LEVEL`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub hook_steps: u32,
@@ -496,6 +499,7 @@ impl StoredSpec {
             (!self.routes.is_empty(), ROUTES_LEVEL),
             (!self.images.is_empty(), IMAGES_LEVEL),
             (self.has_gates(), RELEASES_LEVEL),
+            (self.has_project_files, crate::PROJECT_FILES_LEVEL),
         ]))
     }
 

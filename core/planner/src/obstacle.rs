@@ -6,8 +6,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, IMAGES_LEVEL, Node, NodeState,
-    POLICY_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL, Service, SlotId,
-    StoredSpec, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
+    POLICY_LEVEL, PROJECT_FILES_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL,
+    Service, SlotId, StoredSpec, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
 };
 use swarm_state::State;
 
@@ -37,6 +37,7 @@ pub enum Obstacle {
     NoRoutes,
     NoClusterImages,
     NoHooks,
+    NoProjectFiles,
     /// The engine lacks this config-only network.
     NoConfigNetwork(String),
     /// The node already has the maximum number of the service's tasks.
@@ -100,6 +101,7 @@ impl UnsuitableNodes {
                 | Obstacle::NoRoutes
                 | Obstacle::NoClusterImages
                 | Obstacle::NoHooks
+                | Obstacle::NoProjectFiles
                 | Obstacle::NoConfigNetwork(_)
                 | Obstacle::OutdatedCopy(_) => &mut nodes.constraints,
                 Obstacle::Platform => &mut nodes.platform,
@@ -205,6 +207,7 @@ impl Blocked {
                         | Obstacle::NoRoutes
                         | Obstacle::NoClusterImages
                         | Obstacle::NoHooks
+                        | Obstacle::NoProjectFiles
                 ) =>
             {
                 "; upgrade swarmd there"
@@ -254,6 +257,7 @@ impl Obstacle {
             | Self::NoRoutes
             | Self::NoClusterImages
             | Self::NoHooks
+            | Self::NoProjectFiles
             | Self::NoConfigNetwork(_)
             | Self::Constraint(_)
             | Self::Platform => Prospect::NoMatch,
@@ -291,6 +295,7 @@ impl Obstacle {
             Self::NoRoutes => has("a swarmd that is too old for HTTP routes"),
             Self::NoClusterImages => has("a swarmd that is too old to fetch images from the managers"),
             Self::NoHooks => has("a swarmd that is too old for pre_start steps"),
+            Self::NoProjectFiles => has("a swarmd that is too old to mount project files"),
             Self::Full(count) => {
                 let tasks = format!("{count} task{} of the service", if *count == 1 { "" } else { "s" });
                 (format!("already has {tasks}"), format!("already have {tasks}"))
@@ -347,6 +352,9 @@ pub fn mismatch(state: &State, spec: &StoredSpec, node: &Node) -> Option<Obstacl
     if node.features < ROUTES_LEVEL && !spec.route_ports().is_empty() {
         return Some(Obstacle::NoRoutes);
     }
+    if node.features < PROJECT_FILES_LEVEL && spec.has_project_files {
+        return Some(Obstacle::NoProjectFiles);
+    }
     if node.features < IMAGES_LEVEL && !spec.images.is_empty() {
         return Some(Obstacle::NoClusterImages);
     }
@@ -364,7 +372,8 @@ pub fn mismatch(state: &State, spec: &StoredSpec, node: &Node) -> Option<Obstacl
     }
     let platforms = &spec.placement.platforms;
     let runs = platforms.is_empty() || platforms.iter().any(|platform| platform.runs_on(&engine.platform));
-    let mut images = spec.images.iter().filter_map(|reference| state.image(reference));
+    let images = spec.images.iter().filter_map(|reference| state.image(reference));
+    let mut images = images.filter(|image| !image.has_project_files());
     (!runs || images.any(|image| !image.platform.runs_on(&engine.platform))).then_some(Obstacle::Platform)
 }
 

@@ -411,6 +411,7 @@ fn spec(name: &str, mode: ServiceMode) -> StoredSpec {
         login: None,
         routes: Vec::new(),
         images: Vec::new(),
+        has_project_files: false,
         hook_steps: 0,
         canaries: 0,
     }

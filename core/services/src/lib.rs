@@ -45,7 +45,8 @@ mod work;
 pub use compare::{has_update_config, is_same_container, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
-    RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
+    Relabel, RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents,
+    task_name,
 };
 pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
 pub use document::{
@@ -77,7 +78,8 @@ pub use step_job::{StepPlace, step_job};
 pub use stored_data::{data_left_behind, moves_stop_first};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
-    DataMount, RestartCondition, RestartPolicy, TaskTemplate, check_canaries, is_built_in_network, name_in,
+    DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
+    is_built_in_network, name_in,
 };
 pub use unprivileged::describe_host_access;
 pub use work::{

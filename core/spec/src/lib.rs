@@ -24,6 +24,7 @@ mod mount;
 pub mod object;
 mod older_clients;
 mod privileges;
+mod project_files;
 mod registry;
 mod requirements;
 mod resources;
@@ -46,6 +47,7 @@ pub use older_clients::ApiVersion;
 pub use privileges::{
     AppArmor, AppArmorMode, CredentialSpec, Privileges, Seccomp, SeccompMode, SelinuxContext,
 };
+pub use project_files::{FilesKey, ProjectFiles};
 pub use registry::Registry;
 pub use requirements::EngineTooOld;
 pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedResource, Resources, is_gpu};

@@ -4,10 +4,12 @@
 //!
 //! - `saved/`: reads the output of `docker save`
 //! - `load.rs`: writes the input of `docker load`
+//! - `project_files/`: packs and encrypts the files that a stack mounts
 
 mod config;
 mod inflate;
 mod load;
+pub mod project_files;
 mod saved;
 
 pub use config::{ConfigError, ImageConfig};

@@ -205,7 +205,9 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         question::Kind::DialBack(_) => false,
         // Clients use `CheckRoutes`, for which the manager sends this request.
         question::Kind::CheckEdge(_) => false,
-        question::Kind::FindVolumes(_) => permits(Method::AdoptVolumes, caller_role),
+        question::Kind::FindVolumes(_) | question::Kind::FindPaths(_) => {
+            permits(Method::AdoptVolumes, caller_role)
+        }
         question::Kind::ResolveImage(_) => permits(Method::ResolveImage, caller_role),
         // The node's log may name everything that happens there, so only callers that may make a backup can read it.
         question::Kind::Describe(_) => permits(Method::Backup, caller_role),

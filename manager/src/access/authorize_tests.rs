@@ -176,6 +176,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
         log,
         "only admins adopt volumes"
     );
+    assert_eq!(asks(question::Kind::FindPaths(v1::FindPaths::default())), log, "only admins bind paths");
     for for_all_users in
         [question::Kind::Examine(v1::Examine {}), question::Kind::ReadTraffic(v1::ReadTraffic {})]
     {

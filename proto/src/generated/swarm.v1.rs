@@ -2718,7 +2718,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 60, 61, 62, 70"
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 60, 61, 62, 65, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -2761,6 +2761,9 @@ pub mod question {
         /// since feature level 10
         #[prost(message, tag = "62")]
         ResolveImage(super::ResolveImage),
+        /// since feature level 12
+        #[prost(message, tag = "65")]
+        FindPaths(super::FindPaths),
         /// since feature level 10
         #[prost(message, tag = "70")]
         DialBack(super::DialBack),
@@ -2784,7 +2787,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 60, 61, 62, 70"
+        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 60, 61, 62, 65, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -2818,9 +2821,25 @@ pub mod answer {
         FoundVolumes(super::FoundVolumes),
         #[prost(message, tag = "62")]
         ImageResolution(super::ImageResolution),
+        #[prost(message, tag = "65")]
+        FoundPaths(super::FoundPaths),
         #[prost(message, tag = "70")]
         DialedBack(super::DialedBack),
     }
+}
+/// Looks for absolute paths as a bind mount would. Answered with `found_paths`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindPaths {
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A path that the node cannot examine is in neither list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundPaths {
+    #[prost(string, repeated, tag = "1")]
+    pub present: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Reads the output of a task's container. Answered with `log_piece`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

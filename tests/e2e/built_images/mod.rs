@@ -7,6 +7,7 @@ mod deployers;
 mod feature_levels;
 mod main_path;
 mod managers;
+mod project_files;
 mod restore;
 mod uploads;
 

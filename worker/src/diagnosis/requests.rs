@@ -99,6 +99,9 @@ impl Answerer {
             question::Kind::FindVolumes(request) => {
                 Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, request).await?))
             }
+            question::Kind::FindPaths(request) => {
+                Ok(answer::Kind::FoundPaths(service_tasks::find_paths(worker, request).await?))
+            }
             question::Kind::MeasureUsage(request) => {
                 Ok(answer::Kind::MeasuredUsage(service_tasks::measure_usage(worker, &request, within).await))
             }

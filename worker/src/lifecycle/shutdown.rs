@@ -44,7 +44,13 @@ impl Shutdown {
 pub(crate) fn remove_files(config: &WorkerConfig) {
     let _ = std::fs::remove_file(config.gossip_keys_file());
     let _ = std::fs::remove_file(config.task_specs_file());
-    let in_memory = [config.run_dir.join("sandboxes"), config.netns_dir(), config.task_files_dir()];
+    crate::service_tasks::remove_project_files_except(&config.project_files_dir(), &[].into());
+    let in_memory = [
+        config.run_dir.join("sandboxes"),
+        config.netns_dir(),
+        config.task_files_dir(),
+        config.project_files_dir(),
+    ];
     for dir in [config.state_dir.join("worker")].into_iter().chain(in_memory) {
         match std::fs::remove_dir_all(&dir) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {

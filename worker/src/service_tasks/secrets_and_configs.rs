@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use swarm_engine::client::DockerClient;
 use swarm_model::{AssignedTask, SecretOrConfigData, SecretOrConfigRef, TaskId};
-use swarm_services::{ContainerFile, FetchedContents, FileAccess, Host, file_contents};
+use swarm_services::{ContainerFile, FetchedContents, FileAccess, Host, Relabel, file_contents};
 
 /// The mode of the directories. It also suits `userns-remap`, because runc (since 1.1) and crun open the source of a mount as the host's root.
 const PRIVATE: u32 = 0o700;
@@ -48,7 +48,7 @@ pub(super) async fn provide(
     let in_container = |file: &TaskFile<'_>| ContainerFile {
         source: file.path.display().to_string(),
         target: file.used.target.clone(),
-        needs_label: access.needs_label,
+        relabel: access.needs_label.then_some(Relabel::Private),
     };
     Ok(files.iter().map(in_container).collect())
 }
@@ -120,7 +120,7 @@ impl TaskFile<'_> {
 }
 
 /// A task that has to stop never starts another container. One that still runs keeps its mounts when the files are removed.
-fn needs_files(host: &WorkerContext, task: TaskId) -> bool {
+pub(super) fn needs_files(host: &WorkerContext, task: TaskId) -> bool {
     if !host.task_board.takes_tasks || host.cluster.departure.get().is_some() {
         return false;
     }
@@ -134,11 +134,19 @@ fn needs_files(host: &WorkerContext, task: TaskId) -> bool {
 
 /// Removes the files of tasks that no longer need them, until the worker stops. Does not depend on the engine, which may be stopped.
 pub(crate) async fn keep_removing_files(host: Arc<WorkerContext>) {
+    // Removing project files waits for a running download, which must not delay the removal of secrets.
+    tokio::join!(
+        whenever_tasks_change(&host, || async { remove_unneeded(&host) }),
+        whenever_tasks_change(&host, || super::project_files::remove_unneeded(&host)),
+    );
+}
+
+async fn whenever_tasks_change<F: Future<Output = ()>>(host: &WorkerContext, work: impl Fn() -> F) {
     let (mut revisions, mut departures) = (host.cluster.assignments.watch(), host.cluster.departure.watch());
     // `is_from_manager` depends on the roots, which change after the revision.
     let mut roots = host.cluster.assignments.watch_roots();
     loop {
-        remove_unneeded(&host);
+        work().await;
         tokio::select! {
             Ok(()) = revisions.changed() => {}
             Ok(()) = roots.changed() => {}

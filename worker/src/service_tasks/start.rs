@@ -2,7 +2,7 @@
 
 use super::containers::create;
 use super::networks::Connections;
-use super::{data, host_ports, networks, secrets_and_configs};
+use super::{data, host_ports, networks, project_files, secrets_and_configs};
 use crate::WorkerError;
 use crate::cluster::task_board::stand_ins::Substitutions;
 use crate::cluster::task_board::{
@@ -138,6 +138,7 @@ pub(super) async fn prepare(
     data::check(host, docker, task).await?;
     host_ports::check(host, task, &template)?;
     check_macvlans(host, task).await?;
+    project_files::provide(host, docker, task).await?;
     fetch_images(host, docker, task).await
 }
 
@@ -176,11 +177,15 @@ async fn fetch_from_cluster(
     name: &str,
 ) -> Result<(), StartError> {
     let reference = name.parse::<ImageRef>().map_err(StartError::refused)?;
-    let managers = &host.cluster.managers;
-    // The session's manager comes first. Sessions prefer the node's own manager, and are spread over the others.
-    let source = BlobSource::new(managers.dialer(), managers.routes().into_iter().map(|route| route.addr));
-    let fetched = host.task_board.images.fetch_from_cluster(docker, &reference, source, host).await;
+    let fetched =
+        host.task_board.images.fetch_from_cluster(docker, &reference, blob_source(host), host).await;
     fetched.map_err(|e| load_failure(name, e))
+}
+
+/// The session's manager comes first. Sessions prefer the node's own manager, and are spread over the others.
+pub(super) fn blob_source(host: &WorkerContext) -> BlobSource {
+    let managers = &host.cluster.managers;
+    BlobSource::new(managers.dialer(), managers.routes().into_iter().map(|route| route.addr))
 }
 
 fn load_failure(image: &str, error: LoadError) -> StartError {
@@ -250,7 +255,8 @@ pub(super) async fn start(
     }
     let Connections { networks, substitutions } = networks.map_err(StartError::NotYet)?;
     let node = this_host(host, docker);
-    let files = secrets_and_configs::provide(host, docker, task, &node).await?;
+    let mut files = secrets_and_configs::provide(host, docker, task, &node).await?;
+    files.extend(project_files::provide(host, docker, task).await?);
     let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_images(host, docker, task).await?;
     let client = if is_one_off(&task.service_labels) {

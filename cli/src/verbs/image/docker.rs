@@ -123,7 +123,7 @@ fn spool_directory() -> PathBuf {
 }
 
 /// The kernel frees the file when this process exits, even if it is killed.
-fn unlinked_file() -> io::Result<File> {
+pub fn unlinked_file() -> io::Result<File> {
     let path = spool_directory().join(format!("swarmctl-{}", request_id().map_err(io::Error::other)?));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     std::fs::remove_file(path).map(|()| file)

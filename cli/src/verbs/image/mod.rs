@@ -7,9 +7,9 @@ mod progress;
 mod push;
 mod upload;
 
-pub use docker::LocalDocker;
-pub use local::LocalImage;
-pub use push::{Destination, keep_alive, push};
+pub use docker::{LocalDocker, unlinked_file};
+pub use local::{Archive, LocalImage};
+pub use push::{Destination, keep_alive, push, push_archive};
 
 use crate::args::image::{ImageCommand, ImageLsArgs, ImageRmArgs};
 use crate::args::output::Format;

@@ -1,7 +1,7 @@
 //! Makes the cluster store a local image. Every step is idempotent, so an attempt that finds the cluster unavailable is repeated.
 
 use super::docker::LocalDocker;
-use super::local::LocalImage;
+use super::local::{Archive, LocalImage};
 use super::platform::{check_runs_somewhere, node_platforms};
 use super::progress::Progress;
 use super::upload::upload;
@@ -10,6 +10,7 @@ use crate::client::{Client, DEADLINE, call, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::print;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Backoff, ImageRef, Platform};
 use swarm_proto::v1;
@@ -28,6 +29,11 @@ pub struct Destination<'a> {
     pub name: &'a str,
     /// The image stays until a user removes it.
     pub is_kept: bool,
+}
+
+enum Contents<'c> {
+    InDocker(&'c mut LocalImage),
+    Packed(&'c Arc<Archive>),
 }
 
 /// `image push`.
@@ -71,13 +77,34 @@ pub async fn push(
 ) -> Result<ImageRef, CliError> {
     let (config, _) = image.identify().await?;
     let reference = ImageRef::new(destination.stack, destination.name, config);
-    let mut progress = Progress::new(&reference);
+    store(client, Contents::InDocker(image), &reference, destination).await?.finish();
+    Ok(reference)
+}
+
+/// Uploads an image that does not come from Docker. Prints only the progress of a slow upload.
+pub async fn push_archive(
+    client: &Client,
+    archive: &Arc<Archive>,
+    stack: &str,
+    name: &str,
+) -> Result<(), CliError> {
+    let reference = ImageRef::new(Some(stack), name, archive.image.config.digest);
+    let destination = Destination { stack: Some(stack), name, is_kept: false };
+    store(client, Contents::Packed(archive), &reference, destination).await.map(drop)
+}
+
+async fn store(
+    client: &Client,
+    mut contents: Contents<'_>,
+    reference: &ImageRef,
+    destination: Destination<'_>,
+) -> Result<Progress, CliError> {
+    let mut progress = Progress::new(reference);
     let mut backoff = Backoff::new(FIRST_RETRY_WAIT, MAX_RETRY_WAIT);
     loop {
         let missing_before = progress.fewest_missing_layers();
-        let Err(error) = attempt(client, image, &reference, destination, &mut progress).await else {
-            progress.finish();
-            return Ok(reference);
+        let Err(error) = attempt(client, &mut contents, reference, destination, &mut progress).await else {
+            return Ok(progress);
         };
         if progress.fewest_missing_layers() < missing_before {
             backoff.reset();
@@ -94,7 +121,7 @@ pub async fn push(
 
 async fn attempt(
     client: &Client,
-    image: &mut LocalImage,
+    contents: &mut Contents<'_>,
     reference: &ImageRef,
     destination: Destination<'_>,
     progress: &mut Progress,
@@ -104,7 +131,11 @@ async fn attempt(
         return Ok(());
     }
     let request = v1::PushImage { stack: stack.unwrap_or_default().into(), name: name.into(), is_kept };
-    upload(client, request, &image.archive().await?, progress).await
+    let archive = match contents {
+        Contents::InDocker(image) => image.archive().await?,
+        Contents::Packed(archive) => Arc::clone(archive),
+    };
+    upload(client, request, &archive, progress).await
 }
 
 /// Keeps restarting the retention of those images that the cluster has. The next round makes up for a failed request.

@@ -46,21 +46,21 @@ pub fn read(args: &FileArgs, stack: &str, is_remote: bool, build: BuildPolicy) -
             absolute(&path).unwrap_or(path).display().to_string()
         },
     };
-    let stack =
-        read_stack_with(&inputs, &options).map_err(|(sources, problems)| report(&sources, &problems))?;
+    let stack = read_stack_with(&inputs, &options)
+        .map_err(|(sources, problems)| report(CliError::Failed, &sources, &problems))?;
     stack.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
     Ok(stack)
 }
 
 /// Prints all problems but the last, which becomes the command's error.
-fn report(sources: &[String], problems: &[Problem]) -> CliError {
+pub fn report(kind: fn(String) -> CliError, sources: &[String], problems: &[Problem]) -> CliError {
     let Some((last, others)) = problems.split_last() else {
         return CliError::Failed("invalid stack files".into());
     };
     for problem in others {
-        print_error(&CliError::from_message(CliError::Failed, &Stack::show(sources, problem)));
+        print_error(&CliError::from_message(kind, &Stack::show(sources, problem)));
     }
-    CliError::from_message(CliError::Failed, &Stack::show(sources, last))
+    CliError::from_message(kind, &Stack::show(sources, last))
 }
 
 fn options(args: &FileArgs) -> Options {

@@ -12,8 +12,9 @@ pub fn describe(mounts: &[Mount], service: &mut Keys, references: &mut Reference
     };
     let (short_tmpfs_mounts, others): (Vec<_>, Vec<_>) = mounts.iter().partition(needs_short_syntax);
     service.put("tmpfs", short_tmpfs_mounts.into_iter().map(short_tmpfs).collect());
-    let volumes =
-        others.into_iter().map(|mount| short_bind(mount).unwrap_or_else(|| long_mount(mount, references)));
+    let volumes = others.into_iter().map(|mount| {
+        shipped(mount).or_else(|| short_bind(mount)).unwrap_or_else(|| long_mount(mount, references))
+    });
     service.put("volumes", volumes.collect());
 }
 
@@ -23,6 +24,10 @@ fn short_tmpfs(Mount { target, read_only, tmpfs, .. }: &Mount) -> String {
     options.extend(nonzero(tmpfs.size_bytes).map(|size| format!("size={size}")));
     options.extend(nonzero(tmpfs.mode).map(|mode| format!("mode={mode:o}")));
     format!("{target}:{}", options.join(","))
+}
+
+fn shipped(mount: &Mount) -> Option<Json> {
+    Some(format!("{}:{}:ro", mount.project_files()?.path, mount.target).into())
 }
 
 /// A bind mount that creates its source, in the short syntax if it fits. Docker's client rejects `create_host_path`.

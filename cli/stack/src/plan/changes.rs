@@ -27,6 +27,8 @@ pub enum Change {
         from: String,
         to: String,
     },
+    /// The shipped files with this path in the project have changed.
+    ProjectFiles(String),
     /// The text is the route's host and path.
     RouteAdded(String),
     RouteRemoved(String),
@@ -95,6 +97,13 @@ pub fn exact_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change
         {
             let to = replace(&mut mount.source, old.source.clone());
             changes.push(Change::BindSource { from: old.source.clone(), to });
+        }
+        if let Some(files) = mount.project_files()
+            && let Some(old) = before.task.container.mounts.iter().find(|old| old.target == mount.target)
+            && old.project_files().is_some_and(|old| old != files)
+        {
+            mount.clone_from(old);
+            changes.push(Change::ProjectFiles(files.path));
         }
     }
     changes.extend(route_changes(

@@ -110,6 +110,7 @@ impl fmt::Display for Change {
             Self::Replicas { from, to } => write!(f, "replicas {from} → {to}"),
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
             Self::BindSource { from, to } => write!(f, "bind mount {from} → {to}"),
+            Self::ProjectFiles(path) => write!(f, "contents of {path}"),
             Self::RouteAdded(name) => write!(f, "add route {name}"),
             Self::RouteRemoved(name) => write!(f, "remove route {name}"),
             Self::RouteChanged { name, keys } => write!(f, "route {name} {}", keys.join(" ")),

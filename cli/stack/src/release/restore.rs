@@ -95,6 +95,7 @@ fn service(name: &str, spec: &ServiceSpec) -> StackService {
         source: ImageSource::Named,
         spec: spec.clone(),
         depends_on: Vec::new(),
+        client_paths: Vec::new(),
     }
 }
 

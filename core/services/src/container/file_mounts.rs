@@ -1,20 +1,23 @@
-//! Mounts secrets and configs into a container.
+//! Mounts secrets, configs and project files into a container.
 
 use super::engine::HostConfig;
-use super::{ContainerFile, RequestError};
+use super::{ContainerFile, Relabel, RequestError};
 use alloc::format;
 use swarm_spec::{Mount, MountType};
 
 pub fn add_file_mounts(host: &mut HostConfig, files: &[ContainerFile]) -> Result<(), RequestError> {
-    for ContainerFile { source, target, needs_label } in files.iter().cloned() {
-        if !needs_label {
+    // The engine does not know this type. `files` has the unpacked copies.
+    host.mounts.retain(|mount| mount.kind != Some(MountType::Files));
+    for ContainerFile { source, target, relabel } in files.iter().cloned() {
+        if relabel.is_none() {
             let kind = Some(MountType::Bind);
             host.mounts.push(Mount { kind, source, target, read_only: true, ..Mount::default() });
         } else if let Some(path) = [&source, &target].into_iter().find(|path| path.contains(':')) {
             return Err(RequestError::CannotLabel(path.clone()));
         } else {
-            // The engine relabels only `Binds`. With `Z`, the file gets this container's own label, so no other container can read it.
-            host.binds.push(format!("{source}:{target}:ro,Z"));
+            // The engine relabels only `Binds`.
+            let option = if relabel == Some(Relabel::Shared) { 'z' } else { 'Z' };
+            host.binds.push(format!("{source}:{target}:ro,{option}"));
         }
     }
     Ok(())
@@ -23,8 +26,9 @@ pub fn add_file_mounts(host: &mut HostConfig, files: &[ContainerFile]) -> Result
 #[cfg(test)]
 #[test]
 fn file_that_needs_a_label_is_relabeled_by_the_engine_or_rejected() {
-    let file =
-        |target: &str| [ContainerFile { source: "/run/0".into(), target: target.into(), needs_label: true }];
+    let file = |target: &str| {
+        [ContainerFile { source: "/run/0".into(), target: target.into(), relabel: Some(Relabel::Private) }]
+    };
     let mut host = HostConfig::default();
     add_file_mounts(&mut host, &file("/etc/key")).unwrap();
     assert_eq!(host.binds, ["/run/0:/etc/key:ro,Z"]);

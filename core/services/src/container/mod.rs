@@ -55,15 +55,22 @@ pub struct ContainerNetwork {
     pub ipv6: Option<Ipv6Addr>,
 }
 
-/// A secret or config.
+/// A secret, a config or project files.
 #[derive(Debug, Clone)]
 pub struct ContainerFile {
     /// The path on the host.
     pub source: String,
     /// The absolute path in the container.
     pub target: String,
-    /// True if the engine must give it an SELinux label.
-    pub needs_label: bool,
+    /// Set if the engine must give it an SELinux label.
+    pub relabel: Option<Relabel>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Relabel {
+    /// With this container's own label, so that no other container can read it.
+    Private,
+    Shared,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -103,7 +110,7 @@ fn shown_slot(task: &AssignedTask) -> u32 {
     if task.is_job { task.slot.saturating_sub(1) } else { task.slot }
 }
 
-/// `networks` are the task's cluster networks, and `files` its secrets and configs.
+/// `networks` are the task's cluster networks, and `files` its secrets, configs and project files.
 pub fn container_request(
     task: &AssignedTask,
     host: &Host,

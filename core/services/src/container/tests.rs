@@ -129,7 +129,7 @@ fn a_service_becomes_a_container_with_the_same_meaning() {
         ipv4: Some(Ipv4Addr::new(10, 0, 1, last)),
         ipv6: None,
     };
-    let files = [ContainerFile { source: "/run/key".into(), target: "/etc/key".into(), needs_label: false }];
+    let files = [ContainerFile { source: "/run/key".into(), target: "/etc/key".into(), relabel: None }];
     let request =
         container_request(&task, &host(), &[network("front", 5), network("back", 6)], &files).unwrap();
     let body = &request.body;

@@ -51,6 +51,7 @@ pub fn stored_spec(
         schedule: None,
         routes: Vec::new(),
         images: cluster_images(&task, steps)?,
+        has_project_files: task.project_files().next().is_some(),
         checked_volumes: Vec::new(),
         hook_steps: steps.len().try_into().unwrap_or(u32::MAX),
         canaries,
@@ -64,7 +65,8 @@ pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
 fn cluster_images(task: &TaskTemplate, steps: &[HookStep]) -> Result<Vec<ImageRef>, ImageRefError> {
     let of_steps = steps.iter().map(|step| step.image.as_str());
     let names = task.images().chain(of_steps).map(str::trim).filter(|name| ImageRef::is_meant_by(name));
-    names.map(str::parse).collect::<Result<BTreeSet<ImageRef>, _>>().map(Vec::from_iter)
+    let of_files = task.project_files().map(|(_, files)| Ok(files.image));
+    names.map(str::parse).chain(of_files).collect::<Result<BTreeSet<ImageRef>, _>>().map(Vec::from_iter)
 }
 
 fn placement(given: &Placement) -> Result<PlacementRules, DocumentError> {

@@ -205,6 +205,7 @@ impl Findings {
                 self.reject("Mounts[].Type", &mount.source, &reason);
             }
             Some(MountType::Image) => self.check_image_mount(mount),
+            Some(MountType::Files) => self.check_files_mount(mount),
             _ if !mount.image.subpath.is_empty() => {
                 self.reject("Mounts[].ImageOptions", &mount.image, "they require the mount type \"image\"");
             }
@@ -235,6 +236,18 @@ impl Findings {
                     &error.to_string(),
                 );
             }
+        }
+    }
+
+    fn check_files_mount(&mut self, mount: &Mount) {
+        let expected =
+            mount.project_files().map(|files| files.mounted_at(&mount.target).write(Style::Minimal));
+        if expected != Some(mount.write(Style::Minimal)) || mount.target.contains("{{") {
+            self.reject(
+                "Mounts[].Type",
+                &mount.source,
+                "only `swarmctl stack deploy` can write a files mount",
+            );
         }
     }
 

@@ -34,6 +34,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> StoredSpec {
         login: None,
         routes: Vec::new(),
         images: Vec::new(),
+        has_project_files: false,
         hook_steps: 0,
         canaries: 0,
     }

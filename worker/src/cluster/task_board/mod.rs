@@ -66,6 +66,8 @@ pub(crate) struct TaskBoard {
     pub(crate) clients: OneOffClients,
     /// Held while secrets and configs are written or removed.
     pub(crate) files: Mutex<()>,
+    /// Held while project files are fetched, unpacked or removed. So only one archive is in memory.
+    pub(crate) project_files: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The engine on which this node takes tasks, as the managers are told.
@@ -118,7 +120,12 @@ impl TaskBoard {
             clients: OneOffClients::default(),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),
+            project_files: Arc::default(),
         }
+    }
+
+    pub(crate) fn allows_host_access(&self) -> bool {
+        self.takes_tasks && !self.refuses_host_rights
     }
 
     /// The clock for `TaskHistory`: the time since this board was created.

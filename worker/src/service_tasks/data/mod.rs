@@ -1,7 +1,7 @@
 //! Protects the data of tasks on this node: no container starts without the data that it had, and none takes its anonymous volumes with
 //! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
 
-mod probe;
+pub(super) mod probe;
 mod removal;
 mod watch;
 

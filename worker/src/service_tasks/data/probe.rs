@@ -41,7 +41,7 @@ pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<boo
     spawn_blocking(move || exists_in(&root, &path)).await.ok()?
 }
 
-fn exists_in(root: &Path, path: &str) -> Option<bool> {
+pub(crate) fn exists_in(root: &Path, path: &str) -> Option<bool> {
     // An absolute link must not lead into this daemon's mount namespace, which hides some directories.
     match openat2(
         File::open(root).ok()?,

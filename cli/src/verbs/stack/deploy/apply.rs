@@ -3,7 +3,7 @@
 use super::built::BuiltImages;
 use super::execute::{Cleanup, Execution};
 use super::requests::Requests;
-use super::{ServiceLogins, check, deployed, record};
+use super::{ServiceLogins, Shipment, check, deployed, record};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
@@ -32,6 +32,7 @@ pub struct Deployment<'d> {
     pub stack: &'d Stack,
     pub deployed: &'d Deployed,
     pub logins: &'d ServiceLogins,
+    pub files: &'d Shipment,
     pub options: Options<'d>,
 }
 
@@ -49,17 +50,20 @@ impl Deployment<'_> {
 
     pub async fn apply(&self, plan: &Plan, built: BuiltImages<'_>) -> Result<(), CliError> {
         let Self { target, client, cluster, stack, options, .. } = self;
-        let warnings =
-            check::validate(client, plan, self.requests(plan), &stack.sources, &built.planned).await?;
+        let planned = [built.planned.clone(), self.files.planned(options.name)].concat();
+        let warnings = check::validate(client, plan, self.requests(plan), &stack.sources, &planned).await?;
+        self.files.print_notes();
         self.print_plan(plan)?;
         if plan.restores.is_none() {
             plan.gate_notes(self.deployed).iter().for_each(|note| say(&format!("note: {note}")));
         }
         let mut cleanup = Cleanup::Done;
         if !options.dry_run {
-            let references = built.references.clone();
+            let references: Vec<_> =
+                built.references.iter().cloned().chain(self.files.references()).collect();
             let roll_out = async {
                 built.upload(client, options.name).await?;
+                self.files.upload(client, options.name).await?;
                 if !references.is_empty() {
                     deployed::check_plan_is_current(client, options.name, cluster).await?;
                 }

@@ -6,6 +6,7 @@ mod built;
 mod check;
 mod deployed;
 mod execute;
+mod project_files;
 mod record;
 mod requests;
 pub mod rollback;
@@ -28,6 +29,7 @@ use crate::verbs::service::spec_of;
 use apply::{Deployment, Options};
 use buildx::Buildx;
 use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
+use project_files::Shipment;
 use std::collections::BTreeMap;
 use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
@@ -44,6 +46,7 @@ struct Deploy<'d> {
     client: Client,
     stack: Stack,
     logins: ServiceLogins,
+    files: Shipment,
 }
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
@@ -59,6 +62,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     }
     let cluster = Cluster::read(&client).await?;
     check_scope(&client, &args.stack, &stack, &cluster).await?;
+    let files = project_files::pack(&client, &cluster, &args.stack, &mut stack, target.is_remote()).await?;
     // An older manager would store the labels, and update all tasks without running a step.
     if stack.has_gates() {
         level::require(&client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
@@ -70,7 +74,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
         level::require(&client, IMAGES_LEVEL, "deploying images without a registry").await?;
     }
-    let mut deploy = Deploy { target, args, client, stack, logins };
+    let mut deploy = Deploy { target, args, client, stack, logins, files };
     if has_builds { deploy.with_builds().await } else { deploy.apply(&cluster, BuiltImages::default()).await }
 }
 
@@ -97,10 +101,11 @@ impl Deploy<'_> {
 
     async fn apply(&mut self, cluster: &Cluster, built: BuiltImages<'_>) -> Result<(), CliError> {
         let deployed = self.read_deployed(cluster).await?;
-        let Self { target, args, client, stack, logins } = &*self;
+        let Self { target, args, client, stack, logins, files } = &*self;
         let DeployArgs { dry_run, prune, detach, .. } = *args;
         let options = Options { name: &args.stack, dry_run, prune, detach, message: args.message.as_deref() };
-        let deployment = Deployment { target, client, cluster, stack, deployed: &deployed, logins, options };
+        let deployment =
+            Deployment { target, client, cluster, stack, deployed: &deployed, logins, files, options };
         deployment.apply(&deployment.plan()?, built).await
     }
 

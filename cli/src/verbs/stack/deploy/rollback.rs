@@ -2,7 +2,7 @@
 
 use super::apply::{Deployment, Options};
 use super::built::BuiltImages;
-use super::{ServiceLogins, deployed, read_logins};
+use super::{ServiceLogins, Shipment, deployed, read_logins};
 use crate::args::stack::RollbackArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
@@ -41,8 +41,9 @@ pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
 
     let RollbackArgs { dry_run, prune, detach, .. } = args;
     let options = Options { name, dry_run, prune, detach, message: args.message.as_deref() };
+    let files = &Shipment::default();
     let deployment =
-        Deployment { target, client, cluster, stack: &stack, deployed: &deployed, logins, options };
+        Deployment { target, client, cluster, stack: &stack, deployed: &deployed, logins, files, options };
     let plan = deployment.plan()?;
     if plan.has_changes() {
         say(&format!(

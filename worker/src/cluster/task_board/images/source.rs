@@ -75,7 +75,7 @@ impl BlobSource {
     }
 
     /// The error has the reason of each manager.
-    pub(super) async fn describe(&mut self, reference: &ImageRef) -> Result<ClusterImage, Undelivered> {
+    pub(crate) async fn describe(&mut self, reference: &ImageRef) -> Result<ClusterImage, Undelivered> {
         loop {
             let addr = self.next_manager(None)?;
             match self.describe_at(&addr, reference).await {
@@ -94,6 +94,18 @@ impl BlobSource {
             Ok(image)
         } else {
             Err(Lasting("it described another image".into()))
+        }
+    }
+
+    /// Returns the uncompressed blob. The caller limits its size.
+    pub(crate) async fn read(&mut self, blob: Blob) -> Result<Vec<u8>, Undelivered> {
+        loop {
+            match self.fetch(blob, Vec::new()).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(FetchError::Interrupted) => {}
+                Err(FetchError::Unavailable(why)) => return Err(why),
+                Err(FetchError::SinkClosed) => return Err(Lasting("cannot inflate it".into())),
+            }
         }
     }
 

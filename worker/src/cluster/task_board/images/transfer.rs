@@ -35,7 +35,8 @@ pub(super) async fn transfer(
     image: &ClusterImage,
     omitted: usize,
 ) -> Result<(), LoadError> {
-    let config = fetch_config(source, image.config).await?;
+    let size = image.config.size.min(MAX_IMAGE_CONFIG_BYTES as u64);
+    let config = source.read(Blob { size, ..image.config }).await?;
     let archive =
         LoadArchive::new(image, &config).map_err(|e| Undelivered::Lasting(format!("it is invalid: {e}")))?;
     // Each repetition has one manager less to ask for some layer.
@@ -53,20 +54,6 @@ pub(super) async fn transfer(
             FetchError::SinkClosed => {
                 let cause = "the engine did not finish loading the image";
                 return Err(DockerError::Stalled { cause, silence: ENGINE_SILENCE }.into());
-            }
-        }
-    }
-}
-
-async fn fetch_config(source: &mut BlobSource, config: Blob) -> Result<Vec<u8>, LoadError> {
-    let bounded = Blob { size: config.size.min(MAX_IMAGE_CONFIG_BYTES as u64), ..config };
-    loop {
-        match source.fetch(bounded, Vec::new()).await {
-            Ok(json) => return Ok(json),
-            Err(FetchError::Interrupted) => {}
-            Err(FetchError::Unavailable(why)) => return Err(LoadError::Cluster(why)),
-            Err(FetchError::SinkClosed) => {
-                return Err(Undelivered::Lasting("cannot inflate its config".into()).into());
             }
         }
     }

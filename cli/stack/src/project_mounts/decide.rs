@@ -1,0 +1,88 @@
+//! Decides whether a mount of a client's path is shipped, stays a bind mount, or is rejected.
+
+use super::{Anchor, ProjectMount};
+use swarm_spec::ServiceSpec;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnClient {
+    Missing,
+    File,
+    Directory,
+}
+
+/// How many of the nodes that may run the service have the path.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OnNodes {
+    pub present: usize,
+    pub absent: usize,
+    /// These are down or too old to tell.
+    pub unknown: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Circumstances<'c> {
+    pub on_client: OnClient,
+    pub on_nodes: OnNodes,
+    /// The service as it runs now.
+    pub deployed: Option<&'c ServiceSpec>,
+    pub is_remote: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decision {
+    Ship,
+    /// Each task gets that path of its node.
+    Bind,
+    /// The text has the cause and the fix.
+    Reject(String),
+}
+
+impl ProjectMount<'_> {
+    pub fn decide(&self, circumstances: &Circumstances<'_>) -> Decision {
+        let Circumstances { on_client, on_nodes, deployed, is_remote } = *circumstances;
+        let OnNodes { present, absent, unknown } = on_nodes;
+        // A mount keeps its meaning when nodes come and go. Only one that cannot work anywhere is decided again.
+        if deployed.is_some_and(|spec| self.is_bound_in(spec)) && (present + unknown > 0 || !is_remote) {
+            return Decision::Bind;
+        }
+        let was_shipped = deployed.is_some_and(|spec| self.is_shipped_in(spec));
+        let is_on_all_nodes = absent == 0 && (present > 0 || !is_remote);
+        let Some(obstacle) = self.obstacle(on_client) else {
+            return if is_on_all_nodes && !was_shipped { Decision::Bind } else { Decision::Ship };
+        };
+        let is_created = match self.path.anchor {
+            Anchor::Project => on_client == OnClient::Missing && !is_remote,
+            Anchor::Absolute => on_client == OnClient::Missing || !is_remote,
+            Anchor::Home => !is_remote,
+        };
+        let has_vanished = was_shipped && on_client == OnClient::Missing;
+        if !has_vanished && (present > 0 || is_on_all_nodes || is_created) {
+            return Decision::Bind;
+        }
+        Decision::Reject(format!(
+            "the bind mount {} of service \"{}\" {obstacle}",
+            self.path.name, self.service.key
+        ))
+    }
+
+    /// Why the path cannot be shipped, and what to do about it.
+    fn obstacle(&self, on_client: OnClient) -> Option<&'static str> {
+        match on_client {
+            _ if self.path.anchor == Anchor::Home => Some(
+                "is outside the project, and was not found on the nodes; remove the mount, move the files into the project, or use a \
+                 named volume",
+            ),
+            OnClient::Missing if self.is_read_only => {
+                Some("does not exist in the project; create it, correct the path, or remove the mount")
+            }
+            OnClient::Missing => Some(
+                "was not found in the project or on the nodes; use a named volume for data, create the file, or remove the mount",
+            ),
+            OnClient::Directory if !self.is_read_only => Some(
+                "is a writable directory, which cannot be shipped to the nodes; remove the mount if the image has the files, add \
+                 `:ro` to ship them, or use a named volume for data",
+            ),
+            OnClient::Directory | OnClient::File => None,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The project is in `/srv`.
+
+use super::OnClient::{Directory, File, Missing};
+use super::*;
+use crate::tests::one;
+use swarm_model::{Digest, ImageRef};
+use swarm_spec::{FilesKey, ProjectFiles};
+
+const NOWHERE: OnNodes = OnNodes { present: 0, absent: 2, unknown: 0 };
+const ON_SOME: OnNodes = OnNodes { present: 1, absent: 1, unknown: 0 };
+const ON_ALL: OnNodes = OnNodes { present: 2, absent: 0, unknown: 0 };
+const ONE_DOWN: OnNodes = OnNodes { present: 0, absent: 1, unknown: 1 };
+
+fn stack(mount: &str) -> Stack {
+    one(&format!("services: {{web: {{image: a, volumes: ['{mount}']}}}}"))
+}
+
+/// The decisions for a remote client and for one on a manager.
+fn decide(mount: &str, on_client: OnClient, on_nodes: OnNodes, deployed: Option<&ServiceSpec>) -> String {
+    let stack = stack(mount);
+    let circumstances =
+        [true, false].map(|is_remote| Circumstances { on_client, on_nodes, deployed, is_remote });
+    circumstances.map(|circumstances| word(&stack.project_mounts()[0].decide(&circumstances))).join(" ")
+}
+
+fn word(decision: &Decision) -> &'static str {
+    match decision {
+        Decision::Ship => "ship",
+        Decision::Bind => "bind",
+        Decision::Reject(_) => "reject",
+    }
+}
+
+#[test]
+fn new_mount_is_shipped_unless_the_nodes_have_it_or_it_is_writable() {
+    for (mount, on_client, on_nodes, expected) in [
+        ("./a:/a", File, NOWHERE, "ship ship"),
+        ("./a:/a:ro", Directory, ON_SOME, "ship ship"),
+        ("./a:/a:ro", Directory, ON_ALL, "bind bind"),
+        ("./a:/a", Directory, NOWHERE, "reject reject"),
+        ("./a:/a", Directory, ON_SOME, "bind bind"),
+        ("./a:/a", Missing, NOWHERE, "reject bind"),
+        ("/srv/a:/a", File, NOWHERE, "ship ship"),
+        ("/srv/a:/a", Directory, NOWHERE, "reject bind"),
+        ("/srv/a:/a", Missing, NOWHERE, "bind bind"),
+        ("~/.ssh:/a:ro", Directory, NOWHERE, "reject bind"),
+    ] {
+        assert_eq!(decide(mount, on_client, on_nodes, None), expected, "{mount} {on_client:?} {on_nodes:?}");
+    }
+}
+
+#[test]
+fn deployed_bind_mount_stays_while_a_node_may_have_it() {
+    let deployed = stack("./a:/a").services.remove(0).spec;
+    let decisions =
+        [ON_SOME, ONE_DOWN, NOWHERE].map(|on_nodes| decide("./a:/a", File, on_nodes, Some(&deployed)));
+    assert_eq!(decisions, ["bind bind", "bind bind", "ship bind"]);
+}
+
+#[test]
+fn shipped_mount_never_turns_into_a_copy_on_the_nodes_or_an_empty_directory() {
+    let image = ImageRef::new(None, "a", Digest([1; 32]));
+    let files = ProjectFiles { image, key: FilesKey([2; 32]), path: "./a".into() };
+    let mut deployed = ServiceSpec::default();
+    deployed.task.container.mounts.push(files.mounted_at("/a"));
+    assert_eq!(decide("./a:/a", File, ON_ALL, Some(&deployed)), "ship ship");
+    assert_eq!(decide("./a:/a", Missing, NOWHERE, Some(&deployed)), "reject reject");
+}
+
+#[test]
+fn paths_of_the_nodes_are_no_project_mounts() {
+    for mount in ["/etc/a:/a", "/srv-2/a:/a", "/srv/../a:/a", "./{{.Task.Slot}}:/a"] {
+        assert!(stack(mount).project_mounts().is_empty(), "{mount}");
+    }
+}
+
+#[test]
+fn name_is_relative_and_the_boundary_includes_named_parents() {
+    for (path, boundary, name) in
+        [("/a/b", "/a/b", "."), ("/a/b/c", "/a/b", "./c"), ("/a/x/y", "/a", "../x/y")]
+    {
+        assert_eq!(relative_to("/a/b", path), (boundary.to_owned(), name.to_owned()));
+    }
+}

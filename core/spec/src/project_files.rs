@@ -1,0 +1,68 @@
+//! Mounts of the type `files`, which carry a file or directory of a project.
+//!
+//! The settings are volume labels, because Docker's client drops fields that it does not know when it updates a service. Redacted specs
+//! omit them, so only those who may read configs get the key.
+
+use crate::mount::{Mount, MountType};
+use crate::task::TaskTemplate;
+use alloc::string::{String, ToString};
+use core::fmt;
+use swarm_model::{Digest, ImageRef};
+
+const KEY_LABEL: &str = "key";
+const PATH_LABEL: &str = "path";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProjectFiles {
+    /// Its only layer is the encrypted archive.
+    pub image: ImageRef,
+    pub key: FilesKey,
+    /// The path in the project, for messages.
+    pub path: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct FilesKey(pub [u8; 32]);
+
+impl fmt::Debug for FilesKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FilesKey(…)")
+    }
+}
+
+impl ProjectFiles {
+    pub fn mounted_at(&self, target: &str) -> Mount {
+        let mut mount = Mount {
+            kind: Some(MountType::Files),
+            source: self.image.to_string(),
+            target: target.into(),
+            read_only: true,
+            ..Mount::default()
+        };
+        mount.volume.labels.insert(KEY_LABEL.into(), Digest(self.key.0).hex());
+        mount.volume.labels.insert(PATH_LABEL.into(), self.path.clone());
+        mount
+    }
+}
+
+impl Mount {
+    /// `None` for another type, and for a mount that is malformed or redacted.
+    pub fn project_files(&self) -> Option<ProjectFiles> {
+        if self.kind != Some(MountType::Files) {
+            return None;
+        }
+        let labels = &self.volume.labels;
+        Some(ProjectFiles {
+            image: self.source.parse().ok()?,
+            key: FilesKey(Digest::from_hex(labels.get(KEY_LABEL)?)?.0),
+            path: labels.get(PATH_LABEL)?.clone(),
+        })
+    }
+}
+
+impl TaskTemplate {
+    /// Each with its path in the container.
+    pub fn project_files(&self) -> impl Iterator<Item = (&str, ProjectFiles)> {
+        self.container.mounts.iter().filter_map(|mount| Some((mount.target.as_str(), mount.project_files()?)))
+    }
+}
