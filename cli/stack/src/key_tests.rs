@@ -372,7 +372,8 @@ fn unused_secret_and_options_of_other_drivers_get_a_note() {
             "networks: {default: {driver_opts: {com.docker.network.bridge.name: b}}}",
             "bridge.name` has no effect",
         ),
-        ("networks: {default: {driver: macvlan, driver_opts: {parent: eth0}}}", "`parent` has no effect"),
+        ("networks: {default: {driver: bridge}}", "`driver` has no effect"),
+        ("networks: {unused: {driver: macvlan, driver_opts: {parent: eth0}}}", "`parent` has no effect"),
     ] {
         assert!(notes(&one(&file("", rest))).contains(expected), "{rest}");
     }
@@ -399,6 +400,15 @@ fn value_that_would_mean_something_else_is_rejected() {
         ("", "  b.c: {image: a}\n  b_c: {image: a}", "would both be named \"shop_b_c\""),
         ("", "networks: {b.c: , b_c: }", "would both be named \"shop_b_c\""),
         ("", "networks: {default: {driver_opts: {encrypt: 'true'}}}", "\"encrypt\" is not known"),
+        (
+            "",
+            "networks: {default: {driver: macvlan, driver_opts: {parent: eth0}, ipam: {config: [{subnet: 192.0.2.0/24}]}}}",
+            "--config-only -o parent=eth0 --subnet 192.0.2.0/24 shop_default-config`",
+        ),
+        ("", "networks: {default: {driver: ipvlan}}", "use macvlan instead"),
+        ("", "networks: {default: {driver: host}}", "`network_mode: host`"),
+        ("", "networks: {default: {driver: none}}", "`network_mode: none`"),
+        ("", "networks: {default: {driver: weave}}", "driver \"weave\"; remove `driver`"),
         ("", "networks: {default: {external: maybe}}", "invalid value \"maybe\" for `external`"),
     ] {
         let found = errors(&file(keys, rest));

@@ -31,6 +31,7 @@ mod load;
 mod merge;
 mod mode;
 mod mounts;
+mod network_drivers;
 mod networks;
 mod objects;
 pub mod plan;

@@ -1,6 +1,7 @@
 //! The networks of a stack, and how its services are attached to them.
 
 use crate::fields::{self, Fields, Findings};
+use crate::network_drivers::{UnsupportedDriver, read_driver};
 use crate::objects::{declared, ignore_for_external, name_of, with_namespace, without_dots};
 use crate::scope::Scope;
 use crate::stack::{StackNetwork, StackService};
@@ -14,13 +15,17 @@ use swarm_spec::{INTERFACE_SYSCTLS, NetworkAttachment, is_built_in_network};
 const DEFAULT: &str = "default";
 
 /// Returns the networks by their keys in the file. `default` is always there.
-pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNetwork> {
+pub fn read_networks(
+    top: &Fields<'_>,
+    stack: &str,
+) -> (BTreeMap<String, StackNetwork>, Vec<UnsupportedDriver>) {
     let mut entries: Vec<&Entry> = declared(top, "networks").iter().collect();
     let implicit_default = Entry::new(DEFAULT, top.at, Value::Null);
     if entries.iter().all(|entry| entry.key != DEFAULT) {
         entries.push(&implicit_default);
     }
     let mut networks = BTreeMap::new();
+    let mut unsupported = Vec::new();
     // Dots are replaced, so two different names in the file can become the same name in the cluster.
     let mut given_by_name = BTreeMap::new();
     for entry in entries {
@@ -49,10 +54,11 @@ pub fn read_networks(top: &Fields<'_>, stack: &str) -> BTreeMap<String, StackNet
                 }
             }
         };
+        unsupported.extend(spec.as_ref().and_then(|spec| read_driver(&fields, key, spec)));
         fields.finish();
         networks.insert(key.clone(), StackNetwork { at, name, spec });
     }
-    networks
+    (networks, unsupported)
 }
 
 fn network_spec(fields: &Fields<'_>, name: DnsName, stack: &str) -> NetworkSpec {

@@ -4,6 +4,7 @@ use crate::budget::Budget;
 use crate::build_sections::select_builds;
 use crate::fields::{Fields, Findings};
 use crate::inputs::{Inputs, Options};
+use crate::network_drivers;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::read_volumes;
 use crate::redirects::check_loops;
@@ -35,11 +36,12 @@ pub fn read_sections(
     findings: &Findings,
 ) -> Stack {
     let top = Fields::new(root, &keys::FILE, findings);
+    let (networks, unsupported_drivers) = read_networks(&top, inputs.stack);
     let scope = Scope {
         inputs,
         is_remote: options.is_remote,
         build: options.build,
-        networks: read_networks(&top, inputs.stack),
+        networks,
         volumes: read_volumes(&top, inputs),
         files: read_secrets_and_configs(&top, inputs.stack),
         budget: Budget::default(),
@@ -65,6 +67,7 @@ pub fn read_sections(
     check_unique_names(&services, findings);
     check_loops(&services, findings);
     let networks = used_networks(scope.networks, &services);
+    network_drivers::reject_used(unsupported_drivers, &networks, findings);
     let files = load_used(scope.files, inputs, &scope.budget, findings);
     Stack {
         networks,

@@ -39,10 +39,9 @@ pub static NETWORK: Section = Section {
             &["external"],
             "also macvlan networks, and the networks `host`, `bridge` and `none` of each node",
         ),
-        ignored_unless(
+        supported(
             &["driver"],
-            &["overlay", "default"],
-            "the network is an overlay network that spans all nodes; a macvlan network must be `external`",
+            "`overlay`; `bridge` becomes an overlay network, and other drivers are rejected; a macvlan network must be `external`",
         ),
         ignored_unless(&["enable_ipv4"], &["true"], "every network has IPv4 addresses"),
     ],
