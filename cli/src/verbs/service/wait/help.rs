@@ -1,5 +1,6 @@
 //! Chooses the next step for a service that has failed to converge.
 
+use super::exit_loop::has_exited_early;
 use crate::render::gates::awaits_hook;
 use crate::verbs::service::rollback::has_earlier_container;
 use crate::verbs::service::spec_of;
@@ -21,6 +22,11 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         _ if cause == Some(RolloutCause::NoSuitableNode) => {
             "compare the service's constraints, reservations and ports with the nodes in `swarmctl node ls`".to_owned()
         }
+        _ if has_exited_early(service, tasks) => format!(
+            "to run it once, set `restart: \"no\"` (`--restart-condition none`) or `deploy.mode: replicated-job`; to repeat it, set \
+             `deploy.restart_policy.delay`; to leave it out of a stack, give it `profiles`; if it should keep running, see \
+             `swarmctl service logs {name}`"
+        ),
         Some(FailureReason::RegistryLogin) => {
             "if the image is private, run `docker login` for its registry, then deploy or update with `--with-registry-auth`".to_owned()
         }

@@ -1,6 +1,7 @@
 //! Waits until services have converged, and prints their progress.
 
 mod baseline;
+mod exit_loop;
 mod help;
 mod hook;
 mod paused;
@@ -14,6 +15,7 @@ use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, runnin
 use crate::stdio::{print, print_error, print_warnings, say};
 use crate::verbs::poller::Poller;
 use baseline::Baseline;
+use exit_loop::keeps_exiting;
 pub use help::undo_or_retry;
 use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
 use hook::HookOutput;
@@ -23,6 +25,7 @@ use status::{Status, has_started, hide_running_hook, on_down_nodes, status, task
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
+use tokio::time::Instant;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
@@ -61,6 +64,7 @@ pub struct Watch<'c> {
     hooks: BTreeMap<String, HookOutput>,
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
+    started: Instant,
 }
 
 impl<'c> Watch<'c> {
@@ -87,6 +91,7 @@ impl<'c> Watch<'c> {
             expected_hooks: BTreeSet::new(),
             hooks: BTreeMap::new(),
             rollback_cause: RolloutCause::TaskFailed,
+            started: Instant::now(),
         })
     }
 
@@ -165,6 +170,10 @@ impl<'c> Watch<'c> {
                 }
                 Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {
                     return Ok(Outcome::Converged);
+                }
+                Status::Waiting(_) if keeps_exiting(&service, &tasks, self.started.elapsed()) => {
+                    let reason = "its containers keep exiting with code 0 and restarting";
+                    return Ok(self.fail(name, reason, next_step(&service, &tasks)));
                 }
                 Status::Waiting(text) => {
                     if self.print_if_changed(name, text.clone())? {

@@ -249,3 +249,32 @@ fn stable_canaries_converge_once_added_slots_run() {
     assert_eq!(after(3, &tasks[..2]), Status::Waiting("2 of 3 running".into()));
     assert_eq!(after(3, &tasks), Status::Converged("3 of 3 running".into()));
 }
+
+fn exited(number: u32, is_periodic: bool) -> v1::Task {
+    let mut task = task(TaskState::Starting, 0);
+    task.status.as_mut().unwrap().last_attempt =
+        Some(v1::AttemptEnd { number, is_periodic, ..Default::default() });
+    task
+}
+
+#[test]
+fn service_that_keeps_exiting_with_zero_ends_the_wait_with_the_remedy() {
+    let tasks = [exited(8, false)];
+    assert!(!keeps_exiting(&service(), &tasks, Duration::from_secs(10)));
+    assert!(keeps_exiting(&service(), &tasks, Duration::from_secs(45)));
+    assert!(next_step(&service(), &tasks).contains("restart: \"no\""));
+}
+
+#[test]
+fn exits_that_can_still_converge_do_not_end_the_wait() {
+    let document = r#"{"TaskTemplate": {"RestartPolicy": {"MaxAttempts": 8}}}"#.into();
+    for (service, tasks) in [
+        (service(), vec![exited(8, true)]),
+        (service(), vec![exited(1, false)]),
+        (service(), vec![exited(8, false), task(TaskState::Starting, 0)]),
+        (v1::Service { is_good: true, ..service() }, vec![exited(8, false)]),
+        (v1::Service { document, ..service() }, vec![exited(8, false)]),
+    ] {
+        assert!(!keeps_exiting(&service, &tasks, STALL_TIMEOUT), "{service:?} {tasks:?}");
+    }
+}
