@@ -76,7 +76,7 @@ impl StackScope {
             }
             // The sizes would show which layers other stacks have.
             Refusal::ImageStorageFull { stack: None, .. } => {
-                let limit = state.image_usage_for_deployers().limit.try_into().unwrap_or(usize::MAX);
+                let limit = state.image_usage(None).for_deployers().limit.try_into().unwrap_or(usize::MAX);
                 Refusal::Limit { what: "bytes of images".into(), limit }
             }
             other => other.clone().without_other_stacks(is_own),

@@ -23,6 +23,8 @@ pub struct UploadLedger {
     blobs: BTreeMap<(Owner, Digest), UploadedBlob>,
     /// The bytes that each upload may write for the blob that it is receiving.
     reserved: BTreeMap<RequestId, (Owner, u64)>,
+    /// The time of the last call of `expire`.
+    now_ms: u64,
 }
 
 struct UploadedBlob {
@@ -34,6 +36,7 @@ struct UploadedBlob {
 
 impl UploadLedger {
     pub fn expire(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
         self.blobs.retain(|_, held| !held.open_uploads.is_empty() || now_ms < held.kept_until_ms);
     }
 
@@ -50,7 +53,6 @@ impl UploadLedger {
         upload: RequestId,
         needed: u64,
     ) -> Result<u64, Refusal> {
-        self.reserved.remove(&upload);
         let own_blobs = self.blobs.keys().filter(|(stack, _)| stack.as_deref() == scope.stack());
         if scope.stack().is_some() && own_blobs.count() >= MAX_BLOBS_PER_STACK {
             return Err(Refusal::Limit {
@@ -58,8 +60,11 @@ impl UploadLedger {
                 limit: MAX_BLOBS_PER_STACK,
             });
         }
+        let earlier = self.reserved.remove(&upload);
         let (room, stack) = self.room(state, scope.stack());
         let Some(spare) = room.checked_sub(needed) else {
+            // The upload may wait for room, with its bytes on the disk.
+            self.reserved.extend(earlier.map(|earlier| (upload, earlier)));
             let full = Refusal::ImageStorageFull { stack: stack.map(String::from), needed, room };
             return Err(scope.redact(state, full));
         };
@@ -88,16 +93,41 @@ impl UploadLedger {
         }
     }
 
-    /// Returns the free bytes, and the stack if its quota is the tighter limit.
+    /// Makes the blobs that the scope's ended uploads have left without a record expire by `until_ms`, and returns them. The caller
+    /// must make their files expire too.
+    pub fn abandon_leftovers(
+        &mut self,
+        state: &State,
+        scope: &StackScope,
+        until_ms: u64,
+    ) -> BTreeSet<Digest> {
+        let recorded = state.blobs(scope.stack());
+        let mut leftovers = BTreeSet::new();
+        for ((stack, digest), held) in &mut self.blobs {
+            if stack.as_deref() == scope.stack()
+                && held.open_uploads.is_empty()
+                && !recorded.contains_key(digest)
+            {
+                held.kept_until_ms = held.kept_until_ms.min(until_ms);
+                leftovers.insert(*digest);
+            }
+        }
+        leftovers
+    }
+
+    /// Returns the free bytes, and the stack if its quota is the tighter limit. Spare images count as free, because the upload's
+    /// record will replace them.
     fn room<'s>(&self, state: &State, stack: Option<&'s str>) -> (u64, Option<&'s str>) {
         let unrecorded = self.unrecorded_bytes(state);
         let total: u64 = unrecorded.values().sum();
+        let spare = state.spare_images(stack, self.now_ms);
+        let cluster = state.image_usage_without(None, &spare);
         if stack.is_none() {
-            return (state.image_usage(None).room().saturating_sub(total), None);
+            return (cluster.room().saturating_sub(total), None);
         }
-        let in_cluster = state.image_usage_for_deployers().room().saturating_sub(total);
+        let in_cluster = cluster.for_deployers().room().saturating_sub(total);
         let own = unrecorded.get(&stack).copied().unwrap_or_default();
-        let in_stack = state.image_usage(stack).room().saturating_sub(own);
+        let in_stack = state.image_usage_without(stack, &spare).room().saturating_sub(own);
         if in_stack <= in_cluster { (in_stack, stack) } else { (in_cluster, None) }
     }
 

@@ -135,6 +135,11 @@ impl Release {
         self.services.values().flat_map(|service| service.files.iter().copied()).collect()
     }
 
+    /// True if it has succeeded, and a rollback can return to it.
+    pub fn is_rollback_target(&self) -> bool {
+        self.result == Some(ReleaseResult::Succeeded) && !self.is_too_large
+    }
+
     /// True if the deploy has yet to create or update a service.
     pub fn awaits_change(&self) -> bool {
         self.awaited.values().any(Option::is_none)

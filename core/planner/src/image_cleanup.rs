@@ -3,10 +3,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{ClusterImage, ImageRef, Revision};
-use swarm_state::{Command, State};
+use swarm_state::{Command, IMAGE_CLAIM_MS, State};
 
 /// The longest retention while the storage is more than half full, so that unused images leave room for deploys.
-const CROWDED_RETENTION_MS: u64 = 5 * 60_000;
+const CROWDED_RETENTION_MS: u64 = IMAGE_CLAIM_MS;
 
 /// Remembers since when each image has been unused. It lives as long as the leadership, so an election only delays a removal.
 #[derive(Debug, Default)]

@@ -212,7 +212,7 @@ impl State {
                     problems.push(format!("service {} needs network {network}, which is gone", service.id));
                 }
             }
-            for image in service.images().into_iter().filter(|image| self.image(image).is_none()) {
+            for image in self.needed_images(service).into_iter().filter(|image| self.image(image).is_none()) {
                 problems.push(format!("service {} needs image {image}, which has no record", service.id));
             }
         }

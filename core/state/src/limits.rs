@@ -46,6 +46,8 @@ pub const MAX_SECRETS_AND_CONFIGS: usize = 2_000;
 pub const MAX_FILE_BYTES: usize = 20 * 1024 * 1024;
 /// Images that the managers store.
 pub const MAX_IMAGES: usize = 2_000;
+/// How long an upload or a reuse protects an image from a lack of room. A deploy repeats the reuse until it ends.
+pub const IMAGE_CLAIM_MS: u64 = 5 * 60_000;
 /// Histories of stacks. This is more than `MAX_SERVICES`, so a stack without services can always make room for a new one.
 pub const MAX_HISTORIES: usize = MAX_SERVICES + 100;
 /// Size of the histories of all stacks. Each can fill this, divided by `STACK_QUOTA_DIVISOR`. The latest release of a stack always keeps

@@ -29,6 +29,11 @@ impl BlobStore {
     pub fn lease(self: &Arc<Self>) -> Lease {
         Lease { store: self.clone(), pinned: Mutex::default() }
     }
+
+    /// The files of these blobs no longer wait for an upload to resume.
+    pub fn abandon(&self, digests: &BTreeSet<Digest>) {
+        self.index.lock().shorten_lives(|digest| digests.contains(digest));
+    }
 }
 
 impl Lease {
@@ -42,8 +47,7 @@ impl Lease {
 
     /// Notes that the upload cannot resume, so that its files do not stay for the retention.
     pub fn abandon(&self) {
-        let pinned = self.pinned.lock();
-        self.store.index.lock().shorten_lives(|digest| pinned.contains(digest));
+        self.store.abandon(&self.pinned.lock());
     }
 
     /// Verifies, stores and pins a blob in gzip. If the store already has a copy, the smaller one stays and is returned.

@@ -122,7 +122,8 @@ fn image_facts<'s>(image: &'s ClusterImage, users: Option<&[&'s Service]>) -> Im
     }
 }
 
+/// Spare images do not count, because they make no deploy fail.
 fn storage_facts<'s>(state: &State, stack: Option<&'s str>) -> StorageFacts<'s> {
-    let usage = state.image_usage(stack);
+    let usage = state.image_usage_without(stack, &state.spare_images(stack, now_ms()));
     StorageFacts { stack, bytes: usage.bytes, limit: usage.limit }
 }

@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec;
 use serde_json::json;
-use swarm_model::{Blob, ClusterImage, Digest, IMAGES_LEVEL, ImageRef, Platform};
+use swarm_model::{Blob, ClusterImage, Digest, IMAGE_TURNOVER_LEVEL, IMAGES_LEVEL, ImageRef, Platform};
 use swarm_state::{Command, Refusal};
 
 const GIB: u64 = 1 << 30;
@@ -81,4 +81,31 @@ fn concurrent_and_abandoned_uploads_count_against_the_quota() {
     assert!(ledger.recent(scope, digest).is_some() && ledger.recent(&StackScope::Cluster, digest).is_none());
     ledger.expire(100);
     ledger.reserve(state, scope, id("second"), 5 * GIB).unwrap();
+}
+
+#[test]
+fn spare_images_leave_their_room_to_an_upload() {
+    let mut cluster = cluster();
+    cluster.admin(Command::SetFeatureLevel { level: IMAGE_TURNOVER_LEVEL, leader_records: None });
+    cluster.admin(add_image("shop"));
+    let mut ledger = UploadLedger::default();
+    ledger.reserve(&cluster.state, &cluster.scope(), id("first"), 4 * GIB).unwrap_err();
+    ledger.expire(u64::MAX);
+    ledger.reserve(&cluster.state, &cluster.scope(), id("first"), 4 * GIB).unwrap();
+}
+
+#[test]
+fn only_own_ended_uploads_are_abandoned_and_they_count_until_they_expire() {
+    let cluster = cluster();
+    let scope = &cluster.scope();
+    let mut ledger = UploadLedger::default();
+    ledger.hold(scope, id("first"), blob(1, 3 * GIB));
+    ledger.end(id("first"), u64::MAX);
+    ledger.hold(&StackScope::Cluster, id("admin"), blob(2, GIB));
+    ledger.end(id("admin"), u64::MAX);
+    ledger.hold(scope, id("second"), blob(3, GIB));
+    assert_eq!(ledger.abandon_leftovers(&cluster.state, scope, 100), [blob(1, 0).digest].into());
+    ledger.reserve(&cluster.state, scope, id("second"), 4 * GIB).unwrap_err();
+    ledger.expire(100);
+    ledger.reserve(&cluster.state, scope, id("second"), 4 * GIB).unwrap();
 }

@@ -1,9 +1,9 @@
-//! Rules for the records of images: every image of a stored spec has one, and all of them fit into the managers' storage.
+//! Rules for the records of images: every image that a service or release needs has one, and all of them fit into the managers' storage.
 
-use super::{Step, quota};
+use super::{Step, quota, releases};
 use crate::limits::MAX_IMAGES;
-use crate::{Event, ImageUsage, Refusal, Reply, State};
-use alloc::collections::BTreeMap;
+use crate::{Event, Refusal, Reply, State};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -18,7 +18,7 @@ pub fn add(step: &mut Step<'_>, pushed: &ClusterImage) -> Result<Reply, Refusal>
         Some(stored) if stored.stack != *stack => return Err(Refusal::InUse(format!("image {reference}"))),
         Some(stored) => ClusterImage { is_kept: stored.is_kept || pushed.is_kept, ..stored.clone() },
         None => {
-            check_new(step, pushed)?;
+            make_room(step, pushed)?;
             pushed.clone()
         }
     };
@@ -53,7 +53,7 @@ pub fn remove(
     Ok(Reply::Done)
 }
 
-/// Settles the race between a deploy and the removal of its image.
+/// Settles the race between a deploy or a placement and the removal of its image.
 pub fn check_recorded(state: &State, spec: &StoredSpec) -> Result<(), Refusal> {
     let unknown = spec.images.iter().find(|reference| state.image(reference).is_none());
     unknown.map_or(Ok(()), |reference| Err(not_found(reference)))
@@ -63,28 +63,56 @@ fn not_found(reference: &ImageRef) -> Refusal {
     Refusal::ImageNotFound(reference.to_string())
 }
 
-fn check_new(step: &Step<'_>, image: &ClusterImage) -> Result<(), Refusal> {
-    let state = &*step.state;
+fn make_room(step: &mut Step<'_>, image: &ClusterImage) -> Result<(), Refusal> {
+    if check_new(step, image, &[]).is_err() {
+        let evicted = choose_evicted(step, image)?;
+        releases::drop_using(step.state, &evicted);
+        step.state.tables.images.retain(|reference, _| !evicted.contains(reference));
+    }
+    Ok(())
+}
+
+/// Takes as few spare images as the new one needs, in their order. It bisects, because each check reads every record.
+fn choose_evicted(step: &Step<'_>, image: &ClusterImage) -> Result<BTreeSet<ImageRef>, Refusal> {
+    let stack = step.deployer.as_ref().map(|grants| grants.stack.as_str());
+    let spare = step.state.spare_images(stack, step.wall_ms);
+    check_new(step, image, &spare)?;
+    let mut too_few = 0;
+    let mut enough = spare.as_slice();
+    while too_few + 1 < enough.len() {
+        let (fewer, _) = enough.split_at(usize::midpoint(too_few, enough.len()));
+        match check_new(step, image, fewer) {
+            Ok(()) => enough = fewer,
+            Err(_) => too_few = fewer.len(),
+        }
+    }
+    Ok(enough.iter().copied().cloned().collect())
+}
+
+/// Checks the limits as if the images in `removed` were gone.
+fn check_new(step: &Step<'_>, image: &ClusterImage, removed: &[&ImageRef]) -> Result<(), Refusal> {
     if image.layers.len() > MAX_IMAGE_LAYERS {
         return Err(Refusal::TooMany { what: "layers".into(), limit: MAX_IMAGE_LAYERS });
     }
-    if state.images().len() >= MAX_IMAGES {
+    if step.state.images().len() >= MAX_IMAGES + removed.len() {
         return Err(Refusal::Limit { what: "images".into(), limit: MAX_IMAGES });
     }
-    quota::check_new_image(step)?;
-    let Some(grants) = &step.deployer else { return check_room(state, image, None, state.image_usage(None)) };
-    let stack = Some(grants.stack.as_str());
-    check_room(state, image, stack, state.image_usage(stack))?;
-    check_room(state, image, None, state.image_usage_for_deployers())
+    quota::check_new_image(step, removed)?;
+    if let Some(grants) = &step.deployer {
+        check_room(step, image, Some(&grants.stack), removed)?;
+    }
+    check_room(step, image, None, removed)
 }
 
 fn check_room(
-    state: &State,
+    step: &Step<'_>,
     image: &ClusterImage,
     stack: Option<&str>,
-    usage: ImageUsage,
+    removed: &[&ImageRef],
 ) -> Result<(), Refusal> {
-    let counted = state.blobs(stack);
+    let usage = step.state.image_usage_without(stack, removed);
+    let usage = if stack.is_none() && step.deployer.is_some() { usage.for_deployers() } else { usage };
+    let counted = step.state.blobs_without(stack, removed);
     let new = image.blobs().filter(|blob| !counted.contains_key(&blob.digest));
     let sizes: BTreeMap<_, _> = new.map(|blob| (blob.digest, blob.stored_size)).collect();
     let (needed, room) = (sizes.into_values().fold(0, u64::saturating_add), usage.room());

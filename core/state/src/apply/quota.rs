@@ -13,8 +13,8 @@ use crate::{Refusal, State, endpoints_of_task, size};
 use alloc::sync::Arc;
 use ipnet::IpNet;
 use swarm_model::{
-    FailureAction, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode, StoredSpec,
-    TENANT_LEVEL,
+    FailureAction, ImageRef, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode,
+    StoredSpec, TENANT_LEVEL,
 };
 
 /// Admins have no such limit. It bounds the time that deployers can add to each search for conflicting names.
@@ -92,9 +92,10 @@ pub fn check_network(step: &Step<'_>, network: &Network) -> Result<(), Refusal> 
     quota.check("subnets of the address pools", limit, amount(network), usage)
 }
 
-pub fn check_new_image(step: &Step<'_>) -> Result<(), Refusal> {
+pub fn check_new_image(step: &Step<'_>, removed: &[&ImageRef]) -> Result<(), Refusal> {
     let Some(quota) = Quota::of(step) else { return Ok(()) };
-    quota.check("images", MAX_IMAGES, 1, quota.state.images().map(|image| (&image.stack, 1)))
+    let usage = quota.state.images_without(None, removed).map(|image| (&image.stack, 1));
+    quota.check("images", MAX_IMAGES, 1, usage)
 }
 
 pub fn check_new_file(step: &Step<'_>, bytes: usize) -> Result<(), Refusal> {

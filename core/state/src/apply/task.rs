@@ -1,7 +1,7 @@
 //! Carries out the leader's decisions about tasks, and rejects those that are outdated or would put a volume at risk.
 
 use super::service::existing;
-use super::{Step, gates, job, node, rebalance, slot, task_endpoints, version, volume};
+use super::{Step, gates, images, job, node, rebalance, slot, task_endpoints, version, volume};
 use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
@@ -93,6 +93,7 @@ fn place_one(
         return Err(Refusal::TaskOutdated(new.id));
     }
     let spec = spec_for(service, new, is_held).ok_or(Refusal::TaskOutdated(new.id))?;
+    images::check_recorded(step.state, spec)?;
     check_node(step, new.node)?;
     if step.state.tables.tasks.len() >= MAX_TASKS {
         return Err(Refusal::Limit { what: "tasks".into(), limit: MAX_TASKS });

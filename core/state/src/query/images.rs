@@ -2,7 +2,7 @@
 
 use crate::limits::{ADMIN_RESERVE_DIVISOR, STACK_QUOTA_DIVISOR};
 use crate::{Refusal, State};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{Blob, ClusterImage, Digest, ImageRef, ImageSettings, NodeId, Purpose, Service};
 
@@ -16,6 +16,12 @@ pub struct ImageUsage {
 impl ImageUsage {
     pub fn room(self) -> u64 {
         self.limit.saturating_sub(self.bytes)
+    }
+
+    /// Lowers the cluster's limit to the one that leaves admins their reserve.
+    #[must_use]
+    pub fn for_deployers(self) -> Self {
+        Self { limit: self.limit - self.limit / ADMIN_RESERVE_DIVISOR as u64, ..self }
     }
 }
 
@@ -44,8 +50,17 @@ impl State {
         }
     }
 
-    fn images_of<'s>(&'s self, stack: Option<&str>) -> impl Iterator<Item = &'s ClusterImage> {
+    pub(super) fn images_of<'s>(&'s self, stack: Option<&str>) -> impl Iterator<Item = &'s ClusterImage> {
         self.images().filter(move |image| stack.is_none() || image.stack.as_deref() == stack)
+    }
+
+    pub(crate) fn images_without<'s>(
+        &'s self,
+        stack: Option<&str>,
+        removed: &[&ImageRef],
+    ) -> impl Iterator<Item = &'s ClusterImage> {
+        let removed: BTreeSet<_> = removed.iter().copied().collect();
+        self.images_of(stack).filter(move |image| !removed.contains(&image.reference))
     }
 
     pub fn image_settings(&self) -> ImageSettings {
@@ -57,7 +72,7 @@ impl State {
     pub fn image_users(&self) -> BTreeMap<&ImageRef, Vec<&Service>> {
         let mut users: BTreeMap<&ImageRef, Vec<&Service>> = BTreeMap::new();
         for service in self.services() {
-            for reference in service.images() {
+            for reference in self.needed_images(service) {
                 users.entry(reference).or_default().push(service);
             }
         }
@@ -77,12 +92,29 @@ impl State {
 
     /// The blobs of one stack's images, or of all images.
     pub fn blobs(&self, of_stack: Option<&str>) -> BTreeMap<Digest, Blob> {
-        self.images_of(of_stack).flat_map(ClusterImage::blobs).map(|blob| (blob.digest, *blob)).collect()
+        self.blobs_without(of_stack, &[])
+    }
+
+    pub(crate) fn blobs_without(
+        &self,
+        of_stack: Option<&str>,
+        removed: &[&ImageRef],
+    ) -> BTreeMap<Digest, Blob> {
+        self.images_without(of_stack, removed)
+            .flat_map(ClusterImage::blobs)
+            .map(|blob| (blob.digest, *blob))
+            .collect()
     }
 
     /// The usage of the whole cluster, or of one stack with the quota of its deployers. A shared layer counts once.
     pub fn image_usage(&self, of_stack: Option<&str>) -> ImageUsage {
-        let bytes = self.blobs(of_stack).values().map(|blob| blob.stored_size).fold(0, u64::saturating_add);
+        self.image_usage_without(of_stack, &[])
+    }
+
+    /// The usage after the removal of some images.
+    pub fn image_usage_without(&self, of_stack: Option<&str>, removed: &[&ImageRef]) -> ImageUsage {
+        let blobs = self.blobs_without(of_stack, removed);
+        let bytes = blobs.values().map(|blob| blob.stored_size).fold(0, u64::saturating_add);
         let divisor = if of_stack.is_some() { STACK_QUOTA_DIVISOR } else { 1 };
         ImageUsage { bytes, limit: self.image_settings().storage_bytes.div_ceil(divisor as u64) }
     }
@@ -93,11 +125,5 @@ impl State {
         let divisor = if of_stack.is_some() { STACK_QUOTA_DIVISOR } else { 1 };
         let usage = self.image_usage(of_stack);
         count > crate::limits::MAX_IMAGES / divisor / 2 || usage.bytes > usage.limit / 2
-    }
-
-    /// The usage of the whole cluster, with the limit that leaves admins their reserve.
-    pub fn image_usage_for_deployers(&self) -> ImageUsage {
-        let ImageUsage { bytes, limit } = self.image_usage(None);
-        ImageUsage { bytes, limit: limit - limit / ADMIN_RESERVE_DIVISOR as u64 }
     }
 }

@@ -3,6 +3,7 @@
 pub mod address_usage;
 mod hand_overs;
 mod hooks;
+mod image_turnover;
 pub mod images;
 mod releases;
 mod room;

@@ -12,6 +12,7 @@ mod endpoints;
 mod generators;
 mod growth;
 mod hand_overs;
+mod image_turnover;
 mod images;
 mod key_generations;
 mod levels;

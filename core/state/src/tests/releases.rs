@@ -14,11 +14,11 @@ use swarm_model::*;
 
 const SUCCEEDED: Option<ReleaseResult> = Some(ReleaseResult::Succeeded);
 
-fn history_change(change: HistoryChange) -> Command {
+pub fn history_change(change: HistoryChange) -> Command {
     Command::ChangeHistory(ChangeHistory { stack: "stack0".into(), change }.into())
 }
 
-fn new_release(changed: &[&str], kept: &[&str]) -> NewRelease {
+pub fn new_release(changed: &[&str], kept: &[&str]) -> NewRelease {
     let names = |names: &[&str]| -> Vec<DnsName> { names.iter().map(|text| name(text)).collect() };
     NewRelease {
         user: "ann".into(),
@@ -38,7 +38,7 @@ fn app(n: u64, tag: u32) -> StoredSpec {
 
 impl Log {
     /// Makes a release that creates or updates the service `n`.
-    fn deploy_release(&mut self, n: u64, spec: StoredSpec, kept: &[&str]) {
+    pub fn deploy_release(&mut self, n: u64, spec: StoredSpec, kept: &[&str]) {
         let begin = history_change(HistoryChange::Begin(new_release(&[spec.name.as_str()], kept)));
         let Reply::Release(number) = self.ask(begin) else { panic!("no release has begun") };
         let mut command =
@@ -51,7 +51,7 @@ impl Log {
         assert!(matches!(self.ask(command), Reply::Service { .. }));
     }
 
-    fn end_rollout(&mut self, n: u64, verdict: Verdict) {
+    pub fn end_rollout(&mut self, n: u64, verdict: Verdict) {
         self.ask(judge(n, self.state.service(&id(n)).unwrap().version, verdict));
     }
 
@@ -64,7 +64,7 @@ impl Log {
         self.state.history("stack0").unwrap().release(number).unwrap()
     }
 
-    fn release_numbers(&self) -> Vec<u32> {
+    pub fn release_numbers(&self) -> Vec<u32> {
         self.state.history("stack0").unwrap().releases.iter().map(|release| release.number).collect()
     }
 }

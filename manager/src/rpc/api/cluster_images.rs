@@ -93,8 +93,9 @@ pub async fn reuse(
     };
     let blobs: Vec<Blob> = image.blobs().copied().collect();
     let is_stored = matches!(timeout(REUSE_DEADLINE, replicate(ctx, &blobs, |_| ())).await, Ok(Ok(())));
-    // An image in use has no retention to restart, so an unchanged deploy writes nothing.
-    let is_used = ctx.replica.read(|state| state.image_users().contains_key(&reference));
+    // An unchanged deploy writes nothing. An image that only releases need is claimed again, or the next upload could take its room.
+    let is_used =
+        ctx.replica.read(|state| state.image_users().get(&reference).is_some_and(|users| !users.is_empty()));
     if is_stored && (!is_used || (params.is_kept && !image.is_kept)) {
         let image = ClusterImage { is_kept: params.is_kept, ..image };
         record_image(ctx, permit.map(|()| image), request, 1).await?;

@@ -4,7 +4,7 @@ use crate::blobs::{HOLD, Lease, ReceiveError};
 use crate::rpc::ManagerContext;
 use crate::rpc::blobs::Fetcher;
 use crate::rpc::keyed_limit::KeyedLimit;
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::{BoxStream, StreamExt, try_unfold};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use swarm_os::now_ms;
 use swarm_proto::stream::Bytes;
 use swarm_state::Refusal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
 /// All callers that are not deployers share one such limit.
@@ -24,6 +24,7 @@ const MAX_UPLOADS_PER_STACK: usize = 4;
 const MAX_UPLOADS_OF_DEPLOYERS: usize = 16;
 const TURN_DEADLINE: Duration = Duration::from_secs(600);
 const HOLD_MS: u64 = HOLD.as_secs() * 1_000;
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The uploads to this manager.
 #[derive(Default)]
@@ -45,7 +46,8 @@ pub struct Upload<'a> {
 }
 
 /// The compressed bytes of the blob that is arriving.
-struct Arrival {
+struct Arrival<'c> {
+    chunks: BoxStream<'c, Result<Bytes, Status>>,
     received: u64,
     allowed: u64,
     /// A record already pays for these, if the upload replaces a lost file.
@@ -94,8 +96,8 @@ impl<'a> Upload<'a> {
         chunks: BoxStream<'_, Result<Bytes, Status>>,
     ) -> Result<Blob, Status> {
         let recorded = self.recorded().get(&digest).map_or(0, |blob| blob.stored_size);
-        let mut arrival = Arrival { received: 0, allowed: recorded, recorded };
-        let counted = chunks.map(|chunk| self.count(&mut arrival, chunk?)).boxed();
+        let mut arrival = Arrival { chunks, received: 0, allowed: recorded, recorded };
+        let counted = try_unfold(&mut arrival, |arrival| self.next_chunk(arrival)).boxed();
         let stored = self.lease.receive(digest, counted).await.map_err(|e| failure(digest, e))?;
         // The store may keep an earlier file, whose size would show that another stack has the layer.
         let blob = Blob { stored_size: arrival.received, ..stored };
@@ -115,15 +117,44 @@ impl<'a> Upload<'a> {
         self.ledger.lock().end(self.id, now_ms() + HOLD_MS);
     }
 
-    fn count(&self, arrival: &mut Arrival, chunk: Bytes) -> Result<Bytes, Status> {
+    async fn next_chunk<'r, 'c>(
+        &self,
+        arrival: &'r mut Arrival<'c>,
+    ) -> Result<Option<(Bytes, &'r mut Arrival<'c>)>, Status> {
+        let Some(chunk) = arrival.chunks.next().await.transpose()? else { return Ok(None) };
         arrival.received += chunk.len() as u64;
         if arrival.received > arrival.allowed {
-            let (mut ledger, needed) = (self.ledger.lock(), arrival.received - arrival.recorded);
-            ledger.expire(now_ms());
-            let reserved = self.ctx.replica.read(|state| ledger.reserve(state, self.scope, self.id, needed));
+            let reserved = self.wait_for_room(arrival.received - arrival.recorded).await;
             arrival.allowed = arrival.recorded + reserved.map_err(|e| no_room(&e))?;
         }
-        Ok(chunk)
+        Ok(Some((chunk, arrival)))
+    }
+
+    /// The leftovers of earlier uploads give way, but their files can take [`HOLD`] to expire.
+    async fn wait_for_room(&self, needed: u64) -> Result<u64, Refusal> {
+        let deadline = Instant::now() + HOLD + ROOM_POLL_INTERVAL;
+        loop {
+            let reserved = self.reserve(needed);
+            if reserved.is_ok() || Instant::now() > deadline || !self.abandon_leftovers() {
+                return reserved;
+            }
+            sleep(ROOM_POLL_INTERVAL).await;
+        }
+    }
+
+    fn reserve(&self, needed: u64) -> Result<u64, Refusal> {
+        let mut ledger = self.ledger.lock();
+        ledger.expire(now_ms());
+        self.ctx.replica.read(|state| ledger.reserve(state, self.scope, self.id, needed))
+    }
+
+    /// Returns false if there are none.
+    fn abandon_leftovers(&self) -> bool {
+        let mut ledger = self.ledger.lock();
+        let until_ms = now_ms() + HOLD_MS;
+        let leftovers = self.ctx.replica.read(|state| ledger.abandon_leftovers(state, self.scope, until_ms));
+        self.ctx.blobs.abandon(&leftovers);
+        !leftovers.is_empty()
     }
 
     fn recorded(&self) -> BTreeMap<Digest, Blob> {
@@ -146,10 +177,7 @@ async fn turn(limit: Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphore
 }
 
 fn no_room(refusal: &Refusal) -> Status {
-    Status::resource_exhausted(format!(
-        "{refusal} (rejected uploads count too for {} s, and interrupted ones until the image retention ends)",
-        HOLD.as_secs()
-    ))
+    Status::resource_exhausted(format!("{refusal} (unfinished uploads count too)"))
 }
 
 fn failure(digest: Digest, error: ReceiveError) -> Status {

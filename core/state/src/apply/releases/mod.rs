@@ -10,7 +10,9 @@ use crate::{ChangeHistory, Command, Event, HistoryChange, NewRelease, Refusal, R
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, ReleaseResult, ServiceId, StackHistory};
+use swarm_model::{
+    ImageRef, MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, Release, ReleaseResult, ServiceId, StackHistory,
+};
 
 pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal> {
     let stack = command.stack.as_str();
@@ -87,6 +89,16 @@ pub fn follow(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     }
     if step.events.iter().any(|event| is_removal(step.state, event)) {
         trim::drop_removed_stacks(step.state);
+    }
+}
+
+/// Drops the releases that need one of these images.
+pub fn drop_using(state: &mut State, images: &BTreeSet<ImageRef>) {
+    let is_affected = |release: &Arc<Release>| release.images().any(|image| images.contains(image));
+    let affected = state.histories().filter(|history| history.releases.iter().any(is_affected));
+    for mut history in affected.cloned().collect::<Vec<_>>() {
+        history.releases.retain(|release| !is_affected(release));
+        store(state, history);
     }
 }
 

@@ -5,8 +5,7 @@ use crate::{State, size};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use swarm_model::{
-    ClusterImage, Digest, ImageRef, MAX_RELEASES, Release, ReleaseResult, ReleasedFile, StackHistory,
-    stack_name,
+    ClusterImage, Digest, ImageRef, MAX_RELEASES, Release, ReleasedFile, StackHistory, stack_name,
 };
 
 /// The images that only releases need can fill each limit of the image storage, divided by this.
@@ -35,10 +34,10 @@ pub fn trim(state: &State, history: &mut StackHistory) {
 
 /// The position of the oldest release. The last successful one before the latest stays while another one can go.
 fn first_to_drop(releases: &[Arc<Release>]) -> usize {
-    let is_target =
-        |release: &Arc<Release>| release.result == Some(ReleaseResult::Succeeded) && !release.is_too_large;
     let earlier = releases.split_last().map_or(releases, |(_, earlier)| earlier);
-    usize::from(earlier.len() > 1 && earlier.iter().rposition(is_target) == Some(0))
+    usize::from(
+        earlier.len() > 1 && earlier.iter().rposition(|release| release.is_rollback_target()) == Some(0),
+    )
 }
 
 fn bytes_of(releases: &[Arc<Release>], files: &[ReleasedFile]) -> usize {
@@ -83,7 +82,8 @@ struct ImageRoom<'s> {
 impl<'s> ImageRoom<'s> {
     fn of(state: &'s State, stack: &str) -> Self {
         let kept = state.images().filter(|image| image.is_kept).map(|image| &image.reference);
-        let needed: BTreeSet<_> = state.services().flat_map(|service| service.images()).chain(kept).collect();
+        let needed: BTreeSet<_> =
+            state.services().flat_map(|service| state.needed_images(service)).chain(kept).collect();
         let blobs = needed.iter().filter_map(|image| state.image(image)).flat_map(ClusterImage::blobs);
         let needed_blobs = blobs.map(|blob| blob.digest).collect();
         let count = MAX_IMAGES / IMAGE_SHARE_DIVISOR;
