@@ -74,6 +74,8 @@ pub struct ListedMount {
     pub name: String,
     /// The path in the container.
     pub destination: String,
+    #[serde(rename = "RW")]
+    pub is_writable: bool,
 }
 
 impl ListedMount {

@@ -2874,6 +2874,9 @@ pub struct EngineVolume {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// names of running containers that can write to it, except this node's tasks; since feature level 12
+    #[prost(string, repeated, tag = "4")]
+    pub writers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Looks up an image's tag in its registry. Answered with `image_resolution`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,4 +1,4 @@
-//! Tells a manager which of some volumes exist in this node's engine, and whether tasks of a former node still use them.
+//! Tells a manager which of some volumes exist in this node's engine, and which containers other than its tasks use them.
 
 use crate::context::WorkerContext;
 use swarm_engine::api::{ContainerSummary, EngineVolume};
@@ -14,25 +14,25 @@ pub(crate) async fn find_volumes(
     let engine = host.task_board.engine_client();
     let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
     let unavailable = |e: DockerError| Status::unavailable(e.to_string());
-    // A host that has lost its state directory keeps running the containers of its former node id. Their record is lost too, so only
-    // the name tells them from a user's container that has inherited the labels.
-    let is_leftover = |container: &ContainerSummary| {
-        let task_name = container.labels.get(TASK_NAME_LABEL);
-        matches!(container.state.as_str(), "running" | "paused" | "restarting")
-            && container.labels.get(NODE_LABEL).is_some_and(|node| node != host.config.node.as_str())
-            && task_name.is_some_and(|task_name| role_by_name(container.name(), task_name).is_some())
-    };
+    let is_foreign =
+        |container: &ContainerSummary| node_of_task(container) != Some(host.config.node.as_str());
     let mut found = v1::FoundVolumes::default();
     for name in request.names {
         if let Some(EngineVolume { driver, options, .. }) =
             docker.inspect_volume(&name).await.map_err(unavailable)?
         {
-            let users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;
-            found.leftovers.extend(users.into_iter().filter(is_leftover).map(|user| user.name().to_owned()));
+            let mut users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;
+            users.retain(|user| {
+                matches!(user.state.as_str(), "running" | "paused" | "restarting") && is_foreign(user)
+            });
+            let leftovers = users.iter().filter(|user| node_of_task(user).is_some());
+            found.leftovers.extend(leftovers.map(|user| user.name().to_owned()));
+            users.retain(|user| user.mounts.iter().any(|mount| mount.name == name && mount.is_writable));
             found.volumes.push(v1::EngineVolume {
                 name: name.clone(),
                 driver,
                 options: options.into_iter().collect(),
+                writers: users.iter().map(|user| user.name().to_owned()).collect(),
             });
             found.names.push(name);
         }
@@ -40,4 +40,11 @@ pub(crate) async fn find_volumes(
     found.leftovers.sort();
     found.leftovers.dedup();
     Ok(found)
+}
+
+/// A host that has lost its state directory keeps running the containers of its former node id. Their record is lost too, so only the
+/// name tells them from a user's container that has inherited the labels.
+fn node_of_task(container: &ContainerSummary) -> Option<&str> {
+    role_by_name(container.name(), container.labels.get(TASK_NAME_LABEL)?)?;
+    container.labels.get(NODE_LABEL).map(String::as_str)
 }

@@ -1,14 +1,14 @@
-//! Looks on the nodes for volumes that a service mounts and that the cluster has no record of, such as the `external` ones of a stack.
+//! Looks on the nodes for volumes that a service mounts and that the cluster has no record of, such as those that Compose has created.
 
-use super::locations::{Locations, Responses, choose_locations, unknown_volumes};
+use super::locations::{Locations, Origin, Responses, UnknownVolumes, choose_locations, unknown_volumes};
 use crate::consensus::ProposeFailed;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::check::check_command;
 use crate::rpc::node_requests::ask;
 use futures::future::join_all;
-use std::collections::BTreeSet;
+use std::sync::Arc;
 use swarm_deployer::StackScope;
-use swarm_model::{Node, NodeId, NodeState, RequestId, StoredSpec};
+use swarm_model::{Node, NodeId, NodeState, RequestId, StoredSpec, stack_name};
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Command, NoteImport, ServiceChange, State};
 use tonic::Status;
@@ -19,7 +19,7 @@ const ENGINE_DEADLINE_MS: u64 = 3_000;
 /// The volumes to look for before a command creates or updates a service.
 pub struct VolumeSearch {
     spec: StoredSpec,
-    names: BTreeSet<String>,
+    names: UnknownVolumes,
 }
 
 impl VolumeSearch {
@@ -38,6 +38,13 @@ impl VolumeSearch {
             return None;
         }
         Some(Self { spec: spec.clone(), names })
+    }
+
+    /// A stack owns the volumes that it declares, as if its task had created them.
+    fn owner(&self, name: &str) -> Option<Arc<str>> {
+        stack_name(&self.spec.labels)
+            .filter(|_| self.names.get(name) == Some(&Origin::Declared))
+            .map(Arc::from)
     }
 
     /// Asks all nodes at once. Changes nothing.
@@ -66,10 +73,10 @@ fn may_have_volumes(node: &Node) -> bool {
     }
 }
 
-async fn find_on(ctx: &ManagerContext, node: NodeId, names: &BTreeSet<String>) -> Option<Vec<String>> {
-    let kind = Some(question::Kind::FindVolumes(v1::FindVolumes { names: names.iter().cloned().collect() }));
+async fn find_on(ctx: &ManagerContext, node: NodeId, names: &UnknownVolumes) -> Option<v1::FoundVolumes> {
+    let kind = Some(question::Kind::FindVolumes(v1::FindVolumes { names: names.keys().cloned().collect() }));
     match ask(ctx, node, v1::Question { number: 0, deadline_ms: ENGINE_DEADLINE_MS, kind }).await {
-        Ok(answer::Kind::FoundVolumes(found)) => Some(found.names),
+        Ok(answer::Kind::FoundVolumes(found)) => Some(found),
         _ => None,
     }
 }
@@ -93,8 +100,7 @@ pub async fn record_existing(
         check_command(ctx, scope, command.clone()).await?;
     }
     for (name, node) in nodes {
-        // The service's stack has not created the volume, so it does not own it.
-        let import = NoteImport { name: name.clone(), node, stack: None };
+        let import = NoteImport { name: name.clone(), node, stack: search.owner(&name) };
         match ctx.propose_own(Command::NoteImport(import)).await {
             Ok(_) => {}
             Err(ProposeFailed::Refused(reason)) => {
