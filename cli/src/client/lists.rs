@@ -36,8 +36,16 @@ impl Client {
             without_templates: true,
             ..Default::default()
         };
+        Ok(self.task_pages(request).await?.tasks)
+    }
+
+    pub async fn tasks_with_templates(&self, service: &str) -> Result<v1::ListTasksResponse, CliError> {
+        self.task_pages(v1::ListTasksRequest { service: service.to_owned(), ..Default::default() }).await
+    }
+
+    async fn task_pages(&self, request: v1::ListTasksRequest) -> Result<v1::ListTasksResponse, CliError> {
         let fetch = |page| self.read(page, move |page| async move { self.control().list_tasks(page).await });
-        Ok(all_pages(request, fetch).await.map_err(with_service_help)?.tasks)
+        all_pages(request, fetch).await.map_err(with_service_help)
     }
 
     pub async fn nodes(&self) -> Result<Vec<v1::Node>, CliError> {

@@ -10,6 +10,11 @@ pub struct At {
     pub column: usize,
 }
 
+impl At {
+    /// For something that is in no file. [`crate::Stack::show`] prints no position for it.
+    pub(crate) const NOWHERE: Self = Self { file: usize::MAX, line: 0, column: 0 };
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
     pub at: At,

@@ -8,6 +8,7 @@
 //! - `document/`: reads and validates a spec
 //! - `container/`: describes a task's container
 //! - `work.rs`: the next step of a task on its node
+//! - `data_changes/`: what a deploy does to the data of services
 //! - `schedule/`: cron schedules
 #![no_std]
 
@@ -15,6 +16,7 @@ extern crate alloc;
 
 mod compare;
 mod container;
+mod data_changes;
 mod data_guard;
 mod derived_job;
 mod document;
@@ -46,6 +48,10 @@ pub use compare::{has_update_config, is_same_container, treats_success_different
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
     RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents, task_name,
+};
+pub use data_changes::{
+    DataChanges, LeftBehind, NewWriter, Predecessor, PredecessorKind, ServiceFate, ServiceTransition,
+    Storage, compare_data,
 };
 pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
 pub use document::{

@@ -81,6 +81,32 @@ pub fn grace_period(service: &v1::Service) -> Duration {
 pub enum DownNodes {
     Wait,
     Warn,
+    /// The next step would start a second writer on their storage.
+    Fail,
+}
+
+/// Recognizes the containers of a stack's removed services.
+pub struct Leftovers {
+    /// A task keeps its service's name, but not its labels.
+    prefix: String,
+    existing: BTreeSet<String>,
+}
+
+impl Leftovers {
+    pub fn new(stack: &str, existing: &[v1::Service]) -> Self {
+        Self {
+            prefix: format!("{stack}_"),
+            existing: existing.iter().map(|service| service.id.clone()).collect(),
+        }
+    }
+
+    /// `existing` lacks services that were created later. The test of `wanted` keeps their tasks from counting.
+    pub fn contains(&self, task: &v1::Task) -> bool {
+        is_active(task)
+            && !task.wanted
+            && !self.existing.contains(&task.service)
+            && task.service_name.starts_with(&self.prefix)
+    }
 }
 
 /// Waits until the containers of a stack's removed services have exited: those of `services`, and those that an earlier command has left.
@@ -91,31 +117,45 @@ pub async fn wait_until_removed(
     services: &[&v1::Service],
     down: DownNodes,
 ) -> Result<(), CliError> {
-    let existing: BTreeSet<String> =
-        client.services("").await?.into_iter().map(|service| service.id).collect();
-    // A task keeps its service's name, but not its labels.
-    let prefix = format!("{stack}_");
+    let leftovers = Leftovers::new(stack, &client.services("").await?);
     let hooks = services.iter().filter_map(|service| last_hook(service));
     let step_jobs = hooks.flat_map(|hook| &hook.jobs);
     let removed_ids: BTreeSet<&str> =
         services.iter().map(|service| &service.id).chain(step_jobs).map(String::as_str).collect();
     let is_removed_now = |task: &v1::Task| removed_ids.contains(task.service.as_str());
-    let timeout =
-        STOP_TIMEOUT + services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
+    let select = |task: &v1::Task| {
+        if is_removed_now(task) { Some(down) } else { leftovers.contains(task).then_some(DownNodes::Warn) }
+    };
+    let grace = services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
+    wait_until_exited(client, grace, select).await
+}
+
+/// Waits until `select` returns `None` for all tasks. For the others, it says what happens if their node is down.
+pub async fn wait_until_exited(
+    client: &Client,
+    grace: Duration,
+    select: impl Fn(&v1::Task) -> Option<DownNodes>,
+) -> Result<(), CliError> {
+    let timeout = STOP_TIMEOUT + grace;
     let (poller, mut next_report) = (Poller::every(POLL_INTERVAL), Duration::ZERO);
     let mut nodes = Nodes::read(client).await?;
     loop {
         let mut tasks = client.tasks("").await?;
         nodes.refresh(client).await?;
-        // `existing` lacks services that were created during the wait. The test of `wanted` keeps their tasks from counting as leftovers.
-        let is_leftover = |task: &v1::Task| {
-            !task.wanted && !existing.contains(&task.service) && task.service_name.starts_with(&prefix)
-        };
-        tasks.retain(|task| is_removed_now(task) || (is_active(task) && is_leftover(task)));
-        let is_awaited = |task: &&v1::Task| {
-            nodes.can_report(&task.node) || (down == DownNodes::Wait && is_removed_now(task))
-        };
+        tasks.retain(|task| select(task).is_some());
+        let is_awaited =
+            |task: &&v1::Task| nodes.can_report(&task.node) || select(task) == Some(DownNodes::Wait);
         let (awaited, unconfirmable): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
+        if let Some(task) = unconfirmable.iter().find(|task| select(task) == Some(DownNodes::Fail)) {
+            let cause = format!(
+                "service \"{}\" may still write to shared storage on {}, because the node or its Docker engine is down",
+                task.service_name,
+                nodes.hostname(&task.node)
+            );
+            return Err(CliError::Failed(cause).with_help(
+                "bring that node back, or shut it down and remove it; then run this command again",
+            ));
+        }
         if awaited.is_empty() {
             warn_unconfirmed(&nodes, &unconfirmable);
             return Ok(());

@@ -13,6 +13,7 @@ pub enum Claim {
     },
     /// The route's host and path.
     Route(String),
+    /// A device or a socket of the host. `data` covers storage.
     Mount(String),
 }
 

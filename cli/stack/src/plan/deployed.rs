@@ -1,7 +1,7 @@
 //! The cluster's objects before a deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{NetworkSpec, SLOTS_LEVEL, STACK_LABEL, SecretOrConfigKind};
+use swarm_model::{AnonymousVolume, NetworkSpec, SLOTS_LEVEL, STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{Driver, ServiceSpec};
 
 /// All maps are by name.
@@ -18,6 +18,8 @@ pub struct Deployed {
     pub services: BTreeMap<String, DeployedService>,
     /// The stack's volumes in the engines that were asked.
     pub volumes: Vec<DeployedVolume>,
+    /// The hostnames of the nodes that hold each local volume.
+    pub volume_hosts: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A secret or config.
@@ -54,6 +56,21 @@ pub struct DeployedService {
     pub has_given_up: bool,
     /// No task has ever been stable or completed, and all tasks are waiting to be restarted.
     pub is_backing_off: bool,
+    /// Those that have not exited, and the last one of each slot. Only for [`super::services_to_inspect`].
+    pub tasks: Vec<DeployedTask>,
+    /// The specs of the `tasks` that have not exited.
+    pub running_specs: Vec<ServiceSpec>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct DeployedTask {
+    pub hostname: String,
+    /// It runs or starts, and has not been told to stop.
+    pub is_live: bool,
+    /// It may still run, but its node or engine is down.
+    pub is_unreachable: bool,
+    /// Those that have files.
+    pub anonymous_volumes: Vec<AnonymousVolume>,
 }
 
 #[derive(Debug, Clone)]

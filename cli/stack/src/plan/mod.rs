@@ -8,19 +8,25 @@ mod certificates;
 mod changes;
 mod claims;
 mod conflicts;
+mod data;
 mod deployed;
 mod describe;
 mod gates;
 mod order;
 mod orphans;
+mod prerequisites;
 mod services;
 mod unused;
 mod warnings;
 
 pub use changes::{Change, spec_changes};
 pub(crate) use changes::{comparable, exact_changes};
-pub use deployed::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
+pub use data::services_to_inspect;
+pub use deployed::{
+    Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
+};
 pub(crate) use services::files_of;
+pub use swarm_services::{NewWriter, PredecessorKind};
 pub use unused::{ObjectKind, UnusedObject};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
@@ -46,7 +52,9 @@ pub struct Plan {
     pub inactive: Vec<String>,
     /// The networks, secrets and configs that pruning leaves behind. Empty if the deploy does not prune.
     pub unused: Vec<UnusedObject>,
-    /// Settings that the steps cannot apply.
+    /// Before the step of such a service, the old tasks of its predecessors must have exited.
+    pub new_writers: Vec<NewWriter>,
+    /// Settings that the steps cannot apply, and data that they leave behind.
     pub warnings: Vec<Problem>,
 }
 
@@ -123,9 +131,8 @@ pub enum Removal {
 /// With `prune`, services that are no longer in the files are removed. The errors are the conflicts between the stack and the cluster.
 pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Result<Plan, Vec<Problem>> {
     let mut conflicts = conflicts::find(name, stack, deployed);
-    if stack.restores.is_some() && !prune {
-        conflicts.extend(orphans::second_writers(name, stack, deployed));
-    }
+    let data = data::compare(name, stack, deployed, prune);
+    conflicts.extend(data::conflicts(&data, stack, deployed));
     if !conflicts.is_empty() {
         return Err(conflicts);
     }
@@ -136,12 +143,10 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let files = stack.files.iter().filter_map(|file| file_step(name, stack, file, deployed));
     let mut steps: Vec<Step> = networks.chain(files).collect();
     let unlisted = orphans::find(name, stack, deployed);
-    let (orphans, mut pruned) = if prune {
-        (Vec::new(), Pruned::new(unlisted))
-    } else {
-        (unlisted.keys().copied().cloned().collect(), Pruned::new(BTreeMap::new()))
-    };
-    steps.extend(services::steps(stack, deployed, &mut pruned));
+    let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
+    let mut pruned = Pruned::new(if prune { unlisted } else { BTreeMap::new() }, &data.new_writers);
+    let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
+    steps.extend(services::steps(turns, stack, deployed, &mut pruned));
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
     let inactive = stack
@@ -159,7 +164,8 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         orphans,
         inactive,
         unused,
-        warnings: warnings::find(name, stack, deployed),
+        warnings: [warnings::find(name, stack, deployed), data::warnings(&data, stack, deployed)].concat(),
+        new_writers: data.new_writers,
     })
 }
 

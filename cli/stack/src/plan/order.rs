@@ -1,11 +1,12 @@
-//! Orders the services of a deploy: each one comes after its `depends_on`, and after the services whose published ports or routes it takes
+//! Orders the services of a deploy: each one comes after its prerequisites, and after the services whose published ports or routes it takes
 //! over.
 //!
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
 use super::claims::{Claim, blocking_routes_of, ports_and_routes};
+use super::prerequisites::Prerequisites;
 use super::{Deployed, DeployedService, Until, Wait};
-use crate::{Condition, Stack, StackService};
+use crate::StackService;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub enum Turn<'s> {
@@ -37,11 +38,9 @@ struct Node<'s> {
     blockers: usize,
 }
 
-pub fn turns<'s>(stack: &'s Stack, deployed: &'s Deployed) -> Vec<Turn<'s>> {
-    // Services without dependencies go first, so that they do not wait for the others.
-    let mut services: Vec<&StackService> = stack.services.iter().collect();
-    services.sort_by_key(|service| !service.depends_on.is_empty());
-    let mut nodes = graph(&services, deployed);
+pub fn turns<'s>(sorted: Vec<Prerequisites<'s>>, deployed: &'s Deployed) -> Vec<Turn<'s>> {
+    let services: Vec<&StackService> = sorted.iter().map(|entry| entry.service).collect();
+    let mut nodes = graph(sorted, deployed);
     let mut remaining: BTreeSet<usize> = nodes.keys().copied().collect();
     let mut ready: BTreeSet<usize> =
         nodes.iter().filter(|(_, node)| node.blockers == 0).map(|(n, _)| *n).collect();
@@ -109,12 +108,12 @@ fn release_for<'s>(
     unblocked
 }
 
-fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<usize, Node<'s>> {
+fn graph<'s>(sorted: Vec<Prerequisites<'s>>, deployed: &'s Deployed) -> BTreeMap<usize, Node<'s>> {
     let mut nodes: BTreeMap<usize, Node<'_>> = BTreeMap::new();
     let mut dropped_by: BTreeMap<Claim, Vec<usize>> = BTreeMap::new();
     let mut added: Vec<(usize, Claim)> = Vec::new();
-    let mut by_key: BTreeMap<&str, usize> = BTreeMap::new();
-    for (index, service) in services.iter().copied().enumerate() {
+    let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
+    for (index, Prerequisites { service, waits: dependencies }) in sorted.into_iter().enumerate() {
         let known = deployed.services.get(&service.name);
         let had = known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
         let wanted = ports_and_routes(&service.spec);
@@ -123,20 +122,10 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
         }
         let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
         added.extend(needed.map(|claim| (index, claim)));
-        let mut dependencies = Vec::new();
-        for dependency in &service.depends_on {
-            let Some(other) = by_key.get(dependency.service.as_str()).and_then(|other| nodes.get_mut(other))
-            else {
-                continue;
-            };
-            other.dependents.push(index);
-            let until =
-                if dependency.condition == Condition::Started { Until::Started } else { Until::Converged };
-            dependencies.push(Wait {
-                service: other.service.name.clone(),
-                until,
-                is_required: dependency.is_required,
-            });
+        for wait in &dependencies {
+            if let Some(other) = by_name.get(wait.service.as_str()).and_then(|other| nodes.get_mut(other)) {
+                other.dependents.push(index);
+            }
         }
         let node = Node {
             service,
@@ -149,7 +138,7 @@ fn graph<'s>(services: &[&'s StackService], deployed: &'s Deployed) -> BTreeMap<
             dependents: Vec::new(),
         };
         nodes.insert(index, node);
-        by_key.insert(&service.key, index);
+        by_name.insert(&service.name, index);
     }
     for (taker, claim) in added {
         // A service needs no turn for its own claims, as when it replaces published port 80 with a route.

@@ -4,10 +4,11 @@
 //! one takes over, as after a rename. It is removed right before that service's step.
 
 use super::claims::{Claim, blocking_routes_of, ports_and_routes};
-use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait};
-use crate::{Problem, Stack, StackService};
+use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait, data};
+use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{ServiceMode, is_derived_job};
+use swarm_model::is_derived_job;
+use swarm_services::{NewWriter, PredecessorKind};
 use swarm_spec::{Mount, ServiceSpec};
 
 /// The services of the stack that are not in the files, by name. Those of inactive profiles are in the files.
@@ -41,41 +42,10 @@ pub fn blocking(orphans: &[String], stack: &Stack, deployed: &Deployed) -> BTree
     blocked
 }
 
-/// The conflicts of a rollback that does not prune. After a rename, it would start a second server on the files of the first.
-pub fn second_writers(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
-    let mut writers = BTreeMap::new();
-    for (orphan, known) in find(name, stack, deployed) {
-        if !matches!(known.spec.mode.resolve(), Some(ServiceMode::Replicated { replicas: 0 })) {
-            writers.extend(served_data(&known.spec).map(|source| (source, orphan)));
-        }
-    }
-    let mut conflicts = Vec::new();
-    for service in stack.services.iter().filter(|service| !deployed.services.contains_key(&service.name)) {
-        if let Some((source, orphan)) =
-            served_data(&service.spec).find_map(|source| writers.get_key_value(source))
-        {
-            let text = format!(
-                "service \"{}\" would write to \"{source}\" while service \"{orphan}\", which is not in the release, still does; \
-                 add `--prune`, or scale that service to 0 first",
-                service.name
-            );
-            conflicts.push(Problem::new(service.at, text));
-        }
-    }
-    conflicts
-}
-
-/// The volumes and directories that a server writes to. A job has none.
-fn served_data(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
-    let is_written =
-        |mount: &&Mount| !mount.read_only && !mount.source.is_empty() && mount.data_kind().is_some();
-    let mounts = spec.task.container.mounts.iter().filter(move |_| !spec.mode.is_job());
-    mounts.filter(is_written).map(|mount| &mount.source)
-}
-
 fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
-    let mounts =
-        spec.task.container.mounts.iter().filter(|mount| !mount.read_only && !mount.source.is_empty());
+    let is_device =
+        |mount: &&Mount| !mount.read_only && !mount.source.is_empty() && mount.data_kind().is_none();
+    let mounts = spec.task.container.mounts.iter().filter(is_device);
     ports_and_routes(spec).into_iter().chain(mounts.map(|mount| Claim::Mount(mount.source.clone()))).collect()
 }
 
@@ -83,15 +53,16 @@ pub struct Pruned<'d> {
     /// The pruned services that have no removal step yet.
     remaining: BTreeMap<&'d String, &'d DeployedService>,
     holders: BTreeMap<Claim, Vec<&'d String>>,
+    writers: &'d [NewWriter],
 }
 
 impl<'d> Pruned<'d> {
-    pub fn new(services: BTreeMap<&'d String, &'d DeployedService>) -> Self {
+    pub fn new(services: BTreeMap<&'d String, &'d DeployedService>, writers: &'d [NewWriter]) -> Self {
         let mut holders: BTreeMap<Claim, Vec<&String>> = BTreeMap::new();
         for (name, service) in &services {
             claims(&service.spec).into_iter().for_each(|claim| holders.entry(claim).or_default().push(name));
         }
-        Self { remaining: services, holders }
+        Self { remaining: services, holders, writers }
     }
 
     /// Returns the removals that must precede the service's step, and makes that step depend on them. They wait for the same services as
@@ -106,7 +77,8 @@ impl<'d> Pruned<'d> {
         let wanted = claims(&service.spec);
         let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
         let holders = needed.filter_map(|claim| self.holders.get(&claim)).flatten();
-        let holders: BTreeSet<&String> = holders.copied().collect();
+        let writers = data::predecessors(self.writers, &service.name, PredecessorKind::Pruned);
+        let holders: BTreeSet<&String> = holders.copied().chain(writers.map(|(name, _)| name)).collect();
         let mut steps = Vec::new();
         for name in &holders {
             if let Some(holder) = self.remaining.remove_entry(name) {

@@ -2,7 +2,7 @@
 
 use super::changes::{Change, exact_changes, has_other_container, spec_changes, with_existing_values};
 use super::claims::Claim;
-use super::order::{Turn, turns};
+use super::order::Turn;
 use super::orphans::Pruned;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
 use crate::{Stack, StackService, route_labels};
@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_spec::ServiceSpec;
 
-pub fn steps(stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
+pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
     // The specs of the services that have released ports or routes.
     let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
-    for turn in turns(stack, deployed) {
+    for turn in turns {
         match turn {
             Turn::Release { service, known, claims, after } => {
                 let spec = without(&known.spec, &claims);

@@ -6,7 +6,7 @@ use swarm_model::FEATURE_LEVEL;
 use swarm_spec::Driver;
 
 /// Does to `deployed` what the managers do for the step.
-fn execute(deployed: &mut Deployed, step: &Step) {
+pub(super) fn execute(deployed: &mut Deployed, step: &Step) {
     let id = step.name.clone();
     match step.action.clone() {
         Action::CreateNetwork(spec) => drop(deployed.networks.insert(id, *spec)),
@@ -38,7 +38,7 @@ pub(super) fn plan_for(text: &str, deployed: &Deployed) -> Plan {
     plan("shop", &one(text), deployed, false).unwrap()
 }
 
-fn service<'d>(deployed: &'d mut Deployed, name: &str) -> &'d mut DeployedService {
+pub(super) fn service<'d>(deployed: &'d mut Deployed, name: &str) -> &'d mut DeployedService {
     deployed.services.get_mut(name).unwrap()
 }
 
@@ -46,7 +46,7 @@ fn texts(problems: &[Problem]) -> Vec<String> {
     problems.iter().map(|problem| format!("{}: {}", problem.at.line, problem.text)).collect()
 }
 
-fn waits(step: &Step) -> Vec<(&str, Until)> {
+pub(super) fn waits(step: &Step) -> Vec<(&str, Until)> {
     step.after.iter().map(|wait| (wait.service.as_str(), wait.until)).collect()
 }
 

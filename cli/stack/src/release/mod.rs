@@ -37,4 +37,4 @@ fn newest(versions: &[RecordedFile]) -> Option<&RecordedFile> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -10,9 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
 
-/// A release has no files, so [`Stack::show`] prints no position.
-const NOWHERE: At = At { file: 0, line: 0, column: 0 };
-
 pub struct Restored {
     pub stack: Stack,
     /// The parts of the release that the rollback leaves out.
@@ -66,7 +63,7 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
     let attached: BTreeSet<&String> = services.iter().flat_map(StackService::networks).collect();
     let networks = release.networks.iter().filter(|(name, _)| attached.contains(name));
     let networks = networks.map(|(name, spec)| StackNetwork {
-        at: NOWHERE,
+        at: At::NOWHERE,
         name: name.clone(),
         spec: is_own(&spec.labels, release).then(|| spec.clone()),
     });
@@ -88,7 +85,7 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
 
 fn service(name: &str, spec: &ServiceSpec) -> StackService {
     StackService {
-        at: NOWHERE,
+        at: At::NOWHERE,
         key: name.to_owned(),
         name: name.to_owned(),
         image: spec.task.container.image.clone(),
@@ -110,7 +107,7 @@ fn file(key: (SecretOrConfigKind, String), release: &RecordedRelease) -> StackSe
         is_template: recorded.document.templating.name == SecretOrConfigDocument::TEMPLATE_DRIVER,
     });
     let (kind, name) = key;
-    StackSecretOrConfig { at: NOWHERE, kind, name, contents }
+    StackSecretOrConfig { at: At::NOWHERE, kind, name, contents }
 }
 
 /// A release does not record `depends_on`. The services that have been removed since start first, because the others may need them.

@@ -8,7 +8,7 @@ const OLD: &str = "services: {web: {image: 'web:1', environment: [A=1], deploy: 
 const NEW: &str = "services: {web: {image: 'web:2', environment: [A=2], deploy: {replicas: 5}}}";
 const KEY: &str = "shop_key";
 
-fn release(text: &str) -> RecordedRelease {
+pub fn release(text: &str) -> RecordedRelease {
     let stack = one(text);
     RecordedRelease {
         stack: "shop".into(),
@@ -138,4 +138,11 @@ fn rollback_over_a_rename_starts_no_second_writer_on_a_volume() {
         let stack = restore(&release(&file("db", 1)), &deployed).stack;
         assert_eq!(plan("shop", &stack, &deployed, prune).is_ok(), is_allowed, "{replicas} {prune}");
     }
+}
+
+#[test]
+fn rollback_updates_the_holder_of_a_volume_before_it_creates_the_next_writer() {
+    let old = release("services: {web: {image: w}, db: {image: d, volumes: ['/srv/d:/d']}}");
+    let deployed = cluster("services: {web: {image: w, volumes: ['/srv/d:/d']}}");
+    assert_eq!(rollback(&old, &deployed).lines(), ["~ service shop_web: volumes", "+ service shop_db"]);
 }

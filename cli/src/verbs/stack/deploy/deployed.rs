@@ -49,6 +49,7 @@ pub async fn read(
         files: cluster.files.iter().map(|(key, listed)| (key.clone(), file(listed))).collect(),
         services: services(cluster)?,
         volumes: find_volumes(client, stack).await?,
+        volume_hosts: BTreeMap::new(),
     };
     compare_secrets_and_configs(client, cluster, stack, &mut deployed).await?;
     compare_logins(client, cluster, logins, &mut deployed).await?;
@@ -155,6 +156,8 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             has_failed_hook: failed_hook(service).is_some_and(|hook| hook.is_current),
             is_backing_off: false,
+            tasks: Vec::new(),
+            running_specs: Vec::new(),
             // A deployment does not retry the failed run of a scheduled job.
             has_given_up: service.schedule().is_none() && service.given_up.is_some_and(|slots| slots > 0),
         };

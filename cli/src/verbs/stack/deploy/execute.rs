@@ -1,5 +1,6 @@
 //! Executes the steps of a plan in order, and waits for the services.
 
+use super::data::wait_for_predecessors;
 use super::requests::Requests;
 use crate::client::{Client, call};
 use crate::error::{CliError, exit};
@@ -230,6 +231,7 @@ impl<'e> Execution<'e> {
         let Some(request) = self.requests.of(step)? else { return Ok(()) };
         if matches!(request, Request::CreateService(_) | Request::UpdateService(_)) {
             self.wait_for_removals().await?;
+            self.wait_for_storage(step).await?;
         }
         let warnings = self.send(step, request).await.map_err(|error| {
             print_error(&error);
@@ -273,6 +275,14 @@ impl<'e> Execution<'e> {
                 call(control.remove_network(request)).await.map(|_| Vec::new())
             }
         }
+    }
+
+    async fn wait_for_storage(&self, step: &Step) -> Result<(), CliError> {
+        let writers = self.plan.new_writers.iter();
+        for writer in writers.filter(|writer| writer.service == step.name && !step.is_release()) {
+            through_outage(|| wait_for_predecessors(self.client, &self.plan.stack, writer)).await?;
+        }
+        Ok(())
     }
 
     async fn wait_for_removals(&mut self) -> Result<(), CliError> {

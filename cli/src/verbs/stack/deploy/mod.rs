@@ -4,6 +4,7 @@ mod apply;
 mod buildx;
 mod built;
 mod check;
+mod data;
 mod deployed;
 mod execute;
 mod record;
@@ -117,6 +118,7 @@ impl Deploy<'_> {
         stack.services.iter_mut().for_each(|service| images.pin_steps(&mut service.spec.labels));
 
         let mut deployed = deployed::read(client, cluster, stack, logins).await?;
+        data::read(client, &args.stack, stack, &mut deployed).await?;
         if args.resolve_image != ResolveImage::Never {
             for (image, login) in untried_logins(stack, &deployed, logins, &images) {
                 check_login(client, image, login).await?;

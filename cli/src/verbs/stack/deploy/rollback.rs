@@ -2,7 +2,7 @@
 
 use super::apply::{Deployment, Options};
 use super::built::BuiltImages;
-use super::{ServiceLogins, deployed, read_logins};
+use super::{ServiceLogins, data, deployed, read_logins};
 use crate::args::stack::RollbackArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
@@ -30,6 +30,7 @@ pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let logins = &if args.with_registry_auth { read_logins(&recorded)? } else { ServiceLogins::new() };
     let mut deployed = deployed::read(client, cluster, &recorded, logins).await?;
     deployed::read_rollback_targets(client, cluster, &recorded, &mut deployed).await?;
+    data::read(client, name, &recorded, &mut deployed).await?;
     let Restored { mut stack, notes, warnings } = restore(&release, &deployed);
     for name in unmigrated {
         say(&format!(
