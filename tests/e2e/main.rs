@@ -88,6 +88,7 @@ mod services;
 mod shared_storage;
 mod snapshots;
 mod spoof;
+mod stack_data;
 mod stack_plans;
 mod stack_tasks;
 mod stacks;
