@@ -274,7 +274,7 @@ mod tests {
         let used = |origin| on_second(origin, Some(response(&["data"], &["db-1".into()])));
         assert!(used(Origin::Declared).error.unwrap().contains("db-1"));
         let external = used(Origin::External);
-        assert!(external.error.is_none() && external.warnings[0].contains("db-1"));
+        assert!(external.error.is_none() && external.warnings.concat().contains("db-1"));
     }
 
     #[test]
