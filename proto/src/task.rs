@@ -104,6 +104,7 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             attempts: status.attempts,
             last_attempt: status.last_attempt.as_ref().map(Into::into),
             anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
+            volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
                 model::MissingData::Path(path) => MissingData::MissingPath(path),
@@ -130,6 +131,7 @@ impl From<v1::TaskStatus> for model::TaskStatus {
             data: model::DataStatus {
                 anonymous_volumes: status.anonymous_volumes.into_iter().map(Into::into).collect(),
                 missing: status.missing_data.map(Into::into),
+                notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },
         }
     }
@@ -153,6 +155,30 @@ impl From<&model::AnonymousVolume> for v1::AnonymousVolume {
 impl From<v1::AnonymousVolume> for model::AnonymousVolume {
     fn from(v1::AnonymousVolume { name, target }: v1::AnonymousVolume) -> Self {
         Self { name, target }
+    }
+}
+
+impl From<&model::VolumeNotice> for v1::VolumeNotice {
+    fn from(notice: &model::VolumeNotice) -> Self {
+        let kind = match notice.kind {
+            model::VolumeNoticeKind::HidesVolume => v1::VolumeNoticeKind::HidesVolume,
+            model::VolumeNoticeKind::HidesImage => v1::VolumeNoticeKind::HidesImage,
+            model::VolumeNoticeKind::LeftBehind => v1::VolumeNoticeKind::LeftBehind,
+        };
+        Self { kind: kind.into(), target: notice.target.clone(), volume: notice.volume.clone() }
+    }
+}
+
+impl v1::VolumeNotice {
+    /// `None` for a kind of a later release.
+    pub fn to_model(&self) -> Option<model::VolumeNotice> {
+        let kind = match self.kind() {
+            v1::VolumeNoticeKind::Unspecified => return None,
+            v1::VolumeNoticeKind::HidesVolume => model::VolumeNoticeKind::HidesVolume,
+            v1::VolumeNoticeKind::HidesImage => model::VolumeNoticeKind::HidesImage,
+            v1::VolumeNoticeKind::LeftBehind => model::VolumeNoticeKind::LeftBehind,
+        };
+        Some(model::VolumeNotice { kind, target: self.target.clone(), volume: self.volume.clone() })
     }
 }
 

@@ -98,6 +98,8 @@ prop_compose! {
         let data = DataStatus {
             anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
             missing: missing[attempts as usize % 3].clone(),
+            notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind]
+                .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),
         };
         TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data }
     }

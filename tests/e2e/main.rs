@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod addresses;
+mod anonymous_volumes;
 mod backup;
 mod bad_input;
 mod branches;

@@ -140,6 +140,10 @@ impl WorkerConfig {
         self.state_dir.join("worker/pulled-images")
     }
 
+    pub(crate) fn anonymous_volumes_dir(&self) -> PathBuf {
+        self.state_dir.join("worker/anonymous-volumes")
+    }
+
     /// Has an empty file for each temporary volume that this node has created.
     pub(crate) fn staged_volumes_dir(&self) -> PathBuf {
         self.state_dir.join("worker/staged-volumes")

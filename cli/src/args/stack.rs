@@ -84,6 +84,9 @@ pub struct DeployArgs {
     /// Describe the release in the stack's history
     #[arg(long, value_name = "TEXT", value_parser = message)]
     pub message: Option<String>,
+    /// Discard the anonymous volumes of these services, or of all, and replace their tasks
+    #[arg(long, value_name = "SERVICE", num_args = 0.., require_equals = true, value_delimiter = ',')]
+    pub renew_anon_volumes: Option<Vec<String>>,
     /// When to resolve image tags to digests
     #[arg(long, value_enum, ignore_case = true, default_value = "always")]
     pub resolve_image: ResolveImage,

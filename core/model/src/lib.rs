@@ -198,7 +198,7 @@ pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{
     AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,
 };
-pub use task_data::{AnonymousVolume, DataStatus, MissingData};
+pub use task_data::{AnonymousVolume, DataStatus, MissingData, VolumeNotice, VolumeNoticeKind};
 pub use time::rfc3339;
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};

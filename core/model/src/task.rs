@@ -213,7 +213,7 @@ impl TaskStatus {
                 container: one_line(&attempt.container),
                 ..attempt
             }),
-            data: if level >= DATA_LEVEL { self.data.bounded() } else { DataStatus::default() },
+            data: if level >= DATA_LEVEL { self.data.bounded(level) } else { DataStatus::default() },
             ..self
         };
         if level >= SLOTS_LEVEL {

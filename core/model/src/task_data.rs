@@ -1,6 +1,8 @@
 //! A node reports a task's anonymous volumes and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
 
+use crate::ANONYMOUS_VOLUMES_LEVEL;
 use crate::reported_text::one_line;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -18,6 +20,9 @@ pub struct DataStatus {
     /// Set while the task has no container because its data is not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<MissingData>,
+    /// Since `ANONYMOUS_VOLUMES_LEVEL`. No decision depends on them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<VolumeNotice>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +41,60 @@ pub enum MissingData {
     Path(String),
 }
 
+/// Tells operators that an anonymous volume does not hold what they may expect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeNotice {
+    pub kind: VolumeNoticeKind,
+    /// The path in the container.
+    pub target: String,
+    pub volume: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeNoticeKind {
+    /// A `VOLUME` of the image covers a part of the named `volume`.
+    HidesVolume,
+    /// `volume` has the files of an earlier image.
+    HidesImage,
+    /// `volume` has data that the task did not get.
+    LeftBehind,
+}
+
+impl AnonymousVolume {
+    pub fn left_behind(&self) -> VolumeNotice {
+        VolumeNotice {
+            kind: VolumeNoticeKind::LeftBehind,
+            target: self.target.clone(),
+            volume: self.name.clone(),
+        }
+    }
+}
+
+impl VolumeNotice {
+    /// `host` has the volume.
+    pub fn describe(&self, service: &str, host: &str) -> String {
+        let Self { kind, target, volume } = self;
+        match kind {
+            VolumeNoticeKind::HidesVolume => format!(
+                "the image of service \"{service}\" declares VOLUME {target}, so the files there are in an anonymous volume, not in \
+                 volume \"{volume}\"; copy them into a named volume, and mount that at {target}"
+            ),
+            VolumeNoticeKind::HidesImage => format!(
+                "service \"{service}\" keeps its changed anonymous volume at {target} on {host}, which hides the new image's files; \
+                 `swarmctl stack deploy --renew-anon-volumes={service}` discards the service's anonymous volumes"
+            ),
+            VolumeNoticeKind::LeftBehind => format!(
+                "service \"{service}\" could not take over the files at {target}; what earlier containers wrote stays on {host}, \
+                 in the anonymous volume {volume}"
+            ),
+        }
+    }
+
+    fn bounded(&self) -> Self {
+        Self { kind: self.kind, target: one_line(&self.target), volume: one_line(&self.volume) }
+    }
+}
+
 impl DataStatus {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -45,8 +104,9 @@ impl DataStatus {
         matches!(&self.missing, Some(MissingData::Volume(missing)) if missing == name)
     }
 
-    /// Within the limits of a record: few volumes, and texts of one short line.
-    pub fn bounded(&self) -> Self {
+    /// Within the limits of a record of this feature level: few volumes, and texts of one short line.
+    pub fn bounded(&self, level: u32) -> Self {
+        let max_notices = if level >= ANONYMOUS_VOLUMES_LEVEL { MAX_ANONYMOUS_VOLUMES } else { 0 };
         let volumes = self.anonymous_volumes.iter().take(MAX_ANONYMOUS_VOLUMES);
         Self {
             anonymous_volumes: volumes
@@ -55,6 +115,7 @@ impl DataStatus {
                     target: one_line(&volume.target),
                 })
                 .collect(),
+            notices: self.notices.iter().take(max_notices).map(VolumeNotice::bounded).collect(),
             missing: self.missing.as_ref().map(|missing| match missing {
                 MissingData::Volume(name) => MissingData::Volume(one_line(name)),
                 MissingData::Path(path) => MissingData::Path(one_line(path)),

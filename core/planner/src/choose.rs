@@ -5,7 +5,7 @@ use crate::load::Loads;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Blocked, Obstacle, mismatch, unavailability};
 use crate::slots::ServiceView;
-use crate::volumes;
+use crate::{anonymous, volumes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -64,6 +64,7 @@ pub struct Candidates<'v, 'a> {
     /// The service's live tasks on each node that this plan replaces. They do not lower the node's rank.
     leaving: BTreeMap<NodeId, u32>,
     failing: BTreeSet<NodeId>,
+    anonymous_homes: BTreeMap<SlotId, &'a Node>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
     /// By task template, so that each is parsed once.
@@ -82,6 +83,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
             loads,
             leaving: BTreeMap::new(),
             failing,
+            anonymous_homes: anonymous::homes(view),
             rankings: BTreeMap::new(),
             host_access: BTreeMap::new(),
         }
@@ -115,6 +117,13 @@ impl<'v, 'a> Candidates<'v, 'a> {
                 return Ok(choice);
             }
         }
+        // A task that starts beside its predecessor gets no volumes from it.
+        if (request.stops_first || request.replaces.is_empty())
+            && let Some(home) = self.anonymous_home(request.slot)
+            && let Ok(choice) = self.try_node(request, home)
+        {
+            return Ok(choice);
+        }
         let best = self.best(request.version, request.spec);
         let mut old_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
         let on_old_node = old_nodes.find_map(|node| self.try_node(request, node).ok());
@@ -124,6 +133,11 @@ impl<'v, 'a> Candidates<'v, 'a> {
             (Some(choice), None) => Ok(choice),
             (None, None) => Err(self.why_none(request.version, request.spec)),
         }
+    }
+
+    /// The node with the slot's anonymous volumes.
+    pub fn anonymous_home(&self, slot: SlotId) -> Option<&'a Node> {
+        self.anonymous_homes.get(&slot).copied()
     }
 
     /// The best node on which no task of the service has kept failing.

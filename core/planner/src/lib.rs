@@ -22,6 +22,7 @@
 extern crate alloc;
 
 mod adopt;
+mod anonymous;
 mod budget;
 mod certificates;
 mod choose;

@@ -8,11 +8,13 @@
 //! - `document/`: reads and validates a spec
 //! - `container/`: describes a task's container
 //! - `work.rs`: the next step of a task on its node
+//! - `anonymous/`: the anonymous volumes that a container gets
 //! - `schedule/`: cron schedules
 #![no_std]
 
 extern crate alloc;
 
+mod anonymous;
 mod compare;
 mod container;
 mod data_guard;
@@ -42,6 +44,10 @@ mod testing;
 mod unprivileged;
 mod work;
 
+pub use anonymous::{
+    AnonymousMount, Baseline, Carry, Claimant, FileStamp, FileTree, Handover, SlotPath, SlotVolume,
+    SlotVolumes, VolumeClaim, VolumeRole, anonymous_mounts, hidden_volumes, task_after_step,
+};
 pub use compare::{has_update_config, is_same_container, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
@@ -74,7 +80,7 @@ pub use redact::{SpecView, document_without_labels, is_stack_label, template_wit
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
-pub use stored_data::{data_left_behind, moves_stop_first};
+pub use stored_data::{data_left_behind, moves_stop_first, updates_start_first};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataMount, RestartCondition, RestartPolicy, TaskTemplate, check_canaries, is_built_in_network, name_in,

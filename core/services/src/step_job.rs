@@ -1,9 +1,11 @@
 //! Derives the job that runs one step of a service's `pre_start` hook.
 
+use crate::anonymous::STARTS_FIRST_LABEL;
 use crate::derived_job::{job_document, stored_job};
 use crate::document::DocumentError;
 use crate::login::login_for;
 use crate::placeholders::INHERITED_SLOT_LABEL;
+use crate::stored_data::updates_start_first;
 use alloc::string::ToString;
 use alloc::{format, vec};
 use swarm_model::{JobOrigin, JobSchedule, NodeId, STEP_JOB_LABEL, Service, ServiceId, StoredSpec};
@@ -39,6 +41,9 @@ fn job_of_spec(
     // The tasks of a global service have their node's ID in place of a slot.
     let slot = if place.slot == 0 { place.node.to_string() } else { place.slot.to_string() };
     job.labels.insert(INHERITED_SLOT_LABEL.into(), slot.clone());
+    if updates_start_first(service) {
+        job.labels.insert(STARTS_FIRST_LABEL.into(), "true".into());
+    }
     job.task.placement =
         Placement { constraints: vec![format!("node.id=={}", place.node)], ..Placement::default() };
     // The step must also run on a full node. Generic resources stay, because they give the container its GPUs.

@@ -2,7 +2,7 @@
 
 use crate::document::parse_stored;
 use alloc::vec::Vec;
-use swarm_model::{Service, StoredSpec, Task};
+use swarm_model::{Service, StoredSpec, Task, UpdateOrder};
 use swarm_spec::{DataMount, TaskTemplate};
 
 /// See [`TaskTemplate::data_left_behind`].
@@ -14,4 +14,9 @@ pub fn data_left_behind(service: &Service, task: &Task) -> Vec<DataMount> {
 /// See [`swarm_spec::ServiceSpec::moves_stop_first`].
 pub fn moves_stop_first(spec: &StoredSpec) -> bool {
     parse_stored(spec).moves_stop_first()
+}
+
+/// True if an update starts a new task while the old one runs, provided that there is room for both.
+pub fn updates_start_first(spec: &StoredSpec) -> bool {
+    spec.update.order == UpdateOrder::StartFirst && spec.local_volumes.is_empty()
 }

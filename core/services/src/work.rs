@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
     AnonymousVolume, AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort,
-    RegistryLogin, TaskState, TaskStatus,
+    RegistryLogin, TaskState, TaskStatus, VolumeNotice,
 };
 use swarm_spec::RestartPolicy;
 
@@ -153,7 +153,8 @@ impl TaskHistory {
     }
 
     /// `volumes`: the anonymous volumes of the last container that have files.
-    pub fn note_anonymous_volumes(&mut self, volumes: Vec<AnonymousVolume>) {
+    pub fn note_anonymous_volumes(&mut self, volumes: Vec<AnonymousVolume>, notices: Vec<VolumeNotice>) {
+        self.data.notices = notices;
         self.data.anonymous_volumes = volumes;
     }
 
@@ -230,7 +231,7 @@ impl TaskHistory {
             last_attempt: self.last_attempt.clone(),
             data: DataStatus {
                 missing: self.data.missing.clone().filter(|_| running.is_none() && !state.is_final()),
-                anonymous_volumes: self.data.anonymous_volumes.clone(),
+                ..self.data.clone()
             },
         };
         self.end = state.is_final().then(|| status.clone());

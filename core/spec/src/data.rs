@@ -1,10 +1,14 @@
 //! Defines which data a task has. Whatever stops, moves or removes tasks asks here.
 
-use crate::{Mount, MountType, ServiceSpec, TaskTemplate};
-use alloc::string::String;
+use crate::{ContainerSpec, Mount, MountType, ServiceSpec, TaskTemplate};
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 use swarm_model::{AnonymousVolume, UpdateOrder};
+
+/// A container label with a number. A node replaces the anonymous volumes that it has made for a lower one, so neither a restart nor a
+/// rollback renews them again.
+pub const RENEWAL_LABEL: &str = "swarm.renew-anon-volumes";
 
 /// With these values of the option `type`, the local driver mounts storage of other machines.
 const NETWORK_FILE_SYSTEMS: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "glusterfs"];
@@ -16,7 +20,7 @@ const SYSTEM_PATHS: [&str; 7] =
 pub enum DataKind {
     /// A named or external volume on one node. The task stays with it.
     LocalVolume,
-    /// Belongs to one container. The next one starts with a new volume.
+    /// Belongs to a slot on one node. The task does not wait for that node.
     AnonymousVolume,
     /// A writable directory of the host. It may be local, or a share that all nodes have mounted.
     BindMount,
@@ -89,6 +93,20 @@ impl Mount {
         let is_system = SYSTEM_PATHS.iter().any(is_below) && !is_below(&"/run/media");
         let is_socket = self.source.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "sock");
         matches!(self.kind, None | Some(MountType::Bind)) && !is_system && !is_socket
+    }
+}
+
+impl ContainerSpec {
+    /// The value of [`RENEWAL_LABEL`]; 0 without it.
+    pub fn renewal(&self) -> u64 {
+        self.labels.get(RENEWAL_LABEL).and_then(|number| number.parse().ok()).unwrap_or(0)
+    }
+
+    pub fn set_renewal(&mut self, renewal: u64) {
+        match renewal {
+            0 => self.labels.remove(RENEWAL_LABEL),
+            _ => self.labels.insert(RENEWAL_LABEL.into(), renewal.to_string()),
+        };
     }
 }
 

@@ -51,6 +51,8 @@ impl EngineVolume {
 #[serde(default, rename_all = "PascalCase")]
 pub struct ContainerSummary {
     pub id: String,
+    #[serde(rename = "ImageID")]
+    pub image_id: String,
     /// In seconds since 1970.
     pub created: i64,
     /// For example, `running` or `exited`.

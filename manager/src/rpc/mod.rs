@@ -4,6 +4,7 @@
 mod access_control;
 pub mod acknowledgements;
 mod address_hold;
+mod anonymous_volumes;
 pub mod api;
 pub mod attachments;
 pub mod blobs;

@@ -1,5 +1,6 @@
 //! Finds unhealthy services.
 
+use super::anonymous_volumes::hidden_volume;
 use super::unhealthy_jobs::{job_problems, last_result};
 use std::time::Duration;
 use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble, waiting_canaries_note};
@@ -30,6 +31,7 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         if problems.is_empty() {
             problems.extend(paused(service));
         }
+        problems.extend(hidden_volume(state, service));
         problems.extend(job_problems(state, service, now_ms).into_iter().map(ServiceTrouble::Job));
         facts.extend(problems.into_iter().map(|problem| ServiceFacts {
             name: service.spec.name.to_string(),

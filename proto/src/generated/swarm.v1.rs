@@ -3363,6 +3363,9 @@ pub struct TaskStatus {
     /// those of the last container that have files; since feature level 11
     #[prost(message, repeated, tag = "12")]
     pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
+    /// since feature level 12
+    #[prost(message, repeated, tag = "15")]
+    pub volume_notices: ::prost::alloc::vec::Vec<VolumeNotice>,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -3385,6 +3388,16 @@ pub struct AnonymousVolume {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub target: ::prost::alloc::string::String,
+}
+/// The anonymous volume at `target` does not hold what operators may expect.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeNotice {
+    #[prost(enumeration = "VolumeNoticeKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub volume: ::prost::alloc::string::String,
 }
 /// How an attempt to run a task's container ended.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3820,6 +3833,41 @@ impl TaskState {
             "TASK_STATE_COMPLETE" => Some(Self::Complete),
             "TASK_STATE_FAILED" => Some(Self::Failed),
             "TASK_STATE_SHUTDOWN" => Some(Self::Shutdown),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum VolumeNoticeKind {
+    Unspecified = 0,
+    /// a VOLUME of the image covers a part of the named volume
+    HidesVolume = 1,
+    /// the volume has the files of an earlier image
+    HidesImage = 2,
+    /// the volume has data that the task did not get
+    LeftBehind = 3,
+}
+impl VolumeNoticeKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VOLUME_NOTICE_KIND_UNSPECIFIED",
+            Self::HidesVolume => "VOLUME_NOTICE_KIND_HIDES_VOLUME",
+            Self::HidesImage => "VOLUME_NOTICE_KIND_HIDES_IMAGE",
+            Self::LeftBehind => "VOLUME_NOTICE_KIND_LEFT_BEHIND",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VOLUME_NOTICE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "VOLUME_NOTICE_KIND_HIDES_VOLUME" => Some(Self::HidesVolume),
+            "VOLUME_NOTICE_KIND_HIDES_IMAGE" => Some(Self::HidesImage),
+            "VOLUME_NOTICE_KIND_LEFT_BEHIND" => Some(Self::LeftBehind),
             _ => None,
         }
     }

@@ -12,7 +12,6 @@ use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY, macvlan, offers, reconnect, standby};
-use crate::cluster::task_board::ContainerRecord;
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
 use crate::service_tasks::{self, TaskNetworks};
@@ -291,13 +290,11 @@ impl Follower<'_> {
 }
 
 /// Stops and removes the containers of this node's tasks.
-pub(super) async fn remove_tasks(
-    engine: &EngineProcess,
-    record: &ContainerRecord,
-) -> Result<(), DockerError> {
+pub(super) async fn remove_tasks(engine: &EngineProcess, host: &WorkerContext) -> Result<(), DockerError> {
     // A container that hangs must not keep the host in the cluster. The engine completes a removal that has timed out.
     let docker = DockerClient::connect(engine, DEADLINE).await?.with_lock_wait(DEADLINE);
-    service_tasks::remove_all(&docker, record).await
+    service_tasks::remove_all(&docker, &host.task_board.containers, &host.task_board.slot_volumes.read())
+        .await
 }
 
 /// Disconnects all containers from the cluster's networks, and removes these from the engine. Returns the containers' names.

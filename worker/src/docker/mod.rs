@@ -142,7 +142,7 @@ pub async fn swarm_mode_conflict(config: &DockerConfig) -> Option<&'static str> 
 pub(crate) async fn remove_tasks(host: &WorkerContext) {
     let Some(config) = &host.config.docker else { return };
     if let Some(engine) = find(&mut EngineSearch::default(), config, host.sandboxes.live.own_netns).await
-        && let Err(e) = follow::remove_tasks(&engine, &host.task_board.containers).await
+        && let Err(e) = follow::remove_tasks(&engine, host).await
     {
         tracing::warn!("task containers may still be running on this node: {e}");
     }

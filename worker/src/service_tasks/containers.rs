@@ -16,7 +16,10 @@ use swarm_services::{
 };
 
 /// All containers with this node's label, including those of users.
-async fn list(docker: &DockerClient, record: &ContainerRecord) -> Result<Vec<ContainerSummary>, DockerError> {
+pub(super) async fn list(
+    docker: &DockerClient,
+    record: &ContainerRecord,
+) -> Result<Vec<ContainerSummary>, DockerError> {
     docker.all_containers("label", &[&format!("{NODE_LABEL}={}", record.node)]).await
 }
 

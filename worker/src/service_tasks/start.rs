@@ -253,6 +253,7 @@ pub(super) async fn start(
     let files = secrets_and_configs::provide(host, docker, task, &node).await?;
     let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_images(host, docker, task).await?;
+    data::provide_volumes(host, docker, task, &mut request).await?;
     let client = if is_one_off(&task.service_labels) {
         let client = host.task_board.clients.wait_for(task.id).await;
         request.expect_client(client.console_size);

@@ -1,7 +1,7 @@
 //! Keeps a runner for each task of this node, and removes the containers of tasks that are gone.
 
 use super::containers::{find_surplus, recover};
-use super::data::{DataWatch, Removal};
+use super::data::{DataWatch, Removal, adopt_volumes, keep_tidying_volumes};
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, TaskId};
-use swarm_services::EngineErrors;
+use swarm_services::{EngineErrors, SlotVolumes};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -33,6 +33,7 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
     let mut is_recovered = false;
     let record = &host.task_board.containers;
     host.task_board.set_engine_client(&docker);
+    let _tidying = AbortOnDropHandle::new(tokio::spawn(keep_tidying_volumes(host.clone(), docker.clone())));
     revisions.mark_changed();
     loop {
         // A slow volume plugin can delay the creation of a container until after its task is gone.
@@ -77,6 +78,11 @@ async fn recover_record(host: &WorkerContext, docker: &DockerClient) -> bool {
         return false;
     }
     host.task_board.containers.save().await;
+    if adopt_volumes(host, docker).await.is_err() {
+        tracing::warn!(
+            "cannot record the anonymous volumes of existing containers until their slots need them"
+        );
+    }
     true
 }
 
@@ -129,16 +135,16 @@ async fn remove_surplus(
     assigned: &BTreeSet<TaskId>,
 ) -> Result<(), DockerError> {
     for removal in find_surplus(docker, &host.task_board.containers, assigned).await? {
-        host.tasks.spawn(remove(docker.clone(), removal));
+        host.tasks.spawn(remove(docker.clone(), removal, host.task_board.slot_volumes.read()));
     }
     Ok(())
 }
 
-async fn remove(docker: DockerClient, removal: Removal) {
+async fn remove(docker: DockerClient, removal: Removal, of_slots: Arc<SlotVolumes>) {
     let container = removal.container.clone();
     let removed = async {
         docker.stop_container(&container).await?;
-        removal.carry_out(&docker).await
+        removal.carry_out(&docker, &of_slots).await
     };
     if let Err(e) = removed.await {
         tracing::debug!("could not remove container {container} of a previous task: {e}");

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
+use swarm_services::SlotVolumes;
 
 /// Stopping mostly waits for the grace period, so the limit only protects the file descriptors.
 const MAX_STOPPING: usize = 256;
@@ -46,14 +47,20 @@ pub(crate) async fn run_while_member(host: Arc<WorkerContext>, docker: DockerCli
 }
 
 async fn remove_after_removal(host: &WorkerContext, docker: &DockerClient) {
-    while let Err(e) = remove_all(docker, &host.task_board.containers).await {
+    while let Err(e) =
+        remove_all(docker, &host.task_board.containers, &host.task_board.slot_volumes.read()).await
+    {
         tracing::warn!("cannot stop the tasks of this removed node yet: {e}");
         tokio::time::sleep(RETRY).await;
     }
 }
 
 /// Returns when the node's containers are gone. All of them get their whole grace period, at the same time.
-pub(crate) async fn remove_all(docker: &DockerClient, record: &ContainerRecord) -> Result<(), DockerError> {
+pub(crate) async fn remove_all(
+    docker: &DockerClient,
+    record: &ContainerRecord,
+    of_slots: &SlotVolumes,
+) -> Result<(), DockerError> {
     let mut result = Ok(());
     for _ in 0..MAX_PASSES {
         let removals = recover(docker, record, &BTreeSet::new()).await?;
@@ -62,7 +69,7 @@ pub(crate) async fn remove_all(docker: &DockerClient, record: &ContainerRecord) 
         }
         let stopping = stream::iter(removals).map(|removal| try_to_stop(docker, removal));
         let stopped: Vec<Removal> = stopping.buffer_unordered(MAX_STOPPING).collect().await;
-        let removing = stream::iter(stopped).map(|removal| removal.carry_out(docker));
+        let removing = stream::iter(stopped).map(|removal| removal.carry_out(docker, of_slots));
         let removed: Vec<_> = removing.buffer_unordered(MAX_REMOVING).collect().await;
         result = removed.into_iter().collect();
     }
@@ -109,7 +116,7 @@ mod tests {
         ];
         let last_list = whole("200 OK", &json!([users]).to_string());
         let engine = MockEngine::start(passes.into_iter().flatten().chain([last_list]).collect());
-        remove_all(&engine.client(DEADLINE).await, &record).await.unwrap();
+        remove_all(&engine.client(DEADLINE).await, &record, &SlotVolumes::default()).await.unwrap();
         let expected = ["first/stop", "first?force=true&v=true", "late/stop", "late?force=true&v=true"];
         assert_eq!(changes(&engine), expected);
     }

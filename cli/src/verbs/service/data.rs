@@ -20,7 +20,7 @@ pub async fn warn_of_anonymous_volumes(client: &Client, service: &str) {
         return;
     };
     print_warnings(&[format!(
-        "service \"{}\" has files in an anonymous volume at {target}; they stay on the node, in volume {name}",
+        "service \"{}\" has files in an anonymous volume at {target}; what it wrote stays on the node, in volume {name}",
         task.service_name
     )]);
 }

@@ -7,7 +7,7 @@ use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use swarm_model::{HttpRoute, ROUTE_KEYS, SecretOrConfigKind};
-use swarm_spec::{ContainerSpec, Mode, Mount, MountType, ServiceSpec, image};
+use swarm_spec::{ContainerSpec, Mode, Mount, MountType, RENEWAL_LABEL, ServiceSpec, image};
 
 /// A reason to update a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -168,6 +168,7 @@ pub fn with_existing_values(mut spec: ServiceSpec, existing: &ServiceSpec) -> Se
     keep_existing_steps(&mut spec.labels, &existing.labels);
     let (task, existing) = (&mut spec.task, &existing.task);
     task.force_update = existing.force_update;
+    task.container.set_renewal(task.container.renewal().max(existing.container.renewal()));
     // A path keeps its deployed spelling. With a symbolic link before a `..`, the cleaned one would even be another directory.
     for mount in &mut task.container.mounts {
         if let Some(deployed_mount) = bind_at_same_target(&existing.container.mounts, mount)
@@ -226,6 +227,7 @@ fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Itera
         ("secrets", differs(&mut old.secrets, &mut new.secrets)),
         ("configs", differs(&mut old.configs, &mut new.configs)),
         ("healthcheck", differs(&mut old.healthcheck, &mut new.healthcheck)),
+        ("renew anonymous volumes", old.labels.remove(RENEWAL_LABEL) != new.labels.remove(RENEWAL_LABEL)),
         ("labels", differs(&mut old.labels, &mut new.labels)),
         ("hostname", differs(&mut old.hostname, &mut new.hostname)),
         ("user", differs(&mut old.user, &mut new.user)),

@@ -136,6 +136,7 @@ fn keep_current_values(spec: &mut ServiceSpec, known: &DeployedService) {
     // The tasks that an unfinished update has not reached keep running only if the counter is theirs.
     let stable = known.previous.as_ref().filter(|_| known.has_unfinished_update);
     spec.task.force_update = stable.unwrap_or(&known.spec).task.force_update;
+    spec.task.container.set_renewal(stable.unwrap_or(&known.spec).task.container.renewal());
 }
 
 fn certificates(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {

@@ -43,6 +43,8 @@ pub enum ServiceTrouble {
     VolumeAway(String),
     /// A task waits, because its node has lost its data. `outdated_on`: a host with a copy from before a move.
     DataMissing { host: String, missing: MissingData, outdated_on: Option<String> },
+    /// A `VOLUME` of its image at `target` covers a part of a named volume.
+    VolumeHidden { target: String, volume: String },
     /// A network has no free address, or the cluster is at a limit.
     NoRoom(String),
     /// The service's rollout is paused.
@@ -74,6 +76,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
     };
     let (code, what, fix) = match trouble {
 ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
+        ServiceTrouble::VolumeHidden { target, volume } => return hidden_volume(name, target, volume),
         ServiceTrouble::NodeUnavailable(reason) => unplaced(
             reason,
             &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),
@@ -156,6 +159,22 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         _ => (format!("The service is running only {running} of {wanted} tasks."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, fix, ..Finding::new(code, severity) }
+}
+
+fn hidden_volume(name: &str, target: &str, volume: &str) -> Finding {
+    Finding {
+        object: name.to_string(),
+        what: format!(
+            "The image of service \"{name}\" declares VOLUME {target}, which hides a part of volume \"{volume}\"."
+        ),
+        breaks:
+            "The files there are in an anonymous volume. Exports and moves of the named volume lack them."
+                .to_string(),
+        fix: format!(
+            "Copy the files into a named volume, and mount that at {target}. If they need not last, add {target} to the service's volumes."
+        ),
+        ..Finding::new("service-volume-hidden", Severity::Risk)
+    }
 }
 
 /// Waiting canaries get a note, because a finding would make `doctor` fail.

@@ -7,7 +7,7 @@ use crate::size;
 use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{FailedAttempt, ServiceId, SlotId, Task, TaskId, TaskStatus};
+use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, ServiceId, SlotId, Task, TaskId, TaskStatus};
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
     check_task_count(report.tasks.len())?;
@@ -19,7 +19,7 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
         for text in status.last_attempt.iter().flat_map(|attempt| [&attempt.message, &attempt.container]) {
             size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
         }
-        if status.data != status.data.bounded() {
+        if status.data != status.data.bounded(ANONYMOUS_VOLUMES_LEVEL) {
             return Err(Refusal::Invalid("the report on a task's data is too large".into()));
         }
     }

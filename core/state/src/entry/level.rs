@@ -7,10 +7,10 @@ use super::services::{ServiceChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
-    DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL,
-    IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
-    SLOTS_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    ANONYMOUS_VOLUMES_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL, GROWTH_LEVEL,
+    HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL,
+    READINESS_LEVEL, REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -107,7 +107,8 @@ impl Command {
             Self::UpdateService(update) => update.level(),
             Self::ReportTasks(report) => {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
-                highest_level(&[(has_data, DATA_LEVEL)])
+                let has_notices = report.tasks.iter().any(|(_, status)| !status.data.notices.is_empty());
+                highest_level(&[(has_data, DATA_LEVEL), (has_notices, ANONYMOUS_VOLUMES_LEVEL)])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());

@@ -7,6 +7,8 @@ use crate::transport::{DockerError, Transport};
 use hyper::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -27,6 +29,15 @@ pub struct ImageDetails {
     /// Since API 1.53, with the containerd image store.
     #[serde(deserialize_with = "null_as_default")]
     identity: Identity,
+    #[serde(deserialize_with = "null_as_default")]
+    config: ImageConfig,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ImageConfig {
+    #[serde(deserialize_with = "null_as_default")]
+    volumes: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -49,6 +60,11 @@ struct Source {
 }
 
 impl ImageDetails {
+    /// The paths of its `VOLUME` instructions.
+    pub fn volumes(&self) -> impl Iterator<Item = &str> {
+        self.config.volumes.keys().map(String::as_str)
+    }
+
     /// When the image was last tagged, in milliseconds since 1970; 0 for never. Only the containerd image store counts a pull.
     pub fn tagged_ms(&self) -> u64 {
         let time = OffsetDateTime::parse(&self.metadata.last_tag_time, &Rfc3339).ok();

@@ -2,6 +2,7 @@
 
 use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::rpc::ManagerContext;
+use crate::rpc::anonymous_volumes::anonymous_volume_notes;
 use crate::rpc::api::logins::check_logins;
 use crate::rpc::api::node;
 use crate::rpc::image_copies::check_images;
@@ -72,6 +73,7 @@ pub async fn examine(
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
+    notes.extend(ctx.replica.read(anonymous_volume_notes));
     if let Some(sites) = sites {
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));

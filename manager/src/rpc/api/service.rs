@@ -4,13 +4,12 @@ use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::rollback_help::with_rollback_help;
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
-use super::service_warnings::{
-    anonymous_volume_warning, cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings,
-};
+use super::service_warnings::{cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings};
 use super::volume::record_existing;
 use super::{certificate_secrets, routes};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
+use crate::rpc::anonymous_volumes::anonymous_volume_warning;
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::{StackScope, network_outside_stack};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_model::{
-    ALLOW_FROM_LABEL, AnonymousVolume, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
-    NetworkLabels, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, ServiceMode, StoredSpec,
-    TENANT_LEVEL, UpdateOrder, volume_name,
+    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
+    PREFER_LOCAL_LABEL, PublishMode, ServiceId, ServiceMode, StoredSpec, TENANT_LEVEL, UpdateOrder,
+    volume_name,
 };
-use swarm_services::{TaskTemplate, is_same_container};
+use swarm_services::TaskTemplate;
 use swarm_state::{NameChange, NameConflict, State};
 
 /// Reasons why the cluster starts no tasks.
@@ -40,22 +40,15 @@ pub fn older_nodes_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     })
 }
 
-/// A warning if a change stops or replaces tasks whose data no later task will find.
-pub fn anonymous_volume_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
-    let mut live = state.tasks_of(&before.id).filter(|task| task.is_live());
-    let (task, volume) = live.find_map(|task| Some((task, task.status.data.anonymous_volumes.first()?)))?;
-    let is_scaled_down = matches!(
-        (before.spec.mode, spec.mode),
-        (ServiceMode::Replicated { replicas: old }, ServiceMode::Replicated { replicas: new }) if new < old
-    );
-    let fate = match (is_same_container(&before.spec, spec), is_scaled_down) {
-        (false, _) => "new tasks start without them, and they are deleted with the task history",
-        (true, true) => "they stay there, but later tasks start without them",
-        (true, false) => return None,
-    };
-    let (AnonymousVolume { name, target }, host) = (volume, state.hostname(task.node));
+/// A hook runs once, next to one task.
+fn hook_output_warning(spec: &StoredSpec) -> Option<String> {
+    if spec.hook_steps == 0 || matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) {
+        return None;
+    }
+    let data = TaskTemplate::parse(&spec.template).ok()?.data(&[]);
+    let volume = data.iter().find(|data| data.source.is_empty())?;
     Some(format!(
-        "{target} has files in the anonymous volume {name} on {host}; {fate}; to keep such data, mount a named volume at that path"
+        "only one task gets what pre_start writes to {volume}; to share it, use a named volume or build it into the image"
     ))
 }
 
@@ -83,7 +76,7 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
 
 pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
-    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec))
+    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec)).chain(hook_output_warning(spec))
 }
 
 fn macvlan_warnings(spec: &StoredSpec) -> Vec<String> {

@@ -6,6 +6,7 @@ mod containers;
 mod images;
 mod report;
 mod seen_data;
+mod slot_volumes;
 pub(crate) mod stand_ins;
 mod volume_locks;
 
@@ -13,6 +14,7 @@ pub(crate) use clients::{AttachedContainer, WaitingClient};
 pub(crate) use containers::ContainerRecord;
 pub(crate) use images::{BlobSource, ImageRequest, LoadError, NeededImages, Undelivered};
 pub(crate) use report::Outdated;
+pub(crate) use slot_volumes::SlotVolumeRecord;
 pub(crate) use volume_locks::VolumeLock;
 
 use crate::{ServicesMode, WorkerConfig};
@@ -60,6 +62,7 @@ pub(crate) struct TaskBoard {
     pub(crate) turns: Semaphore,
     pub(crate) containers: Arc<ContainerRecord>,
     pub(crate) seen_data: Arc<SeenDataRecord>,
+    pub(crate) slot_volumes: Arc<SlotVolumeRecord>,
     pub(crate) images: Images,
     pub(crate) volume_locks: VolumeLocks,
     pub(crate) stand_ins: stand_ins::StandIns,
@@ -115,6 +118,7 @@ impl TaskBoard {
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),
             seen_data: SeenDataRecord::load(config.seen_data_file()),
+            slot_volumes: SlotVolumeRecord::load(config.anonymous_volumes_dir()),
             clients: OneOffClients::default(),
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),

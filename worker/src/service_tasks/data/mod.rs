@@ -1,10 +1,12 @@
 //! Protects the data of tasks on this node: no container starts without the data that it had, and none takes its anonymous volumes with
 //! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
 
+mod anonymous;
 mod probe;
 mod removal;
 mod watch;
 
+pub(super) use anonymous::{adopt_volumes, keep_tidying_volumes, provide_volumes};
 pub(super) use removal::Removal;
 pub(super) use watch::DataWatch;
 

@@ -1,12 +1,12 @@
-//! Removes the containers of tasks that are gone. The last container of a slot on this node leaves those anonymous volumes that have
-//! files: they may be the only copy of a database whose volume was mounted at the wrong path.
+//! Removes the containers of tasks that are gone. The volumes that `anonymous` has recorded stay. Of the others, such as those of jobs,
+//! the last container of a slot on this node leaves those that have files.
 
 use super::probe;
 use swarm_engine::api::ContainerSummary;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::ONE_OFF_LABEL;
-use swarm_services::{FoundVolume, SERIAL_LABEL, TASK_NAME_LABEL};
+use swarm_services::{FoundVolume, SERIAL_LABEL, SlotVolumes, TASK_NAME_LABEL};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::service_tasks) struct Removal {
@@ -29,9 +29,16 @@ impl Removal {
     }
 
     /// The container should have stopped.
-    pub(in crate::service_tasks) async fn carry_out(self, docker: &DockerClient) -> Result<(), DockerError> {
+    pub(in crate::service_tasks) async fn carry_out(
+        self,
+        docker: &DockerClient,
+        of_slots: &SlotVolumes,
+    ) -> Result<(), DockerError> {
+        if of_slots.has_volume_made_for(&self.container) {
+            return docker.remove_container_only(&self.container).await;
+        }
         let (mut empty, mut with_files) = (Vec::new(), Vec::new());
-        for name in self.kept {
+        for name in self.kept.into_iter().filter(|name| of_slots.get(name).is_none()) {
             match probe::volume(docker, &name).await? {
                 FoundVolume::Missing | FoundVolume::Empty(_) => empty.push(name),
                 FoundVolume::WithFiles(_) | FoundVolume::Opaque => with_files.push(name),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AnonymousVolume, AssignedTask};
-use swarm_services::{FoundVolume, GuardedBind, GuardedMounts};
+use swarm_model::{AnonymousVolume, AssignedTask, VolumeNotice};
+use swarm_services::{FoundVolume, GuardedBind, GuardedMounts, hidden_volumes};
 use tokio::time::timeout;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -22,6 +22,7 @@ pub(in crate::service_tasks) struct DataWatch {
     /// The volumes that have had no files so far.
     empty: Vec<Watched>,
     anonymous_with_files: Vec<AnonymousVolume>,
+    notices: Vec<VolumeNotice>,
     /// `None` if no volume can get its first file.
     pause: Option<Duration>,
 }
@@ -38,6 +39,11 @@ impl DataWatch {
         self.pause.unwrap_or(Duration::MAX)
     }
 
+    /// About the anonymous volumes of the last observed container.
+    pub(in crate::service_tasks) fn notices(&self) -> Vec<VolumeNotice> {
+        self.notices.clone()
+    }
+
     /// Returns the container's anonymous volumes that have files.
     pub(in crate::service_tasks) async fn observe(
         &mut self,
@@ -49,15 +55,12 @@ impl DataWatch {
         if self.container != container.id {
             let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).unwrap_or_default();
             let named = mounts.volumes.into_iter().map(|volume| Watched::Named(volume.name));
-            let anonymous = container.anonymous_volumes().map(|mount| {
-                Watched::Anonymous(AnonymousVolume {
-                    name: mount.name.clone(),
-                    target: mount.destination.clone(),
-                })
-            });
+            let anonymous = anonymous_volumes(container);
+            let notices = find_notices(host, docker, task, &anonymous).await;
+            let anonymous = anonymous.into_iter().map(Watched::Anonymous);
             // Each ended task in the history has a runner too, and only a live one may speak for a named volume.
             let empty = named.filter(|_| !task.status.state.is_final()).chain(anonymous).collect();
-            *self = Self { container: container.id.clone(), empty, ..Self::default() };
+            *self = Self { container: container.id.clone(), empty, notices, ..Self::default() };
             note_binds(host, docker, task, &mounts.binds).await;
         }
         for volume in std::mem::take(&mut self.empty) {
@@ -91,6 +94,33 @@ impl DataWatch {
         }
         Ok(false)
     }
+}
+
+fn anonymous_volumes(container: &ContainerDetails) -> Vec<AnonymousVolume> {
+    let mounts = container.anonymous_volumes();
+    mounts
+        .map(|mount| AnonymousVolume { name: mount.name.clone(), target: mount.destination.clone() })
+        .collect()
+}
+
+async fn find_notices(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+    mounted: &[AnonymousVolume],
+) -> Vec<VolumeNotice> {
+    let record = host.task_board.slot_volumes.read();
+    let mut notices = hidden_volumes(task, &this_host(host, docker), mounted);
+    notices.extend(record.notices(task.id));
+    for volume in record.unmounted(task, mounted) {
+        if matches!(
+            probe::volume(docker, &volume.name).await,
+            Ok(FoundVolume::WithFiles(_) | FoundVolume::Opaque)
+        ) {
+            notices.push(volume.left_behind());
+        }
+    }
+    notices
 }
 
 async fn note_binds(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask, binds: &[GuardedBind]) {

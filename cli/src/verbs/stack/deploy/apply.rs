@@ -3,7 +3,7 @@
 use super::built::BuiltImages;
 use super::execute::{Cleanup, Execution};
 use super::requests::Requests;
-use super::{ServiceLogins, check, deployed, record};
+use super::{ServiceLogins, anonymous, check, deployed, record};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
@@ -93,6 +93,7 @@ impl Deployment<'_> {
         let number = record::begin(self.client, plan, self.options.message.unwrap_or_default()).await?;
         execution.set_release(number);
         let result = execution.run(self.options.detach).await;
+        anonymous::print_notices(self.client, plan).await;
         if let Some(reason) = execution.failure_reason() {
             record::fail(self.client, &plan.stack, number, reason).await;
         }

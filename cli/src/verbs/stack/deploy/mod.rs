@@ -1,5 +1,6 @@
 //! `stack deploy`: reads the files, and builds or resolves their images. `apply` does the rest.
 
+mod anonymous;
 mod apply;
 mod buildx;
 mod built;
@@ -63,6 +64,7 @@ pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     if stack.has_gates() {
         level::require(&client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
     }
+    anonymous::renew(&client, &args, &cluster, &mut stack).await?;
     expand_short_images(&client, &mut stack).await?;
     let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
     keep_current_images(&mut stack, &cluster)?;

@@ -1,0 +1,68 @@
+//! Asks for new anonymous volumes, and prints what the nodes report about those of the deployed tasks.
+
+use crate::args::stack::DeployArgs;
+use crate::client::Client;
+use crate::error::CliError;
+use crate::stdio::print_warnings;
+use crate::verbs::level;
+use crate::verbs::service::spec_of;
+use crate::verbs::stack::cluster::Cluster;
+use std::collections::BTreeSet;
+use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, VolumeNotice};
+use swarm_proto::v1;
+use swarm_stack::plan::{Action, Plan};
+use swarm_stack::{Stack, StackService};
+
+/// Applies `--renew-anon-volumes`.
+pub async fn renew(
+    client: &Client,
+    args: &DeployArgs,
+    cluster: &Cluster,
+    stack: &mut Stack,
+) -> Result<(), CliError> {
+    let Some(names) = &args.renew_anon_volumes else { return Ok(()) };
+    level::require(client, ANONYMOUS_VOLUMES_LEVEL, "`--renew-anon-volumes`").await?;
+    let has_name = |service: &StackService, name: &String| *name == service.key || *name == service.name;
+    if let Some(name) =
+        names.iter().find(|name| !stack.services.iter().any(|service| has_name(service, name)))
+    {
+        let text = format!("cannot renew the anonymous volumes of {name:?}: the stack has no such service");
+        return Err(CliError::from_message(CliError::Failed, &text));
+    }
+    // Each run of a job gets new volumes anyway.
+    for service in stack.services.iter_mut().filter(|service| !service.spec.mode.is_job()) {
+        if (names.is_empty() || names.iter().any(|name| has_name(service, name)))
+            && let Some(known) = cluster.services.get(&service.name)
+        {
+            // A counter would repeat a number that nodes have seen before a rollback.
+            let next = spec_of(known)?.task.container.renewal().saturating_add(1);
+            service.spec.task.container.set_renewal(next.max(swarm_os::now_ms()));
+        }
+    }
+    Ok(())
+}
+
+/// A failed request does not fail the deploy, and `doctor` shows the same.
+pub async fn print_notices(client: &Client, plan: &Plan) {
+    let mut tasks = Vec::new();
+    for step in &plan.steps {
+        if matches!(step.action, Action::CreateService(_) | Action::UpdateService { .. }) {
+            tasks.extend(client.tasks(&step.name).await.unwrap_or_default());
+        }
+    }
+    tasks.retain(|task| task.wanted && notices(task).next().is_some());
+    if tasks.is_empty() {
+        return;
+    }
+    let nodes = client.nodes().await.unwrap_or_default();
+    let mut warnings = BTreeSet::new();
+    for task in &tasks {
+        let host = nodes.iter().find(|node| node.id == task.node).map_or(&task.node, |node| &node.hostname);
+        warnings.extend(notices(task).map(|notice| notice.describe(&task.service_name, host)));
+    }
+    print_warnings(&Vec::from_iter(warnings));
+}
+
+fn notices(task: &v1::Task) -> impl Iterator<Item = VolumeNotice> {
+    task.status.iter().flat_map(|status| &status.volume_notices).filter_map(v1::VolumeNotice::to_model)
+}

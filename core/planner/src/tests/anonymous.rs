@@ -1,0 +1,45 @@
+//! A slot stays with its anonymous volumes while their node can run it.
+
+use super::*;
+
+/// Two replicas with files on h2, and other nodes that are idle.
+fn crowded() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(replicated(2), "node.hostname==h2"));
+    cluster.settle();
+    for task in cluster.live(1) {
+        let anonymous_volumes = vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }];
+        let data = DataStatus { anonymous_volumes, ..DataStatus::default() };
+        cluster.report_status(task.id, |status| TaskStatus { data, container: "c".into(), ..status });
+    }
+    cluster.update(1, |spec| spec.placement = replicated(2).placement);
+    cluster.settle();
+    cluster
+}
+
+fn on_h2(cluster: &Cluster) -> usize {
+    cluster.live(1).iter().filter(|task| task.node == id(2)).count()
+}
+
+#[test]
+fn update_does_not_spread_slots_with_files() {
+    let mut cluster = crowded();
+    cluster.update(1, |spec| spec.template = "2".into());
+    cluster.settle();
+    assert_eq!(on_h2(&cluster), 2);
+}
+
+#[test]
+fn failing_task_leaves_its_files_only_in_a_drain() {
+    let mut cluster = crowded();
+    cluster.report_status(cluster.live(1)[0].id, |status| TaskStatus {
+        state: TaskState::Starting,
+        failures: 9,
+        ..status
+    });
+    cluster.lead();
+    assert_eq!((cluster.live(1).len(), on_h2(&cluster)), (2, 2));
+    cluster.set_availability(2, Availability::Drain);
+    cluster.settle();
+    assert_eq!((cluster.live(1).len(), on_h2(&cluster)), (2, 0));
+}

@@ -1,0 +1,90 @@
+//! Tests that a slot keeps what its containers wrote to anonymous volumes, and still gets the files of a new image.
+
+mod slow {
+    use crate::services::{container_of, form};
+    use anyhow::{Result, ensure};
+    use swarm_tests::docker::{Engine, IMAGE};
+    use swarm_tests::fix::finding;
+    use swarm_tests::{Setup, World, scenario};
+
+    const HOOK: &str = "pre_start: [{command: 'cp /app/lib/version /app/lib/built'}],";
+
+    #[test]
+    fn slot_keeps_its_files_and_gets_those_of_a_new_image() {
+        scenario(Setup::hosts(1), |w| {
+            let engines = form(w, 1)?;
+            let engine = &engines[0];
+            (1..=3).try_for_each(|version| build(engine, version))?;
+            ensure!(deploy(w, 1, "", "")?.contains("declares VOLUME /app/lib"));
+            finding(engine.host, "service-volume-hidden")?;
+            inside(engine, "mkdir up && echo saved >up/rows && chown -R 7 .")?;
+            crash(engine)?;
+            ensure!(inside(engine, "cat version up/rows")? == "1\nsaved");
+
+            deploy(w, 2, HOOK, "")?;
+            ensure!(inside(engine, "cat version built up/rows && stat -c %u up")? == "2\n2\nsaved\n7");
+
+            // Without the record, the container looks like one of an older daemon.
+            engine.host.stop()?;
+            let forget = format!(
+                "find {} -name anonymous-volumes -prune -print -exec rm -r {{}} +",
+                w.dir().display()
+            );
+            ensure!(!engine.host.sh(&forget)?.ok()?.is_empty());
+            engine.host.start()?;
+            finding(engine.host, "service-volume-hidden")?;
+            deploy(w, 1, "", "")?;
+            ensure!(inside(engine, "cat version up/rows")? == "1\nsaved");
+
+            inside(engine, "echo edited >version")?;
+            ensure!(deploy(w, 3, "", "")?.contains("--renew-anon-volumes"));
+            ensure!(inside(engine, "cat version")? == "edited");
+
+            deploy(w, 3, "", "--renew-anon-volumes")?;
+            ensure!(inside(engine, "ls && cat version && echo again >rows")? == "version\n3");
+            let renewed = container_of(engine.host, "shop_web", "")?;
+            deploy(w, 3, "", "")?;
+            ensure!(container_of(engine.host, "shop_web", "")? == renewed);
+            engine.host.ctl("service rollback shop_web")?.ok()?;
+            ensure!(inside(engine, "cat rows")? == "again");
+            Ok(())
+        });
+    }
+
+    fn build(engine: &Engine<'_>, version: u32) -> Result<()> {
+        let name = format!("build{version}");
+        let script =
+            format!("mkdir -p /app/lib && echo {version} >/app/lib/version && ln -s version /app/lib/.link");
+        engine.docker_args(&["run", "--network=none", "--name", &name, IMAGE, "sh", "-c", &script])?.ok()?;
+        engine
+            .docker_args(&["commit", "-c", "VOLUME /app/lib", &name, &format!("app:{version}")])?
+            .ok()
+            .map(drop)
+    }
+
+    /// Returns the warnings.
+    fn deploy(w: &World, version: u32, hook: &str, flags: &str) -> Result<String> {
+        let file = w.dir().join("compose.yml");
+        let service = format!(
+            "image: 'app:{version}', command: sleep 1000, stop_grace_period: 1s, volumes: ['data:/app'], {hook} \
+             deploy: {{update_config: {{monitor: 1s}}, restart_policy: {{delay: 1s}}}}"
+        );
+        std::fs::write(&file, format!("services: {{web: {{{service}}}}}\nvolumes: {{data: }}"))?;
+        let output = w
+            .host(1)
+            .ctl(&format!("stack deploy --resolve-image never -c {} {flags} shop", file.display()))?;
+        let warnings = output.stderr.clone();
+        output.ok().map(|_| warnings)
+    }
+
+    fn inside(engine: &Engine<'_>, script: &str) -> Result<String> {
+        let container = container_of(engine.host, "shop_web", "")?;
+        engine.docker_args(&["exec", "-w", "/app/lib", &container, "sh", "-c", script])?.ok()
+    }
+
+    fn crash(engine: &Engine<'_>) -> Result<()> {
+        let container = container_of(engine.host, "shop_web", "")?;
+        engine.docker(&format!("rm -fv {container}"))?.ok()?;
+        container_of(engine.host, "shop_web", &container).map(drop)
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the files of anonymous volumes, and links them into others. All functions block.
+
+use crate::cluster::task_board::SlotVolumeRecord;
+use rustix::fs::{FileType, Statx};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use swarm_archive::{link_all, list, unlink_all};
+use swarm_services::{Baseline, Claimant, FileStamp, FileTree, VolumeRole};
+
+/// Limits the memory for one listing, which is enough for about 400,000 files.
+const MAX_TREE_BYTES: usize = 64 << 20;
+const BYTES_PER_ENTRY: usize = 100;
+
+pub(super) struct VolumeFiles {
+    pub(super) name: String,
+    pub(super) role: VolumeRole,
+    /// `None` if only containers see the files.
+    pub(super) root: Option<File>,
+}
+
+/// The result of bringing the added files of an old volume into a new one.
+pub(super) enum Carried {
+    All,
+    /// The new volume keeps the hook's version of some files.
+    Partly,
+    /// The new image has nothing that the old volume lacks.
+    Needless,
+    Impossible,
+}
+
+impl VolumeFiles {
+    fn root(&self) -> io::Result<&File> {
+        self.root.as_ref().ok_or_else(|| io::Error::other("its directory is not accessible"))
+    }
+
+    fn tree(&self) -> io::Result<FileTree> {
+        let mut listing = Listing::default();
+        list(self.root()?, |path, stat| listing.add(path, stat))?;
+        Ok(listing.tree)
+    }
+
+    /// Records these files as those that `volume` got from its image. If they cannot be listed, all of its files count as data.
+    pub(super) fn save_as_baseline(&self, record: &SlotVolumeRecord, volume: &str) -> io::Result<()> {
+        let Ok(of_image) = self.tree() else { return Ok(()) };
+        record.set_baseline(volume, &Baseline { of_image, ..Baseline::default() })
+    }
+
+    /// True in case of doubt.
+    pub(super) fn has_own_files(&self, record: &SlotVolumeRecord) -> bool {
+        let mut baseline = record.baseline(&self.name).unwrap_or_default();
+        if !self.is_prepared() {
+            baseline.linked.clear();
+        }
+        self.tree().ok().is_none_or(|tree| baseline.has_own_files(tree))
+    }
+
+    fn is_prepared(&self) -> bool {
+        matches!(self.role, VolumeRole::Prepared { .. })
+    }
+
+    /// Never changes `old`.
+    pub(super) fn carry_from(&self, old: &Self, record: &SlotVolumeRecord, claimant: Claimant) -> Carried {
+        let carried = self.try_carry_from(old, record, claimant);
+        carried
+            .inspect_err(|e| {
+                tracing::warn!("cannot combine volume {} with the files of a new image: {e}", old.name)
+            })
+            .unwrap_or(Carried::Impossible)
+    }
+
+    fn try_carry_from(
+        &self,
+        old: &Self,
+        record: &SlotVolumeRecord,
+        claimant: Claimant,
+    ) -> io::Result<Carried> {
+        let old_baseline = record.baseline(&old.name).unwrap_or_default();
+        let baseline = record.baseline(&self.name)?;
+        if !self.is_prepared() && baseline.is_interchangeable_with(&old_baseline) {
+            return Ok(Carried::Needless);
+        }
+        let Some(added) = old_baseline.added(old.tree()?) else { return Ok(Carried::Impossible) };
+        let carry = baseline.carry(&added, &self.tree()?);
+        if carry.has_conflict && !self.is_prepared() {
+            return Ok(Carried::Impossible);
+        }
+        unlink_all(self.root()?, &carry.remove)?;
+        link_all(old.root()?, self.root()?, &carry.link)?;
+        if claimant != Claimant::Task {
+            // The old task runs, and may have replaced files since they were listed.
+            let linked = baseline.added(self.tree()?).unwrap_or_default();
+            record.set_baseline(&self.name, &Baseline { linked, ..baseline })?;
+        }
+        Ok(if carry.has_conflict { Carried::Partly } else { Carried::All })
+    }
+}
+
+#[derive(Default)]
+struct Listing {
+    tree: FileTree,
+    bytes: usize,
+}
+
+impl Listing {
+    fn add(&mut self, path: &Path, stat: &Statx) -> io::Result<()> {
+        let path = path.to_str().ok_or_else(|| io::Error::other("the name is not UTF-8"))?;
+        self.bytes += path.len() + BYTES_PER_ENTRY;
+        if self.bytes > MAX_TREE_BYTES {
+            return Err(io::Error::other("the volume has too many files"));
+        }
+        let modified = (stat.stx_mtime.tv_sec, stat.stx_mtime.tv_nsec);
+        let stamp = match FileType::from_raw_mode(stat.stx_mode.into()) {
+            FileType::Directory => FileStamp::Directory,
+            _ => FileStamp::File { inode: stat.stx_ino, size: stat.stx_size, modified },
+        };
+        self.tree.insert(path.to_owned(), stamp);
+        Ok(())
+    }
+}
