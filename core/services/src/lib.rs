@@ -9,11 +9,13 @@
 //! - `container/`: describes a task's container
 //! - `work.rs`: the next step of a task on its node
 //! - `data_changes/`: what a deploy does to the data of services
+//! - `anonymous/`: the anonymous volumes that a container gets
 //! - `schedule/`: cron schedules
 #![no_std]
 
 extern crate alloc;
 
+mod anonymous;
 mod compare;
 mod container;
 mod data_changes;
@@ -44,6 +46,10 @@ mod testing;
 mod unprivileged;
 mod work;
 
+pub use anonymous::{
+    AnonymousMount, Baseline, Carry, Claimant, FileStamp, FileTree, Handover, SlotPath, SlotVolume,
+    SlotVolumes, VolumeClaim, VolumeRole, anonymous_mounts, hidden_volumes, task_after_step,
+};
 pub use compare::{has_update_config, is_same_container, treats_success_differently};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
@@ -81,7 +87,7 @@ pub use redact::{SpecView, document_without_labels, is_stack_label, template_wit
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
-pub use stored_data::{data_left_behind, moves_stop_first};
+pub use stored_data::{data_left_behind, moves_stop_first, updates_start_first};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,

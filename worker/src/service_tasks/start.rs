@@ -259,6 +259,7 @@ pub(super) async fn start(
     files.extend(project_files::provide(host, docker, task).await?);
     let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
     fetch_images(host, docker, task).await?;
+    data::provide_volumes(host, docker, task, &mut request).await?;
     let client = if is_one_off(&task.service_labels) {
         let client = host.task_board.clients.wait_for(task.id).await;
         request.expect_client(client.console_size);

@@ -2,9 +2,11 @@
 //! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
 
 pub(super) mod probe;
+mod anonymous;
 mod removal;
 mod watch;
 
+pub(super) use anonymous::{adopt_volumes, keep_tidying_volumes, provide_volumes};
 pub(super) use removal::Removal;
 pub(super) use watch::DataWatch;
 
