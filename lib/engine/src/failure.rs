@@ -79,6 +79,12 @@ impl DockerError {
         matches!(self, Self::Refused { message, .. } if phrases.iter().any(|phrase| message.contains(phrase)))
     }
 
+    /// True if a registry said that it has no such repository or tag. The engine's status for that differs between releases.
+    pub fn is_missing_in_registry(&self) -> bool {
+        let phrases = ["manifest unknown", "name unknown", "not found"];
+        matches!(self, Self::Refused { message, .. } if phrases.iter().any(|phrase| message.contains(phrase)))
+    }
+
     /// True if a registry rejected a pull because credentials are missing or wrong.
     pub fn needs_registry_login(&self) -> bool {
         let text = self.to_string().to_ascii_lowercase();

@@ -2883,6 +2883,9 @@ pub struct ResolveImage {
     pub image: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub registry_login: ::prost::alloc::string::String,
+    /// ask the node's engine instead of the registry
+    #[prost(bool, tag = "3")]
+    pub is_local: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImageResolution {
@@ -2897,6 +2900,12 @@ pub struct ImageResolution {
     /// the registry wants a login, or another one
     #[prost(bool, tag = "4")]
     pub needs_login: bool,
+    /// the registry says that it has no such repository or tag
+    #[prost(bool, tag = "5")]
+    pub is_missing: bool,
+    /// for `is_local`; false: a node has it, did not respond, or has an older release
+    #[prost(bool, tag = "6")]
+    pub is_missing_locally: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImagePlatform {
@@ -5680,6 +5689,9 @@ pub struct ResolveImageRequest {
     /// id; may be empty
     #[prost(string, tag = "3")]
     pub service: ::prost::alloc::string::String,
+    /// ask the engines of the nodes instead of the registry
+    #[prost(bool, tag = "4")]
+    pub is_local: bool,
 }
 /// One request for CheckChanges. Its request id is ignored.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -16,6 +16,11 @@ pub(crate) async fn resolve_image(
 ) -> Result<v1::ImageResolution, Status> {
     let engine = host.task_board.engine_client();
     let docker = engine.ok_or_else(|| Status::unavailable("no Docker engine is running on this node"))?;
+    if request.is_local {
+        let found =
+            docker.inspect_image(&request.image).await.map_err(|e| Status::unavailable(e.to_string()))?;
+        return Ok(v1::ImageResolution { is_missing_locally: found.is_none(), ..Default::default() });
+    }
     let login = Some(request.registry_login.as_str()).filter(|login| !login.is_empty());
     let failed =
         |error: String, needs_login| v1::ImageResolution { error, needs_login, ..Default::default() };
@@ -28,9 +33,10 @@ pub(crate) async fn resolve_image(
             let platforms = platforms.into_iter().map(platform).collect();
             Ok(v1::ImageResolution { digest, platforms, ..Default::default() })
         }
-        Err(ref error @ DockerError::Refused { ref message, .. }) => {
-            Ok(failed(message.clone(), error.needs_registry_login()))
-        }
+        Err(ref error @ DockerError::Refused { ref message, .. }) => Ok(v1::ImageResolution {
+            is_missing: error.is_missing_in_registry(),
+            ..failed(message.clone(), error.needs_registry_login())
+        }),
         Err(DockerError::Timeout(_)) => Ok(failed("the registry did not respond in time".into(), false)),
         Err(DockerError::Invalid(_)) => Ok(failed("invalid image reference".into(), false)),
         Err(error) => Err(Status::unavailable(error.to_string())),

@@ -3,6 +3,7 @@
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::{AskFailed, ask};
+use futures::future::join_all;
 use swarm_deployer::StackScope;
 use swarm_model::{ImageRef, Node, NodeId, NodeState, RegistryLogin, ServiceId};
 use swarm_proto::v1::{self, answer, question};
@@ -14,12 +15,14 @@ use tonic::Status;
 const REGISTRY_DEADLINE_MS: u64 = 55_000;
 /// How many other nodes are asked, one after the other, if this host has no engine.
 const MAX_OTHER_NODES: usize = 3;
+const ENGINE_DEADLINE_MS: u64 = 5_000;
+const MAX_PARALLEL_NODES: usize = 32;
 
 pub async fn resolve(
     ctx: &ManagerContext,
     permit: Authorized<v1::ResolveImageRequest>,
 ) -> Result<v1::ImageResolution, Status> {
-    let (permit, v1::ResolveImageRequest { image, registry_login, service }) = permit.split();
+    let (permit, v1::ResolveImageRequest { image, registry_login, service, is_local }) = permit.split();
     if ImageRef::is_meant_by(&image) {
         let reference = image.parse::<ImageRef>().map_err(|e| Status::invalid_argument(e.to_string()))?;
         // Another manager may have just recorded the image.
@@ -27,6 +30,10 @@ pub async fn resolve(
             ctx.linearizer.barrier().await?;
         }
         return Ok(ctx.replica.read(|state| from_record(state, permit.scope(), &reference)));
+    }
+    if is_local {
+        let is_missing_locally = is_missing_on_all_nodes(ctx, &image).await;
+        return Ok(v1::ImageResolution { is_missing_locally, ..Default::default() });
     }
     let login = if registry_login.is_empty() {
         ctx.replica.read(|state| stored_login(state, permit.scope(), &service, &image))
@@ -38,6 +45,26 @@ pub async fn resolve(
     }
     let others = ctx.replica.read(|state| other_engines(state, ctx.me().node, |_| true));
     Ok(look_up(ctx, others, image, login.as_ref(), REGISTRY_DEADLINE_MS).await)
+}
+
+/// Nodes that are down do not count, because no task could start from their copies.
+async fn is_missing_on_all_nodes(ctx: &ManagerContext, image: &str) -> bool {
+    let runs_tasks = |node: &&Node| node.engine.is_some() && node.status.state == NodeState::Ready;
+    let nodes: Vec<NodeId> =
+        ctx.replica.read(|state| state.nodes().filter(runs_tasks).map(|node| node.id).collect());
+    for batch in nodes.chunks(MAX_PARALLEL_NODES) {
+        if join_all(batch.iter().map(|node| is_missing_on(ctx, *node, image))).await.contains(&false) {
+            return false;
+        }
+    }
+    true
+}
+
+async fn is_missing_on(ctx: &ManagerContext, node: NodeId, image: &str) -> bool {
+    let request = v1::ResolveImage { image: image.to_owned(), is_local: true, ..Default::default() };
+    let kind = Some(question::Kind::ResolveImage(request));
+    let response = ask(ctx, node, v1::Question { number: 0, deadline_ms: ENGINE_DEADLINE_MS, kind }).await;
+    matches!(response, Ok(answer::Kind::ImageResolution(found)) if found.is_missing_locally)
 }
 
 /// Names no platform, because a client would copy it into the placement. The planner reads it from the record.
@@ -57,7 +84,8 @@ pub async fn look_up(
     deadline_ms: u64,
 ) -> v1::ImageResolution {
     let registry_login = login.map(|login| login.0.clone()).unwrap_or_default();
-    let kind = Some(question::Kind::ResolveImage(v1::ResolveImage { image, registry_login }));
+    let kind =
+        Some(question::Kind::ResolveImage(v1::ResolveImage { image, registry_login, is_local: false }));
     let question = v1::Question { number: 0, deadline_ms, kind };
     let me = ctx.me().node;
     let mut error = "no node has a Docker engine to look up the image".to_owned();
