@@ -13,4 +13,4 @@ mod saved;
 pub use config::{ConfigError, ImageConfig};
 pub use inflate::{BlobError, Inflater, compress, sha256};
 pub use load::{LoadArchive, LoadArchiveError};
-pub use saved::{Extent, SavedError, SavedImage, SavedLayer};
+pub use saved::{Extent, ForeignProgram, Launch, SavedError, SavedImage, SavedLayer};

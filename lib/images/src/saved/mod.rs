@@ -1,10 +1,13 @@
 //! Reads the archive that `docker save` writes for one image. It ignores tags, and leaves it to the receiver to verify the layers.
 
+mod files;
 mod members;
+mod program;
 #[cfg(test)]
 mod tests;
 
 pub use members::Extent;
+pub use program::{ForeignProgram, Launch};
 
 use crate::{ConfigError, ImageConfig};
 use members::{MAX_METADATA_BYTES, Members};

@@ -72,3 +72,57 @@ fn archive_that_is_cut_anywhere_is_rejected() {
         assert!(matches!(layer_of(&archive[..length]), Err(SavedError::Truncated)), "{length}");
     }
 }
+
+/// Each file is `PATH>SYMLINK`, `PATH=ELF_MACHINE` or `PATH=TEXT`.
+fn layer_with(files: &str) -> Vec<u8> {
+    let mut builder = Builder::new(crate::compress(Vec::new()));
+    for file in files.split(", ") {
+        let (path, value) = file.split_once(['=', '>']).unwrap();
+        let elf = |machine: u8| [b"\x7fELF".as_slice(), &[1; 14], &[machine, 0]].concat();
+        let mut content = value.parse().map_or(value.into(), elf);
+        let mut header = Header::new_ustar();
+        if file.contains('>') {
+            header.set_entry_type(EntryType::Symlink);
+            header.set_link_name(value).unwrap();
+            content.clear();
+        }
+        header.set_mode(0o755);
+        header.set_size(content.len() as u64);
+        builder.append_data(&mut header, path, content.as_slice()).unwrap();
+    }
+    builder.into_inner().unwrap().finish().unwrap()
+}
+
+/// The image is for amd64, and its own command is `app`.
+fn is_foreign(layers: &[&str], command: &[&str]) -> bool {
+    let mut builder = Builder::new(Vec::new());
+    let digests = Vec::from_iter(layers.iter().map(|files| sha256(files.as_bytes())));
+    for (files, digest) in layers.iter().zip(&digests) {
+        append(&mut builder, EntryType::Regular, &digest.to_string(), &layer_with(files));
+    }
+    let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": digests}, "config": {"Cmd": ["app"]}});
+    let manifest = json!([{"Config": "c.json", "Layers": digests}]);
+    append(&mut builder, EntryType::Regular, "c.json", config.to_string().as_bytes());
+    append(&mut builder, EntryType::Regular, "manifest.json", manifest.to_string().as_bytes());
+    let mut archive = Cursor::new(builder.into_inner().unwrap());
+    let launch = Launch { command: command.iter().map(ToString::to_string).collect(), ..Launch::default() };
+    SavedImage::read(&mut archive).unwrap().foreign_program(archive, vec![launch]).is_some()
+}
+
+#[test]
+fn foreign_program_is_found_through_links_interpreters_and_shells() {
+    assert!(is_foreign(&["bin/app=62", "bin/app=183"], &[]));
+    assert!(is_foreign(&["bin>opt/x, opt/x/app>../y, opt/y>/real", "real=183"], &[]));
+    assert!(is_foreign(&["bin/env=62, bin/node=183", "bin/app=#!/bin/env node\n"], &[]));
+    assert!(is_foreign(&["bin/sh=62, server=183"], &["sh", "-c", "exec ./server -v"]));
+}
+
+#[test]
+fn unused_removed_and_32_bit_programs_pass() {
+    assert!(!is_foreign(&["bin/app=3, bin/other=183"], &[]));
+    assert!(!is_foreign(&["bin/app=183, bin/qemu=62"], &["qemu", "/bin/app"]));
+    assert!(!is_foreign(&["bin/app>app"], &[]));
+    for removal in ["usr/bin/.wh.app=", ".wh.usr=", "usr/.wh..wh..opq="] {
+        assert!(!is_foreign(&["usr/bin/app=183, bin/app=62", removal], &[]), "{removal}");
+    }
+}
