@@ -69,9 +69,18 @@ pub struct DeployArgs {
     /// Also build the services that have both `build` and `image`, and run the result instead of `image`
     #[arg(long, conflicts_with = "no_build")]
     pub build: bool,
-    /// Build nothing; services without `image` keep their current images
+    /// Build nothing; services that run built images keep them
     #[arg(long)]
     pub no_build: bool,
+    /// Pull the base images of builds; with `--no-build`, replace built images with the services' `image`
+    #[arg(long)]
+    pub pull: bool,
+    /// Build without the cache
+    #[arg(long, conflicts_with = "no_build")]
+    pub no_cache: bool,
+    /// Set an argument of all builds; KEY alone takes its value from the environment
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = build_arg, conflicts_with = "no_build")]
+    pub build_arg: Vec<(String, String)>,
     /// Validate the stack and print the plan without applying it; images are built but not uploaded
     #[arg(long)]
     pub dry_run: bool,
@@ -93,6 +102,14 @@ pub struct DeployArgs {
     /// Stack name, used as a prefix for the names of its objects
     #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
     pub stack: String,
+}
+
+fn build_arg(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some(("", _)) => Err("expected KEY=VALUE or KEY".into()),
+        Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
+        None => Ok((text.to_owned(), std::env::var(text).map_err(|e| e.to_string())?)),
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -1,6 +1,6 @@
 //! The files and variables from which a stack is read.
 
-use crate::build::BuildPolicy;
+use crate::build::BuildOptions;
 use crate::variables::Lookup;
 use crate::yaml::MAX_FILE_BYTES;
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ pub struct Options {
     pub is_remote: bool,
     /// The variables whose values, in an env file, refer to an unset variable.
     pub incomplete_variables: BTreeSet<String>,
-    pub build: BuildPolicy,
+    pub build: BuildOptions,
 }
 
 /// How the `env_file` of a service is read.

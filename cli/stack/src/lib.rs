@@ -52,7 +52,10 @@ mod values;
 mod variables;
 mod yaml;
 
-pub use build::{Bake, Build, BuildContext, BuildPolicy, BuildSecret, ImageSource};
+pub use build::{
+    Bake, Build, BuildContext, BuildNeed, BuildOptions, BuildPolicy, BuildReason, BuildSecret, DockerIgnore,
+    ImageSource, OptionalBuild, RegistryFailure,
+};
 pub use dotenv::{EnvProblem, EnvVariables, read_env};
 pub use export::{Exported, Running, export};
 pub use gate_labels::{replace_step_images, step_images};

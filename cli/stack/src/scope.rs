@@ -1,7 +1,7 @@
 //! The objects of a stack that its services can refer to.
 
 use crate::budget::Budget;
-use crate::build::BuildPolicy;
+use crate::build::BuildOptions;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
 use crate::secrets_and_configs::DeclaredSecretOrConfig;
@@ -14,7 +14,7 @@ pub struct Scope<'s> {
     pub inputs: &'s Inputs<'s>,
     /// As in `Options`.
     pub is_remote: bool,
-    pub build: BuildPolicy,
+    pub build: &'s BuildOptions,
     pub networks: BTreeMap<String, StackNetwork>,
     pub volumes: BTreeMap<String, Volume>,
     pub files: BTreeMap<(SecretOrConfigKind, String), DeclaredSecretOrConfig>,

@@ -38,7 +38,7 @@ pub fn read_sections(
     let scope = Scope {
         inputs,
         is_remote: options.is_remote,
-        build: options.build,
+        build: &options.build,
         networks: read_networks(&top, inputs.stack),
         volumes: read_volumes(&top, inputs),
         files: read_secrets_and_configs(&top, inputs.stack),
@@ -58,7 +58,7 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
-    let builds = select_builds(&mut services, entries, &scope, findings);
+    let (builds, build_names) = select_builds(&mut services, entries, root, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);
     check_unique_names(&services, findings);
@@ -70,6 +70,7 @@ pub fn read_sections(
         files,
         services,
         builds,
+        build_names,
         inactive_services: Vec::new(),
         notes: Vec::new(),
         sources: Vec::new(),

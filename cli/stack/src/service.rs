@@ -21,15 +21,16 @@ pub fn read_service(entry: &Entry, scope: &Scope<'_>, findings: &Findings) -> (S
     // `select_builds` reads this key.
     if fields.take("build").is_none() && image.is_empty() {
         findings.error(*at, format!("service \"{key}\" has no image; set `image` or `build`"));
-    } else if image.is_empty() && fields.peek("image").is_some() && scope.build != BuildPolicy::Always {
+    } else if image.is_empty() && fields.peek("image").is_some() && scope.build.policy != BuildPolicy::Always
+    {
         // An unset variable must not turn a deploy from a registry into one of the working directory.
         findings.error(
             *at,
             format!("service \"{key}\" has an empty `image`; set it, remove it, or use `--build`"),
         );
     }
-    if !image.is_empty() && scope.build != BuildPolicy::Always {
-        fields.ignore("build", "the service runs its `image`; use `--build` to build and upload it instead");
+    if fields.text("pull_policy").as_deref() != Some("build") || fields.peek("build").is_none() {
+        fields.ignore("pull_policy", "`--resolve-image` controls when a tag is resolved");
     }
     let name = without_dots(format!("{}_{key}", scope.inputs.stack), *at, findings);
     if name.parse::<DnsName>().is_err() {

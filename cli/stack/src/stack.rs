@@ -2,10 +2,11 @@
 
 use crate::At;
 use crate::build::{Build, ImageSource};
+use crate::gate_labels::{replace_step_images, step_images};
 use crate::problem::Problem;
 use std::collections::BTreeMap;
 use swarm_model::{CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
-use swarm_spec::ServiceSpec;
+use swarm_spec::{MountType, ServiceSpec};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct StackService {
@@ -27,6 +28,23 @@ impl StackService {
         self.spec.labels.insert(IMAGE.to_owned(), image.clone());
         self.spec.task.container.image.clone_from(&image);
         self.image = image;
+    }
+
+    /// The images that its steps and mounts name.
+    pub fn extra_images(&self) -> Vec<String> {
+        let mounts =
+            self.spec.task.container.mounts.iter().filter(|mount| mount.kind == Some(MountType::Image));
+        mounts.map(|mount| mount.source.clone()).chain(step_images(&self.spec.labels)).collect()
+    }
+
+    /// Replaces one of the [`Self::extra_images`].
+    pub fn replace_extra_image(&mut self, old: &str, new: &str) {
+        replace_step_images(&mut self.spec.labels, |image| (image == old).then(|| new.to_owned()));
+        for mount in &mut self.spec.task.container.mounts {
+            if mount.kind == Some(MountType::Image) && mount.source == old {
+                new.clone_into(&mut mount.source);
+            }
+        }
     }
 
     /// True if it has HTTP routes, under `x-ports` or as labels.
@@ -68,6 +86,8 @@ pub struct Stack {
     pub services: Vec<StackService>,
     /// The builds that the services need, by the key of the service that defines each.
     pub builds: BTreeMap<String, Build>,
+    /// The canonical names of the images that `build` sections produce. The source is `Named` if this deploy ignores the section.
+    pub build_names: BTreeMap<String, ImageSource>,
     /// The full names of the services that are left out because none of their profiles is active.
     pub inactive_services: Vec<String>,
     /// Keys that have no effect, and variables without a value.

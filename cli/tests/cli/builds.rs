@@ -17,10 +17,9 @@ case "$1 $2 $3" in
 "buildx bake --print") echo '{"target": {"app": {}}}' ;;
 "buildx bake "*)
     echo "output of the build"
-    while [ "$1" != --metadata-file ]; do shift; done
-    printf '{"app": {"containerimage.config.digest": "sha256:%064d"}}' 1 > "$2"
+    cat > definition
     eval "$BAKE" ;;
-"image inspect "*) printf '{"Id": "", "Os": "linux", "Architecture": "%s"}' "$ARCHITECTURE" ;;
+"image inspect "*) printf '{"Id": "", "Os": "linux", "Architecture": "%s", "Descriptor": {"annotations": {"config.digest": "sha256:%064d"}}}' "$ARCHITECTURE" 1 ;;
 "image ls "*) echo swarmctl-build:1000-old-0; echo "swarmctl-build:$(date +%s)000-recent-0" ;;
 "image rm "*) eval "$REMOVE" ;;
 esac
@@ -133,4 +132,24 @@ async fn impossible_deploy_fails_before_it_runs_docker() {
         let (outcome, calls) = deploy(flag, build, &[]).await;
         assert!(outcome.code == 1 && outcome.err.contains(expected) && calls.is_empty(), "{outcome:?}");
     }
+}
+
+#[tokio::test]
+async fn build_flags_reach_bake_through_a_pipe() {
+    let daemon = Daemon::manager();
+    let flags = "--dry-run --pull --no-cache --build-arg A=1=2 --build-arg B";
+    let (outcome, _) = deploy_to(&daemon, flags, ".", &[("B", "3"), ("TMPDIR", "/nonexistent")]).await;
+    assert_eq!(outcome.code, 0, "{outcome:?}");
+    let definition = fs::read_to_string(daemon.dir.path().join("definition")).unwrap();
+    for expected in [r#""args":{"A":"1=2","B":"3"}"#, r#""pull":true"#, r#""no-cache":true"#] {
+        assert!(definition.contains(expected), "{definition}");
+    }
+    assert_eq!(deploy("--build-arg NOT_SET", ".", &[]).await.0.code, 2);
+    assert!(
+        deploy("--dry-run --no-cache", "., image: app", &[])
+            .await
+            .0
+            .err
+            .contains("`--no-cache` has no effect")
+    );
 }

@@ -52,6 +52,7 @@ fn check_build_with_image(project: &Project<'_>) -> Result<()> {
         project,
         &[service("web", &format!("build: ., image: '{IMAGE}', command: [/bin/busybox, sleep, '1000']"))],
     )?;
+    project.ctl("stack deploy --no-build --pull --resolve-image never shop")?.ok()?;
     let deployed = project.ctl("stack deploy --resolve-image never shop")?;
     ensure!(deployed.code == 0 && deployed.to_string().contains("--build"), "{deployed}");
     ensure!(references(host)? == before, "the image was built without --build");
@@ -97,4 +98,57 @@ fn build_uses_another_service_and_a_secret_that_stays_local() {
         }
         Ok(())
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn image_that_exists_nowhere_is_built_for_all_its_users() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let _engine = form_with_engine(w, &[], host)?;
+            let project = web_project(w, host, 1)?;
+            let step = "pre_start: [{image: base, command: [/bin/busybox, 'true']}]";
+            let on_node = format!("build: missing, image: '{IMAGE}', command: [/bin/busybox, sleep, '1000']");
+            let web = format!("build: {{dockerfile_inline: FROM base}}, {step}");
+            write_services(
+                &project,
+                &[service("base", "build: ., image: base"), service("web", &web), service("other", &on_node)],
+            )?;
+            for (page, reason) in [("one", "neither in a registry"), ("two", "runs a built image")] {
+                project.write("page", page)?;
+                let deployed = project.ctl("stack deploy shop")?;
+                ensure!(deployed.code == 0 && deployed.to_string().contains(reason), "{deployed}");
+                wait_for_page(host, "shop_web", page)?;
+            }
+            let before = wait_for_page(host, "shop_web", "two")?;
+            project.ctl("stack deploy --no-build shop")?.ok()?;
+            ensure!(wait_for_page(host, "shop_web", "two")? == before, "--no-build replaced the task");
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn identity_file_in_a_context_is_reported_unless_ignored() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let _engine = form_with_engine(w, &[], host)?;
+            let project = web_project(w, host, 1)?;
+            project.ctl("user create ci --role admin -o ci.key")?.ok()?;
+            for (file, patterns, is_reported) in [
+                (".dockerignore", "other", true),
+                (".dockerignore", "*.key", false),
+                ("Dockerfile.dockerignore", "other", true),
+            ] {
+                project.write(file, patterns)?;
+                let deployed = project.ctl("stack deploy --dry-run shop")?;
+                ensure!(
+                    deployed.code == 0 && deployed.to_string().contains("ci.key") == is_reported,
+                    "{deployed}"
+                );
+            }
+            Ok(())
+        });
+    }
 }

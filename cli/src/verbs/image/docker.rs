@@ -9,7 +9,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use swarm_model::Platform;
+use swarm_model::{Digest, Platform};
 use swarm_proto::stream::CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process::Command;
@@ -32,6 +32,38 @@ pub struct InspectedImage {
     pub os: String,
     #[serde(default)]
     pub architecture: String,
+    descriptor: Option<Descriptor>,
+    graph_driver: Option<GraphDriver>,
+}
+
+#[derive(Deserialize)]
+struct Descriptor {
+    annotations: Option<Annotations>,
+}
+
+#[derive(Deserialize)]
+struct Annotations {
+    /// Set by the engine's own builder.
+    #[serde(rename = "config.digest")]
+    config: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct GraphDriver {
+    #[serde(rename = "Name", default)]
+    name: String,
+}
+
+impl InspectedImage {
+    /// The ID is the config's digest in the classic image store, and the manifest's in containerd's.
+    pub(super) fn config_digest(&self) -> Option<Digest> {
+        // The other drivers of the classic store have the names of containerd's snapshotters.
+        if self.graph_driver.as_ref().is_some_and(|driver| matches!(driver.name.as_str(), "overlay2" | "vfs"))
+        {
+            return self.id.parse().ok();
+        }
+        self.descriptor.as_ref()?.annotations.as_ref()?.config.as_ref()?.parse().ok()
+    }
 }
 
 pub enum RunError {

@@ -1,10 +1,11 @@
 //! An image in the user's Docker. It is exported only when its content is needed.
 
+use super::digest_cache;
 use super::docker::{LocalDocker, RunError};
 use crate::error::CliError;
 use std::fs::File;
 use std::sync::Arc;
-use swarm_images::{SavedError, SavedImage};
+use swarm_images::{ForeignProgram, Launch, SavedError, SavedImage};
 use swarm_model::{Digest, Platform};
 
 pub struct LocalImage {
@@ -16,6 +17,10 @@ pub struct LocalImage {
     /// The config's digest and the platform, from the build or from an earlier export.
     known: Option<(Digest, Platform)>,
     archive: Option<Arc<Archive>>,
+    /// The ID under which the next export adds the config's digest to the cache.
+    uncached_id: Option<Digest>,
+    /// The ways in which containers start from it. The next export checks their programs.
+    launches: Vec<Launch>,
 }
 
 pub struct Archive {
@@ -31,6 +36,25 @@ impl LocalImage {
             source: source.to_owned(),
             known,
             archive: None,
+            uncached_id: None,
+            launches: vec![Launch::default()],
+        }
+    }
+
+    /// The result of a build. If possible, it is identified without an export.
+    pub async fn built(docker: &LocalDocker, name: &str, tag: &str, launches: Vec<Launch>) -> Self {
+        let unknown = Self { launches, ..Self::new(docker, name, tag, None) };
+        let Some(found) = docker.inspect(tag).await.ok().filter(|found| !found.architecture.is_empty())
+        else {
+            return unknown;
+        };
+        let id = found.id.parse().ok();
+        let config = found.config_digest().or_else(|| digest_cache::config_digest(id?));
+        let platform = Platform { os: found.os, architecture: found.architecture };
+        Self {
+            known: config.map(|config| (config, platform)),
+            uncached_id: id.filter(|_| config.is_none()),
+            ..unknown
         }
     }
 
@@ -55,14 +79,14 @@ impl LocalImage {
             return Ok(archive.clone());
         }
         let file = self.docker.save(&self.source, None).await.map_err(|error| error.about(&self.name))?;
-        self.keep(file)
+        self.keep(file).await
     }
 
     /// Exports the first of these platforms that a multi-platform image has. Returns false if Docker exports none.
     pub(super) async fn select_platform(&mut self, platforms: &[Platform]) -> Result<bool, CliError> {
         for platform in platforms {
             match self.docker.save(&self.source, Some(platform)).await {
-                Ok(file) => return self.keep(file).map(|_| true),
+                Ok(file) => return self.keep(file).await.map(|_| true),
                 Err(RunError::Docker(_)) => {}
                 Err(error) => return Err(error.about(&self.name)),
             }
@@ -70,7 +94,7 @@ impl LocalImage {
         Ok(false)
     }
 
-    fn keep(&mut self, file: File) -> Result<Arc<Archive>, CliError> {
+    async fn keep(&mut self, file: File) -> Result<Arc<Archive>, CliError> {
         let image = SavedImage::read(&file).map_err(|error| unusable(&self.name, &error))?;
         if self.known.as_ref().is_some_and(|(digest, _)| *digest != image.config.digest) {
             return Err(CliError::Failed(format!(
@@ -78,7 +102,27 @@ impl LocalImage {
                 self.name
             )));
         }
-        Ok(self.archive.insert(Arc::new(Archive { file, image })).clone())
+        if let Some(id) = self.uncached_id.take() {
+            digest_cache::remember(id, image.config.digest);
+        }
+        let archive = Arc::new(Archive { file, image });
+        self.check_programs(Arc::clone(&archive)).await?;
+        Ok(self.archive.insert(archive).clone())
+    }
+
+    async fn check_programs(&mut self, archive: Arc<Archive>) -> Result<(), CliError> {
+        let label = archive.image.config.platform.architecture.clone();
+        let launches = std::mem::take(&mut self.launches);
+        let search =
+            tokio::task::spawn_blocking(move || archive.image.foreign_program(&archive.file, launches));
+        let Ok(Some(ForeignProgram { path, architecture })) = search.await else { return Ok(()) };
+        let cause = format!(
+            "image \"{}\" is labeled {label}, but its program {path:?} is for {architecture}",
+            self.name
+        );
+        Err(CliError::Failed(cause).with_help(format!(
+            "check `FROM --platform` in the Dockerfile's last stage, and compile for {label}"
+        )))
     }
 }
 

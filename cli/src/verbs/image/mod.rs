@@ -1,5 +1,6 @@
 //! Commands about the images that the cluster stores. `stack deploy` uses the upload too.
 
+mod digest_cache;
 mod docker;
 mod local;
 pub mod platform;

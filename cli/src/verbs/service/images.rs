@@ -12,7 +12,7 @@ use swarm_engine::transport::Transport;
 use swarm_model::{ImageRef, Labels};
 use swarm_proto::v1;
 use swarm_spec::{Platform, Registry, TaskTemplate, image};
-use swarm_stack::replace_step_images;
+use swarm_stack::{RegistryFailure, replace_step_images};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -116,6 +116,25 @@ pub async fn check_login(client: &Client, image: &str, login: &str) -> Result<()
     Ok(())
 }
 
+/// Why the registry does not provide an image that every node lacks. `None` if the registry has it, or a node may have it.
+pub async fn why_unavailable(
+    client: &Client,
+    image: &str,
+    lookup: &Lookup,
+) -> Result<Option<RegistryFailure>, CliError> {
+    let request = v1::ResolveImageRequest { image: image.into(), is_local: true, ..Default::default() };
+    let on_nodes = call_if_known(DEADLINE, client.control().resolve_image(request)).await?;
+    if !on_nodes.is_some_and(|found| found.is_missing_locally) {
+        return Ok(None);
+    }
+    Ok(match resolve(client, image, lookup).await? {
+        found if !found.digest.is_empty() => None,
+        found if found.needs_login => Some(RegistryFailure::Denied),
+        found if found.is_missing => Some(RegistryFailure::Missing),
+        _ => Some(RegistryFailure::Unreachable),
+    })
+}
+
 /// Whether a failed lookup is an error, because continuing could report success without deploying the intended image:
 /// - A pinned service would keep its old digest.
 /// - From a remote client, an image that names a registry or an account is expected to come from the registry.
@@ -142,8 +161,12 @@ fn login_help(image: &str, lookup: &Lookup) -> String {
 
 async fn resolve(client: &Client, image: &str, lookup: &Lookup) -> Result<v1::ImageResolution, CliError> {
     let registry_login = lookup.login.clone().unwrap_or_default();
-    let request =
-        v1::ResolveImageRequest { image: image.into(), registry_login, service: lookup.service.clone() };
+    let request = v1::ResolveImageRequest {
+        image: image.into(),
+        registry_login,
+        service: lookup.service.clone(),
+        is_local: false,
+    };
     if let Some(resolution) = call_if_known(DEADLINE, client.control().resolve_image(request.clone())).await?
     {
         return Ok(resolution);

@@ -5,13 +5,14 @@ use crate::error::CliError;
 use crate::stdio::{print, print_error, say};
 use crate::verbs::input::{is_stdin, read_argument, read_file};
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
 use swarm_stack::{
-    Build, BuildPolicy, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack,
+    Build, BuildOptions, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack,
     decode, read_env, read_stack_with,
 };
 
@@ -26,30 +27,60 @@ const OVERRIDE_NAMES: [&str; 4] = [
 
 type Variables = BTreeMap<String, String>;
 
-/// Reports each problem with its position in the files, and prints notes about settings that have no effect.
-pub fn read(args: &FileArgs, stack: &str, is_remote: bool, build: BuildPolicy) -> Result<Stack, CliError> {
-    let (paths, EnvVariables { values: variables, incomplete }) = paths_and_variables(args)?;
-    let options = Options { is_remote, build, incomplete_variables: incomplete, ..options(args) };
-    let resolve = |path: &str| directory_of(&paths).join(expand_home(path));
-    let inputs = Inputs {
-        stack,
-        files: paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?,
-        variables: &|name| variables.get(name).cloned(),
-        read: &|path| read_file(&resolve(path), MAX_FILE_BYTES).map_err(|e| e.to_string()),
-        // Without permission, the file counts as existing, so that reading it reports the real cause.
-        exists: &|path| match resolve(path).metadata() {
-            Ok(_) => true,
-            Err(error) => error.kind() == ErrorKind::PermissionDenied,
-        },
-        absolute: &|path| {
-            let path = resolve(path);
-            absolute(&path).unwrap_or(path).display().to_string()
-        },
-    };
-    let stack =
-        read_stack_with(&inputs, &options).map_err(|(sources, problems)| report(&sources, &problems))?;
+/// The inputs of a stack. Each file is read only once, because it may be a pipe.
+pub struct StackFiles {
+    paths: Vec<PathBuf>,
+    sources: Vec<Source>,
+    variables: Variables,
+    options: Options,
+    contents: RefCell<BTreeMap<String, Result<Vec<u8>, String>>>,
+}
+
+impl StackFiles {
+    pub fn open(args: &FileArgs, is_remote: bool) -> Result<Self, CliError> {
+        let (paths, EnvVariables { values: variables, incomplete }) = paths_and_variables(args)?;
+        let options = Options { is_remote, incomplete_variables: incomplete, ..options(args) };
+        let sources = paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?;
+        Ok(Self { paths, sources, variables, options, contents: RefCell::default() })
+    }
+
+    /// Reports each problem with its position in the files.
+    pub fn read(&self, stack: &str, build: BuildOptions) -> Result<Stack, CliError> {
+        let inputs = Inputs {
+            stack,
+            files: self.sources.clone(),
+            variables: &|name| self.variables.get(name).cloned(),
+            read: &|path| self.content(path),
+            // Without permission, the file counts as existing, so that reading it reports the real cause.
+            exists: &|path| match self.resolve(path).metadata() {
+                Ok(_) => true,
+                Err(error) => error.kind() == ErrorKind::PermissionDenied,
+            },
+            absolute: &|path| {
+                let path = self.resolve(path);
+                absolute(&path).unwrap_or(path).display().to_string()
+            },
+        };
+        let options = Options { build, ..self.options.clone() };
+        read_stack_with(&inputs, &options).map_err(|(sources, problems)| report(&sources, &problems))
+    }
+
+    fn resolve(&self, path: &str) -> PathBuf {
+        directory_of(&self.paths).join(expand_home(path))
+    }
+
+    fn content(&self, path: &str) -> Result<Vec<u8>, String> {
+        if let Some(known) = self.contents.borrow().get(path) {
+            return known.clone();
+        }
+        let content = read_file(&self.resolve(path), MAX_FILE_BYTES).map_err(|e| e.to_string());
+        self.contents.borrow_mut().insert(path.to_owned(), content.clone());
+        content
+    }
+}
+
+pub fn print_notes(stack: &Stack) {
     stack.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
-    Ok(stack)
 }
 
 /// Prints all problems but the last, which becomes the command's error.
@@ -199,7 +230,8 @@ fn expand_home(path: &str) -> PathBuf {
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let is_remote = false;
-    let stack = read(&args.files, &args.stack, is_remote, BuildPolicy::default())?;
+    let stack = StackFiles::open(&args.files, is_remote)?.read(&args.stack, BuildOptions::default())?;
+    print_notes(&stack);
     let networks = stack
         .networks
         .iter()

@@ -1,7 +1,6 @@
 //! Translates builds into one definition for `docker buildx bake`.
 
 use super::{Build, BuildContext, BuildSecret};
-use crate::clean_path::clean;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,13 +171,7 @@ fn is_set(value: &Value) -> bool {
 /// Bake needs `--allow` for entitlements, for the SSH agent, and for paths outside its working directory.
 fn privileges(build: &Build) -> Vec<String> {
     let mut read = vec![build.context.clone()];
-    if let Some(path) = &build.dockerfile {
-        read.push(if path.starts_with('/') {
-            path.clone()
-        } else {
-            clean(&format!("{}/{path}", build.context))
-        });
-    }
+    read.extend(build.dockerfile_path().filter(|_| build.dockerfile.is_some()));
     for context in build.additional_contexts.values() {
         if let BuildContext::Location(location) = context {
             read.push(location.clone());

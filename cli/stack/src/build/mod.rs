@@ -1,17 +1,23 @@
 //! How the images of a stack are built from source.
 
 mod bake;
+pub(crate) mod dockerfile;
+mod ignore;
+mod need;
 #[cfg(test)]
 mod tests;
 
 pub use bake::Bake;
+pub use ignore::DockerIgnore;
+pub use need::{BuildNeed, BuildReason, OptionalBuild, RegistryFailure};
 
+use crate::clean_path::clean;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Which services get an image from their `build`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BuildPolicy {
-    /// Those without `image`.
+    /// Those without `image`, those with `pull_policy: build`, and those in [`BuildOptions::reasons`].
     #[default]
     WithoutImage,
     /// `--build`
@@ -20,14 +26,25 @@ pub enum BuildPolicy {
     Never,
 }
 
+/// What the command line and the cluster add to the `build` sections.
+#[derive(Debug, Clone, Default)]
+pub struct BuildOptions {
+    pub policy: BuildPolicy,
+    pub pull: bool,
+    pub no_cache: bool,
+    pub args: BTreeMap<String, String>,
+    /// The images that must not come from their registries, by their canonical names.
+    pub reasons: BTreeMap<String, BuildReason>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImageSource {
     /// The service runs the image that `image` names.
     Named,
     /// The service runs the result of the entry of `Stack::builds` with this key.
     Build(String),
-    /// The service has no `image`, and `--no-build` skips its build.
-    SkippedBuild,
+    /// `--no-build` skips the build of the service with this key, so the image that was built last stays.
+    SkippedBuild(String),
 }
 
 /// A `build` section. Its local paths are absolute, except those of caches.
@@ -83,6 +100,13 @@ impl std::fmt::Debug for BuildSecret {
 }
 
 impl Build {
+    /// `None` if the Dockerfile is inline or in a remote context.
+    pub fn dockerfile_path(&self) -> Option<String> {
+        let name = self.dockerfile.as_deref().unwrap_or("Dockerfile");
+        let path = if name.starts_with('/') { name.to_owned() } else { format!("{}/{name}", self.context) };
+        (self.dockerfile_inline.is_none() && path.starts_with('/')).then(|| clean(&path))
+    }
+
     /// The keys of the services whose images this build uses.
     pub(crate) fn bases(&self) -> impl Iterator<Item = &String> {
         self.additional_contexts.values().filter_map(|context| match context {

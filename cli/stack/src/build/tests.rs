@@ -4,6 +4,10 @@ use crate::*;
 use serde_json::{Value, json};
 
 fn load(policy: BuildPolicy, files: &[&str]) -> Result<Stack, String> {
+    load_with(BuildOptions { policy, ..BuildOptions::default() }, files)
+}
+
+fn load_with(build: BuildOptions, files: &[&str]) -> Result<Stack, String> {
     let source = |text: &&str| Source { name: "compose.yml".into(), text: (*text).into() };
     let inputs = Inputs {
         stack: "shop",
@@ -15,12 +19,13 @@ fn load(policy: BuildPolicy, files: &[&str]) -> Result<Stack, String> {
                  long: {build: {additional_contexts: [up=.., s=service:short], ssh: [k=key]}}}"
                     .into())
             }
+            "/srv/web/Dockerfile" => Ok("ARG BASE=app\nFROM $BASE".into()),
             _ => Err("no such file".into()),
         },
         exists: &|_| false,
         absolute: &|path| if path.starts_with('/') { path.into() } else { format!("/srv/{path}") },
     };
-    read_stack_with(&inputs, &Options { build: policy, ..Options::default() })
+    read_stack_with(&inputs, &Options { build, ..Options::default() })
         .map_err(|(_, problems)| problems.into_iter().map(|problem| problem.text).collect())
 }
 
@@ -136,13 +141,60 @@ fn invalid_builds_are_rejected() {
         ("a: {build: {dockerfile: a, dockerfile_inline: b}}", "either `dockerfile` or"),
         ("a: {build: {secrets: [outside]}}", "cannot read the external secret"),
         ("a: {build: a, image: i}, b: {build: b, image: i}, c: {image: i}", "is ambiguous"),
-        (
-            "a: {build: a, image: i}, b: {image: b, volumes: [{type: image, source: i, target: /i}]}",
-            "mounts image",
-        ),
+        ("a: {build: web}, b: {build: {dockerfile_inline: FROM shop-a}, image: app}", "form a cycle"),
     ] {
         let file = format!("services: {{{services}}}\nsecrets: {{outside: {{external: true}}}}");
         let error = load(BuildPolicy::Always, &[&file]).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn dockerfile_gets_the_built_image_under_any_of_its_names() {
+    for (base, name, context) in [
+        ("build: ., image: 'app:latest'", "docker.io/library/app", "app"),
+        ("build: {tags: ['t/app:1']}", "t/app:1", "t/app:1"),
+        ("build: .", "shop-base:latest", "shop-base"),
+        ("build: .", "srv_base", "srv_base"),
+    ] {
+        let (_, targets) = bake(&[&format!(
+            "services: {{base: {{{base}}}, web: {{build: {{context: web, args: ['BASE={name}']}}}}}}"
+        )]);
+        assert_eq!(targets["web"]["contexts"], json!({context: "target:base"}));
+    }
+    let (_, targets) = bake(&["services: {a: {build: web, image: app}, b: {build: web, image: app}}"]);
+    assert_eq!(targets["a"]["contexts"], Value::Null);
+}
+
+#[test]
+fn base_that_cannot_be_replaced_is_reported() {
+    for (policy, build, expected) in [
+        (BuildPolicy::WithoutImage, "web", "service \"base\" is not built"),
+        (BuildPolicy::Always, "{dockerfile_inline: FROM app AS app}", "rename the stage"),
+        (BuildPolicy::Always, "'https://git.test/a.git'", "cannot be read"),
+    ] {
+        let file = format!("services: {{base: {{build: ., image: app}}, web: {{build: {build}}}}}");
+        let notes = load(policy, &[&file]).unwrap().notes;
+        assert!(notes.iter().any(|note| note.text.contains(expected)), "{notes:?}");
+    }
+}
+
+#[test]
+fn pull_policy_builds_with_the_flags_of_the_command() {
+    let args = ["BASE", "TYPO", "http_proxy"].map(|name| (name.to_owned(), "new".to_owned())).into();
+    let options = BuildOptions { pull: true, no_cache: true, args, ..BuildOptions::default() };
+    let file = "services: {a: {image: a, pull_policy: build, build: {context: web, args: [BASE=old]}}}";
+    let stack = load_with(options, &[file]).unwrap();
+    let build = &stack.builds["a"];
+    assert!(build.pull && build.no_cache && build.args["BASE"] == "new");
+    let unused = Vec::from_iter(stack.notes.iter().filter(|note| note.text.contains("no effect")));
+    assert!(unused.len() == 1 && unused[0].text.contains("TYPO"), "{unused:?}");
+}
+
+#[test]
+fn no_build_keeps_a_built_image_for_all_its_users() {
+    let reasons = [("app:latest".to_owned(), BuildReason::RunsBuiltImage)].into();
+    let options = BuildOptions { policy: BuildPolicy::Never, reasons, ..BuildOptions::default() };
+    let stack = load_with(options, &["services: {a: {build: ., image: app}, b: {image: app}}"]).unwrap();
+    assert!(stack.services.iter().all(|service| service.source == ImageSource::SkippedBuild("a".into())));
 }

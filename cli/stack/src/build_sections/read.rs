@@ -24,6 +24,9 @@ pub fn read_build(service: &Node, scope: &Scope<'_>, findings: &Findings) -> Opt
         let platform = service.get("platform").and_then(Node::as_text).filter(|text| text.contains('/'));
         build.platforms.extend(platform.map(|text| text.trim().to_ascii_lowercase()));
     }
+    build.pull |= scope.build.pull;
+    build.no_cache |= scope.build.no_cache;
+    build.args.extend(scope.build.args.clone());
     Some(build)
 }
 
@@ -45,6 +48,8 @@ fn long_form(fields: &Fields<'_>, scope: &Scope<'_>) -> Build {
     if dockerfile.is_some() && dockerfile_inline.is_some() {
         fields.findings.error(fields.at, "a build takes either `dockerfile` or `dockerfile_inline`");
     }
+    // `Producer` applies them.
+    fields.texts("tags");
     let network = text("network").filter(|network| network != "default");
     let mut entitlements = BTreeSet::from_iter(list("entitlements"));
     if network.as_deref() == Some("host") {

@@ -31,9 +31,9 @@ pub static BUILD: Section = Section {
         supported(&["entitlements", "extra_hosts", "network", "privileged"], "an old buildx is an error"),
         supported(&["platforms"], "only the platform of the service's nodes is built"),
         supported(&["secrets"], "a secret that only builds use is not sent to the cluster"),
+        supported(&["tags"], "more names for the image within the stack; Docker gets no tag"),
         ignored_unless(&["isolation"], &["default"], "it applies only to Windows"),
         ignored_unless(&["provenance", "sbom"], &["false"], "the cluster stores no attestations"),
-        ignored(&["tags"], "the cluster names the image by its digest, and the local copy is removed"),
     ],
 };
 

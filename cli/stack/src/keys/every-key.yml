@@ -57,7 +57,7 @@
         update_config: {delay: 1s, failure_action: rollback, max_failure_ratio: 0.5, monitor: 1s, order: start-first, parallelism: 2}
       }
     },
-    agent: {image: agent, network_mode: host},
+    agent: {image: agent, build: {tags: [probe]}, pull_policy: build, network_mode: host},
     debug: {build: {dockerfile_inline: FROM scratch}, profiles: [debug]}
   },
   networks: {

@@ -54,7 +54,11 @@ pub static SERVICE: Section = Section {
             ],
             "",
         ),
-        supported(&["build"], "a service that also has `image` is built only with `--build`"),
+        supported(
+            &["build"],
+            "a service that also has `image` is [not always built](../guides/images.md#services-with-build-and-image)",
+        ),
+        supported(&["pull_policy"], "only `build` has an effect"),
         supported(
             &["command", "entrypoint"],
             "a string is split into words but not run by a shell; an empty `entrypoint` clears the image's entrypoint",
@@ -124,10 +128,7 @@ pub static SERVICE: Section = Section {
         ),
         ignored(&["pid"], "the container sees only its own processes"),
         ignored(&["post_start", "pre_stop"], "the commands do not run; put them in the entrypoint"),
-        ignored(
-            &["pull_policy", "pull_refresh_after"],
-            "`--resolve-image` controls when a tag is resolved, and `--build` when an image is built",
-        ),
+        ignored(&["pull_refresh_after"], "`--resolve-image` controls when a tag is resolved"),
         ignored(&["runtime"], "the container runs with the engine's default runtime"),
         ignored(&["storage_opt"], "the container's file system has the engine's default options"),
         ignored_unless(&["use_api_socket"], &["false"], "the container gets no Docker API socket; mount it"),

@@ -78,6 +78,7 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
         networks,
         files: files.into_iter().map(|key| file(key, release)).collect(),
         services,
+        build_names: BTreeMap::new(),
         builds: BTreeMap::new(),
         inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
         notes: Vec::new(),

@@ -1,4 +1,4 @@
-//! Gives the services that have `build` their images, and uploads these.
+//! Gives services, steps and mounts their built images, and uploads these.
 
 use super::buildx::{Buildx, new_tag_prefix};
 use crate::client::Client;
@@ -7,18 +7,25 @@ use crate::verbs::image::{Destination, LocalImage, platform, push};
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeMap;
+use swarm_images::Launch;
 use swarm_model::{Digest, ImageRef, Platform};
 use swarm_proto::v1;
-use swarm_stack::{Bake, ImageSource, Stack};
+use swarm_spec::{TaskTemplate, hook_steps, image};
+use swarm_stack::{Bake, ImageSource, Stack, StackService};
 
-/// The build that one service needs.
+/// A build that one service needs.
 pub struct ServiceBuild {
+    /// The image of its steps or mounts that the result replaces. `None` for the service's own image.
+    replaces: Option<String>,
+    /// The key of the service after which the cluster names the image.
+    name: String,
     target: String,
     platform: Platform,
+    launches: Vec<Launch>,
 }
 
 /// By the keys of the services.
-pub type ServiceBuilds = BTreeMap<String, ServiceBuild>;
+pub type ServiceBuilds = BTreeMap<String, Vec<ServiceBuild>>;
 
 #[derive(Default)]
 pub struct BuiltImages<'b> {
@@ -36,15 +43,58 @@ pub struct BuiltImages<'b> {
 /// Chooses each service's platform, and translates the builds for bake.
 pub fn plan_builds(stack: &Stack, nodes: &[v1::Node]) -> Result<(Bake, ServiceBuilds), CliError> {
     let tag_prefix = new_tag_prefix()?;
-    let (mut bake, mut builds) = (Bake::default(), ServiceBuilds::new());
+    let mut bake = Bake::default();
+    let mut builds = ServiceBuilds::new();
     for service in &stack.services {
-        let ImageSource::Build(key) = &service.source else { continue };
-        let offered = stack.builds.get(key).map(|build| build.platforms.as_slice()).unwrap_or_default();
-        let chosen = platform::choose(&service.key, &service.spec.task.placement, offered, nodes)?;
-        let target = bake.add(&stack.builds, key, &chosen, &tag_prefix);
-        builds.insert(service.key.clone(), ServiceBuild { target, platform: platform::parse(&chosen) });
+        let extras = extra_sources(service, &stack.build_names)
+            .into_iter()
+            .map(|(image, source)| (Some(image), source));
+        for (replaces, source) in [(None, &service.source)].into_iter().chain(extras) {
+            let ImageSource::Build(key) = source else { continue };
+            let offered = stack.builds.get(key).map(|build| build.platforms.as_slice()).unwrap_or_default();
+            let chosen = platform::choose(&service.key, &service.spec.task.placement, offered, nodes)?;
+            builds.entry(service.key.clone()).or_default().push(ServiceBuild {
+                name: if replaces.is_some() { key.clone() } else { service.key.clone() },
+                target: bake.add(&stack.builds, key, &chosen, &tag_prefix),
+                platform: platform::parse(&chosen),
+                launches: launches(service, replaces.as_deref()),
+                replaces,
+            });
+        }
     }
     Ok((bake, builds))
+}
+
+/// The images of steps and mounts that a `build` section produces.
+fn extra_sources<'n>(
+    service: &StackService,
+    names: &'n BTreeMap<String, ImageSource>,
+) -> BTreeMap<String, &'n ImageSource> {
+    let images = service.extra_images().into_iter();
+    images.filter_map(|name| names.get(&image::canonical(&name)).map(|source| (name, source))).collect()
+}
+
+/// How the service starts containers from one of its extra images, or else from its own.
+fn launches(service: &StackService, extra: Option<&str>) -> Vec<Launch> {
+    let Some(extra) = extra else {
+        let container = service.spec.task.container.clone();
+        return vec![Launch {
+            entrypoint: container.command,
+            command: container.args,
+            env: container.env,
+            directory: container.dir,
+        }];
+    };
+    let steps =
+        hook_steps(&service.spec.labels).unwrap_or_default().into_iter().filter(|step| step.image == extra);
+    steps
+        .map(|step| Launch {
+            entrypoint: Vec::new(),
+            command: step.command,
+            env: step.environment,
+            directory: step.working_dir,
+        })
+        .collect()
 }
 
 impl<'b> BuiltImages<'b> {
@@ -55,27 +105,50 @@ impl<'b> BuiltImages<'b> {
         name: &str,
         stack: &mut Stack,
     ) -> Result<Self, CliError> {
-        let mut built = Self { buildx: Some(buildx), images: buildx.build().await?, ..Self::default() };
+        let launches = |target: &str| {
+            let uses = builds.values().flatten().filter(|build| build.target == target);
+            uses.flat_map(|build| build.launches.clone()).collect()
+        };
+        let mut built =
+            Self { buildx: Some(buildx), images: buildx.build(launches).await?, ..Self::default() };
         for service in &mut stack.services {
-            let Some(build) = builds.get(&service.key) else { continue };
-            let (config, found) =
-                built.identify(&build.target).await.map_err(|error| failed_for(&service.key, error))?;
-            if !build.platform.runs_on(&found) {
-                let (found, wanted) = (platform::name(&found), platform::name(&build.platform));
-                let cause =
-                    format!("the image of service \"{}\" is for {found} instead of {wanted}", service.key);
-                return Err(CliError::Failed(cause)
-                    .with_help("check `FROM --platform` in the Dockerfile's last stage"));
+            for build in builds.get(&service.key).into_iter().flatten() {
+                let reference = built.plan_upload(build, name).await?.to_string();
+                match &build.replaces {
+                    Some(image) => service.replace_extra_image(image, &reference),
+                    None => service.set_image(reference),
+                }
             }
-            let reference = ImageRef::new(Some(name), &service.key, config);
-            built.references.push(reference.clone());
-            let reference = reference.to_string();
-            service.set_image(reference.clone());
-            let Platform { os, architecture } = found;
-            built.planned.push(v1::PlannedImage { reference, stack: name.to_owned(), os, architecture });
-            built.uploads.push((service.key.clone(), build.target.clone()));
         }
         Ok(built)
+    }
+
+    async fn plan_upload(&mut self, build: &ServiceBuild, stack: &str) -> Result<ImageRef, CliError> {
+        let ServiceBuild { name, target, platform: wanted, .. } = build;
+        let (config, found) = self.identify(target).await.map_err(|error| failed_for(name, error))?;
+        if !wanted.runs_on(&found) {
+            let cause = format!(
+                "the image of service \"{name}\" is for {} instead of {}",
+                platform::name(&found),
+                platform::name(wanted)
+            );
+            return Err(
+                CliError::Failed(cause).with_help("check `FROM --platform` in the Dockerfile's last stage")
+            );
+        }
+        let reference = ImageRef::new(Some(stack), name, config);
+        if !self.references.contains(&reference) {
+            let Platform { os, architecture } = found;
+            self.planned.push(v1::PlannedImage {
+                reference: reference.to_string(),
+                stack: stack.to_owned(),
+                os,
+                architecture,
+            });
+            self.references.push(reference.clone());
+            self.uploads.push((name.clone(), target.clone()));
+        }
+        Ok(reference)
     }
 
     /// Frees each export after its uploads, and at the end removes the local images.
@@ -110,14 +183,26 @@ fn failed_for(service: &str, error: CliError) -> CliError {
         .with_context(&format!("no service was changed, because the upload for service \"{service}\" failed"))
 }
 
-/// Gives the services whose builds `--no-build` skips their current images.
+/// Replaces the images whose builds `--no-build` skips with the current ones.
 pub fn keep_current_images(stack: &mut Stack, cluster: &Cluster) -> Result<(), CliError> {
-    for service in stack.services.iter_mut().filter(|service| service.source == ImageSource::SkippedBuild) {
-        let current = cluster.services.get(&service.name).map(spec_of).transpose()?.map(|spec| spec.task);
-        let Some(task) = current else {
-            let cause = format!("service \"{}\" has no image yet", service.name);
-            return Err(CliError::Failed(cause).with_help("deploy without `--no-build`"));
-        };
+    let mut current = BTreeMap::new();
+    for service in
+        stack.services.iter().filter(|service| matches!(service.source, ImageSource::SkippedBuild(_)))
+    {
+        if let Some(known) = cluster.services.get(&service.name) {
+            current.insert(service.key.clone(), spec_of(known)?.task);
+        }
+    }
+    for service in &mut stack.services {
+        for (image, source) in extra_sources(service, &stack.build_names) {
+            if let ImageSource::SkippedBuild(key) = source {
+                service.replace_extra_image(&image, &current_task(&current, key)?.container.image);
+            }
+        }
+        let ImageSource::SkippedBuild(key) = &service.source else { continue };
+        let runs_built_image =
+            current.get(&service.key).is_some_and(|task| ImageRef::is_meant_by(&task.container.image));
+        let task = current_task(&current, if runs_built_image { &service.key } else { key })?;
         // These came with the digest of a registry's image.
         if service.spec.task.placement.platforms.is_empty() && !ImageRef::is_meant_by(&task.container.image) {
             service.spec.task.placement.platforms = task.placement.platforms;
@@ -125,4 +210,11 @@ pub fn keep_current_images(stack: &mut Stack, cluster: &Cluster) -> Result<(), C
         service.set_image(task.container.image);
     }
     Ok(())
+}
+
+fn current_task(current: &BTreeMap<String, TaskTemplate>, key: &str) -> Result<TaskTemplate, CliError> {
+    current.get(key).cloned().ok_or_else(|| {
+        CliError::Failed(format!("service \"{key}\" has no image yet"))
+            .with_help("deploy without `--no-build`")
+    })
 }

@@ -1,11 +1,13 @@
 //! `stack deploy`: reads the files, and builds or resolves their images. `apply` does the rest.
 
 mod apply;
+mod build_choice;
 mod buildx;
 mod built;
 mod check;
 mod deployed;
 mod execute;
+mod identity_files;
 mod record;
 mod requests;
 pub mod rollback;
@@ -14,7 +16,7 @@ mod step_images;
 pub use check::check_changes;
 
 use super::cluster::Cluster;
-use super::read::read;
+use super::read::{StackFiles, print_notes};
 use super::scope;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
@@ -28,11 +30,12 @@ use crate::verbs::service::spec_of;
 use apply::{Deployment, Options};
 use buildx::Buildx;
 use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
+use identity_files::IdentitySearch;
 use std::collections::BTreeMap;
 use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed};
-use swarm_stack::{BuildPolicy, ImageSource, Stack};
+use swarm_stack::{BuildOptions, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
 type ServiceLogins = BTreeMap<String, String>;
@@ -47,17 +50,20 @@ struct Deploy<'d> {
 }
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let policy = match (args.build, args.no_build) {
-        (true, _) => BuildPolicy::Always,
-        (_, true) => BuildPolicy::Never,
-        _ => BuildPolicy::WithoutImage,
-    };
-    let mut stack = read(&args.files, &args.stack, target.is_remote(), policy)?;
+    let stack_files = StackFiles::open(&args.files, target.is_remote())?;
+    let build_options = build_choice::options(&args);
+    let mut stack = stack_files.read(&args.stack, build_options.clone())?;
     let client = Client::connect(target).await?;
     if args.message.is_some() {
         level::require(&client, RELEASES_LEVEL, "`--message`").await?;
     }
     let cluster = Cluster::read(&client).await?;
+    let reasons = build_choice::reasons(&client, &cluster, &stack, &args).await?;
+    if !reasons.is_empty() {
+        stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_options })?;
+    }
+    print_notes(&stack);
+    build_choice::warn_about_unused_flags(&stack, &args);
     check_scope(&client, &args.stack, &stack, &cluster).await?;
     // An older manager would store the labels, and update all tasks without running a step.
     if stack.has_gates() {
@@ -89,7 +95,9 @@ impl Deploy<'_> {
     }
 
     async fn build_and_apply(&mut self, buildx: &Buildx, builds: &ServiceBuilds) -> Result<(), CliError> {
+        let identities = IdentitySearch::start(&self.stack);
         let built = BuiltImages::build(buildx, builds, &self.args.stack, &mut self.stack).await?;
+        identities.warn().await;
         // The cluster may have changed during the build.
         let cluster = Cluster::read(&self.client).await?;
         self.apply(&cluster, built).await
