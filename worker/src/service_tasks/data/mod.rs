@@ -1,8 +1,8 @@
 //! Protects the data of tasks on this node: no container starts without the data that it had, and none takes its anonymous volumes with
 //! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
 
-pub(super) mod probe;
 mod anonymous;
+pub(super) mod probe;
 mod removal;
 mod watch;
 
