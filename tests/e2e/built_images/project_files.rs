@@ -89,14 +89,20 @@ mod slow {
             let project = project.connect(manager, ADMIN)?;
             write_site(&project)?;
             fs::create_dir(project.path("src"))?;
+            fs::create_dir(project.path("keys"))?;
+            fs::copy(project.path("../identity-h1"), project.path("keys/ci"))?;
             symlink("../tmp", project.path("link"))?;
 
             // The client has no engine, so a build would fail with another error.
             write_services(
                 &project,
-                &[service("web", "build: ., volumes: ['./src:/a', './db:/b', './link:/c:ro']")],
+                &[service(
+                    "web",
+                    "build: ., volumes: ['./src:/a', './db:/b', './link:/c:ro', './keys:/d:ro']",
+                )],
             )?;
-            let causes = ["compose.yaml:2", "./src", "`:ro`", "./db", "leads out of the project"];
+            let causes =
+                ["compose.yaml:2", "./src", "`:ro`", "./db", "leads out of the project", "identity file"];
             project.ctl(DEPLOY)?.refused_naming(&[code::FAILED], &causes)?;
             ensure!(manager.ctl("service ls -q")?.ok()?.is_empty());
 

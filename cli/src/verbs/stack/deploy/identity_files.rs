@@ -2,7 +2,7 @@
 
 use crate::stdio::say;
 use std::collections::BTreeSet;
-use std::fs::{self, DirEntry};
+use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use swarm_identity::UserIdentity;
@@ -76,7 +76,9 @@ impl LocalContext {
                 let path = directory.join(entry.file_name());
                 if kind.is_dir() && !ignore.excludes_tree(&path.to_string_lossy()) {
                     pending.push(path);
-                } else if kind.is_file() && !ignore.excludes(&path.to_string_lossy()) && has_identity(&entry)
+                } else if kind.is_file()
+                    && !ignore.excludes(&path.to_string_lossy())
+                    && has_identity(&entry.path())
                 {
                     found.insert(path);
                 }
@@ -86,11 +88,11 @@ impl LocalContext {
     }
 }
 
-fn has_identity(file: &DirEntry) -> bool {
+pub fn has_identity(file: &Path) -> bool {
     if !file.metadata().is_ok_and(|found| IDENTITY_BYTES.contains(&found.len())) {
         return false;
     }
-    let text = fs::read_to_string(file.path()).unwrap_or_default();
+    let text = fs::read_to_string(file).unwrap_or_default();
     // A stored context or an env file has the identity in a quoted string.
     let mut keys = text.split('"').filter(|part| part.contains("PRIVATE KEY-----"));
     keys.any(|part| UserIdentity::from_pem(&part.replace("\\n", "\n")).is_ok())

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use crate::render::words::binary_size;
 use crate::stdio::say;
 use crate::verbs::image::{Archive, push_archive, unlinked_file};
+use crate::verbs::stack::deploy::identity_files::has_identity;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, Write};
@@ -39,6 +40,13 @@ impl Shipment {
         let failed = |cause: &dyn std::fmt::Display| format!("cannot ship {}: {cause}", path.name);
         let source = resolve(path).map_err(|e| failed(&e))?;
         let packed = pack(&source, &mount_points(&service.spec, &path.target)).map_err(|e| failed(&e))?;
+        // Mounting the file itself is deliberate.
+        if let Some(file) = packed.files.iter().find(|file| **file != source && has_identity(file)) {
+            return Err(failed(&format!(
+                "it contains the identity file {}; move that file elsewhere",
+                file.display()
+            )));
+        }
         self.notes.push(describe(mount, &packed));
         let sealed = self.seal(packed.archive, path, deployed).map_err(|e| failed(&e))?;
         let files = self
