@@ -35,9 +35,19 @@ impl VolumeFiles {
     }
 
     fn tree(&self) -> io::Result<FileTree> {
-        let mut listing = Listing::default();
+        self.tree_up_to(usize::MAX)
+    }
+
+    fn tree_up_to(&self, max_entries: usize) -> io::Result<FileTree> {
+        let mut listing = Listing { max_entries, ..Listing::default() };
         list(self.root()?, |path, stat| listing.add(path, stat))?;
         Ok(listing.tree)
+    }
+
+    /// False for an empty volume. Lists no more entries than the image has.
+    fn has_only_image_files(&self, baseline: &Baseline) -> bool {
+        self.tree_up_to(baseline.of_image.len())
+            .is_ok_and(|tree| !tree.is_empty() && !baseline.has_own_files(tree))
     }
 
     /// Records these files as those that `volume` got from its image. If they cannot be listed, all of its files count as data.
@@ -77,7 +87,11 @@ impl VolumeFiles {
     ) -> io::Result<Carried> {
         let old_baseline = record.baseline(&old.name).unwrap_or_default();
         let baseline = record.baseline(&self.name)?;
-        if !self.is_prepared() && baseline.is_interchangeable_with(&old_baseline) {
+        // The new image may have other owners or modes, which the engine applies only to an empty volume.
+        if !self.is_prepared()
+            && baseline.is_interchangeable_with(&old_baseline)
+            && !old.has_only_image_files(&old_baseline)
+        {
             return Ok(Carried::Needless);
         }
         let Some(added) = old_baseline.added(old.tree()?) else { return Ok(Carried::Impossible) };
@@ -100,13 +114,14 @@ impl VolumeFiles {
 struct Listing {
     tree: FileTree,
     bytes: usize,
+    max_entries: usize,
 }
 
 impl Listing {
     fn add(&mut self, path: &Path, stat: &Statx) -> io::Result<()> {
         let path = path.to_str().ok_or_else(|| io::Error::other("the name is not UTF-8"))?;
         self.bytes += path.len() + BYTES_PER_ENTRY;
-        if self.bytes > MAX_TREE_BYTES {
+        if self.bytes > MAX_TREE_BYTES || self.tree.len() == self.max_entries {
             return Err(io::Error::other("the volume has too many files"));
         }
         let modified = (stat.stx_mtime.tv_sec, stat.stx_mtime.tv_nsec);
@@ -116,5 +131,30 @@ impl Listing {
         };
         self.tree.insert(path.to_owned(), stamp);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    fn seeded(parent: &Path, name: &str, record: &SlotVolumeRecord) -> VolumeFiles {
+        let path = parent.join(name);
+        fs::create_dir_all(path.join("uploads")).unwrap();
+        let files = VolumeFiles { name: name.into(), role: VolumeRole::Current, root: File::open(path).ok() };
+        files.save_as_baseline(record, name).unwrap();
+        files
+    }
+
+    #[test]
+    fn volume_with_the_same_directories_is_replaced_until_it_has_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let record = SlotVolumeRecord::load(directory.path().join("record"));
+        let old = seeded(directory.path(), "old", &record);
+        let new = seeded(directory.path(), "new", &record);
+        assert!(matches!(new.carry_from(&old, &record, Claimant::Task), Carried::All));
+        fs::write(directory.path().join("old/uploads/photo"), "saved").unwrap();
+        assert!(matches!(new.carry_from(&old, &record, Claimant::Task), Carried::Needless));
     }
 }
