@@ -56,10 +56,18 @@ pub struct Carry {
 }
 
 impl Baseline {
-    /// True if the images have the same directories here, and no files. Equal stamps would not prove that files are equal, because
-    /// reproducible builds give all of them one time.
+    /// True if the images have only the same directories and empty files here, such as `.keep`. Equal stamps would not prove that
+    /// other files are equal, because reproducible builds give all of them one time.
     pub fn is_interchangeable_with(&self, other: &Self) -> bool {
-        self.of_image == other.of_image && self.of_image.values().all(|stamp| *stamp == FileStamp::Directory)
+        let mut pairs = self.of_image.values().zip(other.of_image.values());
+        self.of_image.keys().eq(other.of_image.keys())
+            && pairs.all(|pair| {
+                matches!(
+                    pair,
+                    (FileStamp::Directory, FileStamp::Directory)
+                        | (FileStamp::File { size: 0, .. }, FileStamp::File { size: 0, .. })
+                )
+            })
     }
 
     /// What containers have added. `None` if they have changed or removed a file of the image.

@@ -106,3 +106,11 @@ fn volume_is_reported_when_its_path_is_no_longer_anonymous() {
     assert_eq!(unmounted, [AnonymousVolume { name: "old".into(), target: "/data".into() }]);
     assert!(record.unmounted(&task("{}"), &unmounted).is_empty());
 }
+
+#[test]
+fn images_with_the_same_empty_files_are_interchangeable() {
+    let image = |path: &str, size: u64| Baseline { of_image: tree(&[(path, size)]), ..Baseline::default() };
+    assert!(image(".keep", 0).is_interchangeable_with(&image(".keep", 0)));
+    assert!(!image(".keep", 0).is_interchangeable_with(&image(".keep", 1)));
+    assert!(!image(".keep", 0).is_interchangeable_with(&image("other", 0)));
+}
