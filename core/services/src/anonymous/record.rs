@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{AnonymousVolume, AssignedTask, ServiceId, TaskId, VolumeNotice};
+use swarm_model::{AnonymousVolume, AssignedTask, ServiceId, TaskId, VolumeNotice, VolumeNoticeKind};
 
 /// A path in the containers of a slot. It has the service's ID, because another stack may get the name later.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -87,11 +87,14 @@ impl SlotVolume {
     pub fn handover(&self, claim: &VolumeClaim, claimant: Claimant, live: &BTreeSet<TaskId>) -> Handover {
         // A step runs beside the old task, as it does on a named volume.
         let may_share = self.claim.task == claim.task || claimant == Claimant::Step { starts_first: false };
+        // A restart must not depend on the disk space and the time for a handover that has already failed.
+        let has_tried = self.claim.task == claim.task
+            && self.notices.iter().any(|notice| notice.kind == VolumeNoticeKind::HidesImage);
         if claim.renewal > self.claim.renewal {
             Handover::Renewed
         } else if live.contains(&self.claim.task) && !may_share {
             Handover::InUse
-        } else if claim.image == self.claim.image {
+        } else if claim.image == self.claim.image || has_tried {
             Handover::Whole
         } else {
             Handover::AddedFiles

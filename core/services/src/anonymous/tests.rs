@@ -6,7 +6,7 @@ use crate::testing::task;
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
-use swarm_model::{AnonymousVolume, Id, TaskId};
+use swarm_model::{AnonymousVolume, Id, TaskId, VolumeNotice, VolumeNoticeKind};
 
 fn claim(number: u8, image: &str, renewal: u64) -> VolumeClaim {
     let path = SlotPath::new(&task("{}"), "/data".into());
@@ -113,4 +113,13 @@ fn images_with_the_same_empty_files_are_interchangeable() {
     assert!(image(".keep", 0).is_interchangeable_with(&image(".keep", 0)));
     assert!(!image(".keep", 0).is_interchangeable_with(&image(".keep", 1)));
     assert!(!image(".keep", 0).is_interchangeable_with(&image("other", 0)));
+}
+
+#[test]
+fn restart_does_not_repeat_a_failed_handover() {
+    let notice =
+        VolumeNotice { kind: VolumeNoticeKind::HidesImage, target: "/data".into(), volume: "old".into() };
+    let old = SlotVolume { notices: vec![notice], ..volume("old", 1) };
+    assert_eq!(old.handover(&claim(1, "b", 5), Claimant::Task, &live(&[1])), Handover::Whole);
+    assert_eq!(old.handover(&claim(2, "b", 5), Claimant::Task, &live(&[2])), Handover::AddedFiles);
 }
