@@ -229,6 +229,11 @@ fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Itera
         take(before) != take(now)
     }
     let (old, new) = (&mut before.task.container, &mut now.task.container);
+    let renewal = if new.renewal() > old.renewal() {
+        "renew anonymous volumes"
+    } else {
+        "stop renewing anonymous volumes"
+    };
     let settings = [
         ("command", differs(&mut old.args, &mut new.args)),
         ("entrypoint", differs(&mut old.command, &mut new.command)),
@@ -236,7 +241,7 @@ fn changed_settings(mut before: ServiceSpec, mut now: ServiceSpec) -> impl Itera
         ("secrets", differs(&mut old.secrets, &mut new.secrets)),
         ("configs", differs(&mut old.configs, &mut new.configs)),
         ("healthcheck", differs(&mut old.healthcheck, &mut new.healthcheck)),
-        ("renew anonymous volumes", old.labels.remove(RENEWAL_LABEL) != new.labels.remove(RENEWAL_LABEL)),
+        (renewal, old.labels.remove(RENEWAL_LABEL) != new.labels.remove(RENEWAL_LABEL)),
         ("labels", differs(&mut old.labels, &mut new.labels)),
         ("hostname", differs(&mut old.hostname, &mut new.hostname)),
         ("user", differs(&mut old.user, &mut new.user)),

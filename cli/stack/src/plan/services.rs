@@ -92,6 +92,15 @@ fn update(
     let is_rollback = stack.restores.is_some();
     let wanted = service.spec.clone();
     let mut spec = Box::new(if is_rollback { wanted } else { with_existing_values(wanted, before) });
+    // A renewal discards data, so a deploy resumes a failed one only on request.
+    if known.has_unfinished_update
+        && (known.is_rollout_paused || known.has_failed_hook)
+        && let Some(stable) = &known.previous
+    {
+        let requested = service.spec.task.container.renewal();
+        let completed = stable.task.container.renewal().min(before.task.container.renewal());
+        spec.task.container.set_renewal(requested.max(completed));
+    }
     let mut changes = exact_changes(&in_effect, &spec);
     if deployed.can_redeploy() {
         for (kind, name) in files_of(&service.spec) {

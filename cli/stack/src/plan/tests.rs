@@ -182,6 +182,18 @@ fn same_file_finishes_or_retries_what_an_earlier_deploy_left() {
 }
 
 #[test]
+fn deploy_does_not_resume_a_failed_renewal() {
+    let file = "services: {db: {image: d}}";
+    let mut deployed = cluster_with(file);
+    let known = service(&mut deployed, "shop_db");
+    known.previous = Some(known.spec.clone());
+    known.spec.task.container.set_renewal(5);
+    known.has_unfinished_update = true;
+    known.is_rollout_paused = true;
+    assert_eq!(plan_for(file, &deployed).lines(), ["~ service shop_db: stop renewing anonymous volumes"]);
+}
+
+#[test]
 fn only_a_service_that_becomes_a_job_is_recreated() {
     let file = |mode: &str| format!("services:\n  a: {{image: a, deploy: {{mode: {mode}}}}}");
     let mut deployed = cluster_with(&file("global"));
