@@ -45,6 +45,10 @@ impl ProjectMount<'_> {
         if deployed.is_some_and(|spec| self.is_bound_in(spec)) && (present + unknown > 0 || !is_remote) {
             return Decision::Bind;
         }
+        // A copy would never get what the writer adds, such as renewed certificates.
+        if self.has_writer && on_client == OnClient::Directory && present > 0 {
+            return Decision::Bind;
+        }
         let was_shipped = deployed.is_some_and(|spec| self.is_shipped_in(spec));
         let is_on_all_nodes = absent == 0 && (present > 0 || !is_remote);
         let Some(obstacle) = self.obstacle(on_client) else {

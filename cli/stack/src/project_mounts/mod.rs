@@ -83,6 +83,8 @@ pub struct ProjectMount<'s> {
     pub service: &'s StackService,
     pub path: &'s ClientPath,
     pub is_read_only: bool,
+    /// True if any service of the stack mounts the same path without `:ro`.
+    has_writer: bool,
 }
 
 impl ProjectMount<'_> {
@@ -107,11 +109,21 @@ impl Stack {
                     .client_paths
                     .iter()
                     .rfind(|path| path.target == mount.target && path.is_source_of(mount));
-                found.extend(path.map(|path| ProjectMount { service, path, is_read_only: mount.read_only }));
+                found.extend(path.map(|path| ProjectMount {
+                    service,
+                    path,
+                    is_read_only: mount.read_only,
+                    has_writer: self.writes_to(path),
+                }));
             }
         }
         found.sort_by_key(|mount| mount.path.at);
         found
+    }
+
+    fn writes_to(&self, path: &ClientPath) -> bool {
+        let mut mounts = self.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+        mounts.any(|mount| !mount.read_only && path.is_source_of(mount))
     }
 }
 

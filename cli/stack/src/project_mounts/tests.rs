@@ -68,6 +68,15 @@ fn shipped_mount_never_turns_into_a_copy_on_the_nodes_or_an_empty_directory() {
 }
 
 #[test]
+fn directory_that_another_service_writes_to_is_not_copied() {
+    let stack =
+        one("services: {web: {image: a, volumes: ['./a:/a:ro']}, bot: {image: a, volumes: ['./a:/b']}}");
+    let circumstances =
+        Circumstances { on_client: Directory, on_nodes: ON_SOME, deployed: None, is_remote: false };
+    assert_eq!(stack.project_mounts()[0].decide(&circumstances), Decision::Bind);
+}
+
+#[test]
 fn paths_of_the_nodes_are_no_project_mounts() {
     for mount in ["/etc/a:/a", "/srv-2/a:/a", "/srv/../a:/a", "./{{.Task.Slot}}:/a"] {
         assert!(stack(mount).project_mounts().is_empty(), "{mount}");

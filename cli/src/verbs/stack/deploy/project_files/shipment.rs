@@ -154,7 +154,7 @@ fn mount_point(mount: &Mount) -> MountPoint {
     if is_file { MountPoint::File } else { MountPoint::Directory }
 }
 
-fn describe(ProjectMount { service, path, is_read_only }: &ProjectMount<'_>, packed: &Packed) -> String {
+fn describe(ProjectMount { service, path, is_read_only, .. }: &ProjectMount<'_>, packed: &Packed) -> String {
     let ClientPath { name, target, .. } = path;
     let size = binary_size(packed.bytes);
     let access = if *is_read_only { "" } else { ", where it is read-only" };
