@@ -52,7 +52,13 @@ impl ProjectMount<'_> {
         let was_shipped = deployed.is_some_and(|spec| self.is_shipped_in(spec));
         let is_on_all_nodes = absent == 0 && (present > 0 || !is_remote);
         let Some(obstacle) = self.obstacle(on_client) else {
-            return if is_on_all_nodes && !was_shipped { Decision::Bind } else { Decision::Ship };
+            // If the constraints match no node yet, nothing says that a later one has the path.
+            let has_nodes = present + unknown > 0;
+            return if has_nodes && is_on_all_nodes && !was_shipped {
+                Decision::Bind
+            } else {
+                Decision::Ship
+            };
         };
         let is_created = match self.path.anchor {
             Anchor::Project => on_client == OnClient::Missing && !is_remote,

@@ -36,6 +36,7 @@ fn new_mount_is_shipped_unless_the_nodes_have_it_or_it_is_writable() {
     for (mount, on_client, on_nodes, expected) in [
         ("./a:/a", File, NOWHERE, "ship ship"),
         ("./a:/a:ro", Directory, ON_SOME, "ship ship"),
+        ("./a:/a:ro", Directory, OnNodes::default(), "ship ship"),
         ("./a:/a:ro", Directory, ON_ALL, "bind bind"),
         ("./a:/a", Directory, NOWHERE, "reject reject"),
         ("./a:/a", Directory, ON_SOME, "bind bind"),
