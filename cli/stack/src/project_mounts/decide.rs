@@ -69,6 +69,13 @@ impl ProjectMount<'_> {
         if !has_vanished && (present > 0 || is_on_all_nodes || is_created) {
             return Decision::Bind;
         }
+        // Following the usual advice would leave the data behind.
+        let obstacle = match deployed.and_then(|spec| self.other_source_in(spec)) {
+            Some(source) => format!(
+                "cannot be shipped, and the service now has {source} of its node there; to keep those files, mount that absolute path"
+            ),
+            None => obstacle.to_owned(),
+        };
         Decision::Reject(format!(
             "the bind mount {} of service \"{}\" {obstacle}",
             self.path.name, self.service.key

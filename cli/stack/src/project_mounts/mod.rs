@@ -92,6 +92,13 @@ impl ProjectMount<'_> {
         spec.task.container.mounts.iter().any(|mount| self.path.is_source_of(mount))
     }
 
+    /// The path that a deploy from another directory or machine has bound to the same target.
+    fn other_source_in<'d>(&self, spec: &'d ServiceSpec) -> Option<&'d str> {
+        let mount = spec.task.container.mounts.iter().find(|mount| mount.target == self.path.target)?;
+        let is_other = mount.kind == Some(MountType::Bind) && !self.path.is_source_of(mount);
+        is_other.then_some(mount.source.as_str())
+    }
+
     fn is_shipped_in(&self, spec: &ServiceSpec) -> bool {
         spec.task
             .project_files()

@@ -78,6 +78,15 @@ fn directory_that_another_service_writes_to_is_not_copied() {
 }
 
 #[test]
+fn rejection_names_the_path_that_the_service_has_now() {
+    let deployed = stack("/opt/shop/a:/a").services.remove(0).spec;
+    let circumstances =
+        Circumstances { on_client: Missing, on_nodes: NOWHERE, deployed: Some(&deployed), is_remote: true };
+    let decision = stack("./a:/a").project_mounts()[0].decide(&circumstances);
+    assert!(matches!(decision, Decision::Reject(text) if text.contains("/opt/shop/a")));
+}
+
+#[test]
 fn paths_of_the_nodes_are_no_project_mounts() {
     for mount in ["/etc/a:/a", "/srv-2/a:/a", "/srv/../a:/a", "./{{.Task.Slot}}:/a"] {
         assert!(stack(mount).project_mounts().is_empty(), "{mount}");
