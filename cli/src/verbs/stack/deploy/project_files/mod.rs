@@ -38,6 +38,14 @@ pub async fn pack(
     let nodes = if is_deployer { NodePaths::default() } else { NodePaths::ask(client, &mounts).await? };
     let mut problems = Vec::new();
     for mount in &mounts {
+        if is_deployer && !has_level {
+            let text = format!(
+                "shipping {} requires a newer swarmd on the managers; ask an admin to upgrade them, or use a config or a named volume",
+                mount.path.name
+            );
+            problems.push(Problem::new(mount.path.at, text));
+            continue;
+        }
         if !has_level || nodes.are_too_old(mount) {
             note_bind(
                 stack,
