@@ -99,7 +99,7 @@ impl ProjectMount<'_> {
         is_other.then_some(mount.source.as_str())
     }
 
-    fn is_shipped_in(&self, spec: &ServiceSpec) -> bool {
+    pub fn is_shipped_in(&self, spec: &ServiceSpec) -> bool {
         spec.task
             .project_files()
             .any(|(target, files)| target == self.path.target || files.path == self.path.name)

@@ -46,7 +46,10 @@ pub async fn pack(
             problems.push(Problem::new(mount.path.at, text));
             continue;
         }
-        if !has_level || nodes.are_too_old(mount) {
+        let deployed = cluster.services.get(&mount.service.name).map(spec_of).transpose()?;
+        let deployed = deployed.as_ref();
+        let was_shipped = deployed.is_some_and(|spec| mount.is_shipped_in(spec));
+        if !has_level || (nodes.are_too_old(mount) && !was_shipped) {
             note_bind(
                 stack,
                 mount,
@@ -55,8 +58,6 @@ pub async fn pack(
             );
             continue;
         }
-        let deployed = cluster.services.get(&mount.service.name).map(spec_of).transpose()?;
-        let deployed = deployed.as_ref();
         let on_client = look_at(&mount.path.absolute);
         let problem = match mount.decide(&Circumstances {
             on_client,
