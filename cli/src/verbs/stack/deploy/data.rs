@@ -11,7 +11,9 @@ use swarm_model::SLOTS_LEVEL;
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_spec::{ServiceSpec, TaskTemplate};
 use swarm_stack::Stack;
-use swarm_stack::plan::{Deployed, DeployedTask, NewWriter, PredecessorKind, services_to_inspect};
+use swarm_stack::plan::{
+    Action, Deployed, DeployedTask, NewWriter, Plan, PredecessorKind, services_to_inspect,
+};
 
 /// Adds the tasks and the nodes of volumes, if the plan needs them.
 pub async fn read(
@@ -74,7 +76,7 @@ fn deployed_task(task: &v1::Task, nodes: &Nodes) -> DeployedTask {
 
 /// Call this once the predecessors are removed or updated. The cluster forgets the mounts of a removed service, so all of the stack's
 /// count, including those that an interrupted deploy has removed.
-pub async fn wait_for_predecessors(client: &Client, stack: &str, writer: &NewWriter) -> Result<(), CliError> {
+pub async fn wait_for_predecessors(client: &Client, plan: &Plan, writer: &NewWriter) -> Result<(), CliError> {
     let may_be_shared = writer.storage.may_be_shared();
     // On a local volume, the scheduler itself waits for the tasks of removed services.
     if writer.predecessors.is_empty() && !may_be_shared {
@@ -93,14 +95,28 @@ pub async fn wait_for_predecessors(client: &Client, stack: &str, writer: &NewWri
         }
         holders.insert(&service.id, service);
     }
-    let leftovers = Leftovers::new(stack, &services);
+    let leftovers = Leftovers::new(&plan.stack, &services);
     // A service that is created again under its name is no different from one that fails over.
     let is_removed = |task: &v1::Task| leftovers.contains(task) && task.service_name != writer.service;
     let is_outgoing =
         |task: &v1::Task| holders.get(&task.service).is_some_and(|holder| is_replaced(task, holder));
-    let down = if may_be_shared { DownNodes::Fail } else { DownNodes::Warn };
+    let down = |task: &v1::Task| if_node_is_down(plan, writer, &task.service_name);
     let grace = holders.values().map(|service| grace_period(service)).max().unwrap_or_default();
-    wait_until_exited(client, grace, |task| (is_removed(task) || is_outgoing(task)).then_some(down)).await
+    wait_until_exited(client, grace, |task| (is_removed(task) || is_outgoing(task)).then(|| down(task))).await
+}
+
+/// A service that the plan creates again, as after `stack rm`, was not renamed to the writer.
+fn if_node_is_down(plan: &Plan, writer: &NewWriter, service: &str) -> DownNodes {
+    let is_predecessor = writer.predecessors.iter().any(|other| other.service == service);
+    let has_unknown_mounts = !plan
+        .steps
+        .iter()
+        .any(|step| step.name == service && matches!(step.action, Action::CreateService(_)));
+    if writer.storage.may_be_shared() && (is_predecessor || has_unknown_mounts) {
+        DownNodes::Fail
+    } else {
+        DownNodes::Warn
+    }
 }
 
 /// The run of a scheduled job continues through an update.

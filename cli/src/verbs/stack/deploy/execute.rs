@@ -280,7 +280,7 @@ impl<'e> Execution<'e> {
     async fn wait_for_storage(&self, step: &Step) -> Result<(), CliError> {
         let writers = self.plan.new_writers.iter();
         for writer in writers.filter(|writer| writer.service == step.name && !step.is_release()) {
-            through_outage(|| wait_for_predecessors(self.client, &self.plan.stack, writer)).await?;
+            through_outage(|| wait_for_predecessors(self.client, self.plan, writer)).await?;
         }
         Ok(())
     }
