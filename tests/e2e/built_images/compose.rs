@@ -116,6 +116,8 @@ mod slow {
                 &project,
                 &[service("base", "build: ., image: base"), service("web", &web), service("other", &on_node)],
             )?;
+            let offline = project.ctl("stack deploy --dry-run --resolve-image never shop")?;
+            ensure!(offline.code == 0 && offline.to_string().contains("neither in a registry"), "{offline}");
             for (page, reason) in [("one", "neither in a registry"), ("two", "runs a built image")] {
                 project.write("page", page)?;
                 let deployed = project.ctl("stack deploy shop")?;

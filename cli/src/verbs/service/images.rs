@@ -4,12 +4,13 @@ use super::docker_socket;
 use crate::client::{Client, call_if_known};
 use crate::error::CliError;
 use crate::stdio::say;
+use crate::verbs::level;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::registry::resolve_image;
 use swarm_engine::transport::Transport;
-use swarm_model::{ImageRef, Labels};
+use swarm_model::{IMAGE_TURNOVER_LEVEL, ImageRef, Labels};
 use swarm_proto::v1;
 use swarm_spec::{Platform, Registry, TaskTemplate, image};
 use swarm_stack::{RegistryFailure, replace_step_images};
@@ -116,17 +117,23 @@ pub async fn check_login(client: &Client, image: &str, login: &str) -> Result<()
     Ok(())
 }
 
-/// Why the registry does not provide an image that every node lacks. `None` if the registry has it, or a node may have it.
-pub async fn why_unavailable(
+/// False if a ready node may have the image.
+pub async fn is_missing_on_nodes(client: &Client, image: &str) -> Result<bool, CliError> {
+    // An older manager would ignore `is_local`, and ask the registry.
+    if level::current(client).await? < IMAGE_TURNOVER_LEVEL {
+        return Ok(false);
+    }
+    let request = v1::ResolveImageRequest { image: image.into(), is_local: true, ..Default::default() };
+    let on_nodes = call_if_known(DEADLINE, client.control().resolve_image(request)).await?;
+    Ok(on_nodes.is_some_and(|found| found.is_missing_locally))
+}
+
+/// `None` if the registry has the image.
+pub async fn registry_failure(
     client: &Client,
     image: &str,
     lookup: &Lookup,
 ) -> Result<Option<RegistryFailure>, CliError> {
-    let request = v1::ResolveImageRequest { image: image.into(), is_local: true, ..Default::default() };
-    let on_nodes = call_if_known(DEADLINE, client.control().resolve_image(request)).await?;
-    if !on_nodes.is_some_and(|found| found.is_missing_locally) {
-        return Ok(None);
-    }
     Ok(match resolve(client, image, lookup).await? {
         found if !found.digest.is_empty() => None,
         found if found.needs_login => Some(RegistryFailure::Denied),

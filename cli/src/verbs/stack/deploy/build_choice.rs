@@ -4,13 +4,13 @@ use crate::args::stack::DeployArgs;
 use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::say;
-use crate::verbs::service::images::{Lookup, why_unavailable};
+use crate::verbs::service::images::{Lookup, is_missing_on_nodes, registry_failure};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeMap;
 use swarm_spec::image;
-use swarm_stack::{BuildNeed, BuildOptions, BuildPolicy, BuildReason, OptionalBuild, Stack};
+use swarm_stack::{BuildNeed, BuildOptions, BuildPolicy, BuildReason, OptionalBuild, RegistryFailure, Stack};
 
 pub fn options(args: &DeployArgs) -> BuildOptions {
     let policy = match (args.build, args.no_build) {
@@ -55,15 +55,19 @@ async fn is_missing(
     build: &OptionalBuild,
     args: &DeployArgs,
 ) -> Result<bool, CliError> {
+    if !is_missing_on_nodes(client, &build.image).await? {
+        return Ok(false);
+    }
     let is_deployed = build.running.values().any(|running| image::has_same_tag(running, &build.image));
     if !args.resolve_image.applies(is_deployed) {
-        return Ok(false);
+        // A registry that may not be asked tells as little as one that does not respond.
+        return Ok(build.is_missing_after(RegistryFailure::Unreachable));
     }
     let login = if args.with_registry_auth { Some(Logins::read()?.of(&build.image)?) } else { None };
     let known = build.running.keys().find_map(|name| cluster.services.get(name));
     let lookup =
         Lookup { login, service: known.map(|known| known.id.clone()).unwrap_or_default(), is_pinned: false };
-    let failure = why_unavailable(client, &build.image, &lookup).await?;
+    let failure = registry_failure(client, &build.image, &lookup).await?;
     Ok(failure.is_some_and(|failure| build.is_missing_after(failure)))
 }
 
