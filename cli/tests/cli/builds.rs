@@ -105,6 +105,15 @@ async fn slow_deploy_keeps_its_image_and_stops_if_the_stack_changes() {
     assert_eq!(calls.matches("image rm").count(), 1, "{calls}");
 }
 
+/// The upload itself fails, because this `docker` saves nothing.
+#[tokio::test]
+async fn older_image_in_the_file_is_claimed_before_the_upload() {
+    let daemon = Daemon::manager();
+    let services = format!(".}}, old: {{image: 'cluster.invalid/site/old@sha256:{:064}'", 2);
+    let (outcome, _) = deploy_to(&daemon, "", &services, &[]).await;
+    assert!(daemon.count_asked("ReuseImage") >= 2, "{outcome:?}");
+}
+
 fn shorten_retention(cluster: &mut data::Cluster) {
     let settings = cluster.cluster.cluster.as_mut().unwrap().settings.get_or_insert_default();
     settings.images = Some(v1::ImageSettings { storage_bytes: 1 << 30, retention_ms: 5_000 });

@@ -10,7 +10,7 @@ mod upload;
 
 pub use docker::{LocalDocker, unlinked_file};
 pub use local::{Archive, LocalImage};
-pub use push::{Destination, keep_alive, push, push_archive};
+pub use push::{Destination, claim, keep_alive, push, push_archive};
 
 use crate::args::image::{ImageCommand, ImageLsArgs, ImageRmArgs};
 use crate::args::output::Format;

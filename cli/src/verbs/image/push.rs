@@ -146,9 +146,14 @@ pub async fn keep_alive(client: &Client, references: &[ImageRef]) -> Infallible 
             overview.and_then(|overview| Some(overview.cluster?.settings?.images?.retention_ms));
         let interval = Duration::from_millis(retention_ms.unwrap_or_default() / 5);
         sleep(interval.clamp(MIN_KEEP_ALIVE_INTERVAL, MAX_KEEP_ALIVE_INTERVAL)).await;
-        for reference in references {
-            let _ = reuse(client, reference, false).await;
-        }
+        claim(client, references).await;
+    }
+}
+
+/// Keeps uploads from taking the room of these images for a while. If one is gone anyway, the manager rejects the spec that names it.
+pub async fn claim(client: &Client, references: &[ImageRef]) {
+    for reference in references {
+        let _ = reuse(client, reference, false).await;
     }
 }
 

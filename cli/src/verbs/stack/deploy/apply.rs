@@ -1,13 +1,13 @@
 //! The part that a deploy and a rollback share: computes a plan, has a manager validate it, prints it, uploads the images, and executes it.
 
-use super::built::BuiltImages;
+use super::built::{BuiltImages, at_risk_from};
 use super::execute::{Cleanup, Execution};
 use super::requests::Requests;
 use super::{ServiceLogins, Shipment, anonymous, check, deployed, record};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
-use crate::verbs::image::keep_alive;
+use crate::verbs::image::{claim, keep_alive};
 use crate::verbs::route::wait::until_declared_routes_work;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeSet;
@@ -59,8 +59,11 @@ impl Deployment<'_> {
         }
         let mut cleanup = Cleanup::Done;
         if !options.dry_run {
-            let references: Vec<_> =
+            let mut references: Vec<_> =
                 built.references.iter().cloned().chain(self.files.references()).collect();
+            let at_risk = at_risk_from(&references, stack);
+            claim(client, &at_risk).await;
+            references.extend(at_risk);
             let roll_out = async {
                 built.upload(client, options.name).await?;
                 self.files.upload(client, options.name).await?;

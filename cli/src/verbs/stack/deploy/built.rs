@@ -6,7 +6,7 @@ use crate::error::CliError;
 use crate::verbs::image::{Destination, LocalImage, platform, push};
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_images::Launch;
 use swarm_model::{Digest, ImageRef, Platform};
 use swarm_proto::v1;
@@ -176,6 +176,18 @@ impl<'b> BuiltImages<'b> {
         }
         Ok(identity)
     }
+}
+
+/// The images of the cluster that the stack names, and that its own uploads could remove to make room.
+pub fn at_risk_from(uploads: &[ImageRef], stack: &Stack) -> Vec<ImageRef> {
+    if uploads.is_empty() {
+        return Vec::new();
+    }
+    let own = stack.services.iter().map(|service| service.image.clone());
+    let names: BTreeSet<String> =
+        own.chain(stack.services.iter().flat_map(StackService::extra_images)).collect();
+    let references = names.iter().filter_map(|name| name.parse::<ImageRef>().ok());
+    references.filter(|reference| !uploads.contains(reference)).collect()
 }
 
 fn failed_for(service: &str, error: CliError) -> CliError {
