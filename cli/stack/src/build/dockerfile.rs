@@ -108,8 +108,9 @@ fn instructions(text: &str) -> Vec<String> {
         if line.ends_with(escape) {
             continue;
         }
-        for word in current.split_whitespace().filter_map(|word| word.strip_prefix("<<")) {
-            let end = word.trim_matches(['-', '"', '\'']);
+        for rest in current.split("<<").skip(1) {
+            let word = rest.trim_start_matches('-').split_whitespace().next().unwrap_or_default();
+            let end = word.trim_matches(['"', '\'']);
             let mut after = lines.clone();
             if !end.is_empty() && after.any(|line| line.trim_start() == end) {
                 lines = after;
@@ -173,6 +174,7 @@ fn images_are_those_that_the_last_stage_needs() {
         ("FROM a\nFROM b AS b\nCOPY --link --from=0 / /\nRUN --mount=type=bind,from=c x --from=d", "a b c"),
         ("ARG A=\"a\" TAG=1\nARG B=${UNSET:-${A}}:$TAG\nFROM ${UNSET:+x/}$B", "a:given"),
         ("FROM a\nRUN python <<-'END'\nfrom os import path\n\tEND\nCOPY --from=b / /", "a b"),
+        ("FROM a\nRUN python << END\nfrom os import path\nEND", "a"),
         ("# escape=`\r\nFROM `\r\n a-$TARGETARCH", "a-$TARGETARCH"),
     ] {
         let file = Dockerfile::parse(text, &[("TAG".into(), "given".into())].into());
