@@ -1,7 +1,7 @@
 //! Reads the bytes as an archive of `docker save`, as an image's config, and as a compressed blob.
 
 use std::io::Cursor;
-use swarm_images::{BlobError, ImageConfig, Inflater, SavedImage, sha256};
+use swarm_images::{BlobError, ImageConfig, Inflater, Launch, SavedImage, sha256};
 use swarm_model::{Digest, MAX_IMAGE_LAYERS};
 
 const MAX_INFLATED_BYTES: u64 = 4096;
@@ -11,6 +11,9 @@ pub fn image_archive(bytes: &[u8]) {
     for digest in &image.config.layers {
         let extent = image.layers[digest].extent;
         assert!(extent.offset + extent.size <= bytes.len() as u64);
+    }
+    if let Some(program) = image.foreign_program(Cursor::new(bytes), vec![Launch::default()]) {
+        assert_ne!(program.architecture, image.config.platform.architecture);
     }
 }
 

@@ -181,3 +181,18 @@ fn images_are_those_that_the_last_stage_needs() {
         assert_eq!(Vec::from_iter(file.images(None)).join(" "), expected, "{text}");
     }
 }
+
+#[cfg(test)]
+proptest::proptest! {
+    #[test]
+    fn no_instructions_hide_the_base_of_a_later_stage(
+        text in r#"((FROM|ARG|COPY|RUN|#) (a|0|é| | AS a|a=|\$|\$a|\$\{a|:-|:\+|\}|"|<<|\\|--from=|--mount=){0,10}\n){0,8}"#,
+    ) {
+        let file = Dockerfile::parse(&text, &Values::new());
+        for image in file.images(None).union(&file.images(Some("a"))) {
+            proptest::prop_assert!(image.len() <= MAX_WORD_BYTES);
+        }
+        let longer = Dockerfile::parse(&format!("{text}USER root\nFROM base"), &Values::new());
+        proptest::prop_assert_eq!(longer.images(None), BTreeSet::from(["base"]));
+    }
+}

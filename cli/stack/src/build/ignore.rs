@@ -96,3 +96,18 @@ fn patterns_match_as_in_docker() {
     let ignore = DockerIgnore::parse("*\n!keys/ci.id");
     assert!(ignore.excludes_tree("node_modules") && !ignore.excludes_tree("keys"));
 }
+
+#[cfg(test)]
+proptest::proptest! {
+    /// The search for identity files skips such a tree.
+    #[test]
+    fn excluded_tree_has_no_included_file(
+        text in r"(\*\n)?(!?(a|é|/|/a|\.|\*|\*\*|\?|\[|\]|\[\^a-c\]|\\){1,5}\n){0,4}",
+        directory in "[aé](/[aé])?",
+        file in "[aé](/[aé])?",
+    ) {
+        let ignore = DockerIgnore::parse(&text);
+        let is_excluded = ignore.excludes(&format!("{directory}/{file}"));
+        proptest::prop_assert!(is_excluded || !ignore.excludes_tree(&directory));
+    }
+}

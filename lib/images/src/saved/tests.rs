@@ -126,3 +126,19 @@ fn unused_removed_and_32_bit_programs_pass() {
         assert!(!is_foreign(&["usr/bin/app=183, bin/app=62", removal], &[]), "{removal}");
     }
 }
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(64))]
+
+    #[test]
+    fn tangled_links_and_interpreters_cause_no_rejection(
+        files in proptest::collection::vec(
+            r"(bin|bin/app|bin/env|bin/\.wh\.app)(=62|=\x7fELF|=#!(/bin/env )?(app)?|>(/|\.\./)?(bin|app|env))",
+            1..6,
+        ),
+    ) {
+        let layers = Vec::from_iter(files.iter().map(String::as_str).chain(["other=183"]));
+        proptest::prop_assert!(!is_foreign(&layers, &[]));
+        proptest::prop_assert!(is_foreign(&layers, &["/other"]));
+    }
+}
