@@ -1,6 +1,6 @@
 //! An image in the user's Docker. It is exported only when its content is needed.
 
-use super::digest_cache;
+use super::digest_cache::DigestCache;
 use super::docker::{LocalDocker, RunError};
 use crate::error::CliError;
 use std::fs::File;
@@ -49,7 +49,7 @@ impl LocalImage {
             return unknown;
         };
         let id = found.id.parse().ok();
-        let config = found.config_digest().or_else(|| digest_cache::config_digest(id?));
+        let config = found.config_digest().or_else(|| DigestCache::of_user()?.config_digest(id?));
         let platform = Platform { os: found.os, architecture: found.architecture };
         Self {
             known: config.map(|config| (config, platform)),
@@ -102,8 +102,10 @@ impl LocalImage {
                 self.name
             )));
         }
-        if let Some(id) = self.uncached_id.take() {
-            digest_cache::remember(id, image.config.digest);
+        if let Some(id) = self.uncached_id.take()
+            && let Some(cache) = DigestCache::of_user()
+        {
+            cache.remember(id, image.config.digest);
         }
         let archive = Arc::new(Archive { file, image });
         self.check_programs(Arc::clone(&archive)).await?;
