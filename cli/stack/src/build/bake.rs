@@ -10,6 +10,9 @@ const RECENT_ATTRIBUTES: [&str; 5] = ["entitlements", "extra-hosts", "network", 
 const GROUP: &str = "default";
 /// Managers reject zstd, in which a base image or the build cache may hold a layer.
 const LOADED: &str = "type=docker,compression=gzip,force-compression=true";
+/// Bake first tries a piped definition as a Compose file, and warns that each `$NAME` in it becomes empty, which is untrue. These keys
+/// are comments in HCL's JSON, and YAML rejects the duplicate.
+const NOT_YAML: &str = r#""//":"","//":"""#;
 
 type Attributes = Map<String, Value>;
 
@@ -73,7 +76,8 @@ impl Bake {
             target.extend(tag.map(|tag| ("tags".to_owned(), json!([tag]))));
         }
         let loaded = Vec::from_iter(self.tags.keys());
-        let text = json!({ "group": { GROUP: { "targets": loaded } }, "target": targets }).to_string();
+        let groups = json!({ GROUP: { "targets": loaded } });
+        let text = format!(r#"{{{NOT_YAML},"group":{groups},"target":{}}}"#, json!(targets));
         // Bake reads every string and key as a template. In JSON, these pairs can occur only inside strings.
         text.replace("${", "$${").replace("%{", "%%{")
     }

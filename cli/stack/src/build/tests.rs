@@ -106,6 +106,11 @@ fn override_files_merge_short_and_long_forms() {
 }
 
 #[test]
+fn definition_cannot_be_taken_for_a_compose_file() {
+    assert!(Bake::default().definition().starts_with(r#"{"//":"","//":"","group":"#));
+}
+
+#[test]
 fn build_secrets_reach_neither_the_cluster_nor_the_definition() {
     let file = "services: {a: {build: {secrets: [f, {source: e, target: id}], ssh: [default]}}}\n\
                 secrets: {f: {file: /keys/f}, e: {environment: TOKEN}}";
