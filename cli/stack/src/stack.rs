@@ -34,8 +34,7 @@ impl StackService {
 
     /// The images that its steps and mounts name.
     pub fn extra_images(&self) -> Vec<String> {
-        let mounts =
-            self.spec.task.container.mounts.iter().filter(|mount| mount.kind == Some(MountType::Image));
+        let mounts = self.spec.task.container.mounts.iter().filter(|mount| mount.is_engine_image());
         mounts.map(|mount| mount.source.clone()).chain(step_images(&self.spec.labels)).collect()
     }
 

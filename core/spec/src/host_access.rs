@@ -316,7 +316,7 @@ impl Found {
             Some(MountType::NamedPipe | MountType::Cluster) => {
                 return self.add(Kind::MountOption, field);
             }
-            Some(MountType::Volume | MountType::Tmpfs | MountType::Image | MountType::Files) => {}
+            Some(MountType::Volume | MountType::Tmpfs | MountType::Image) => {}
         }
         self.add_if(source.starts_with('/'), Kind::BindMount, "ContainerSpec.Mounts[].Source");
         self.add_if(is_set::<BindOptions>(bind), Kind::MountOption, "ContainerSpec.Mounts[].BindOptions");

@@ -59,7 +59,6 @@ keywords! {
         Volume = "volume",
         Tmpfs = "tmpfs",
         Image = "image",
-        Files = "files",
         NamedPipe = "npipe",
         Cluster = "cluster",
     } expected "bind, volume, tmpfs or image"

@@ -1,6 +1,6 @@
 //! Finds the settings of a task that an older engine or an older swarmd would ignore.
 
-use crate::mount::{Mount, MountType};
+use crate::mount::Mount;
 use crate::older_clients::ApiVersion;
 use crate::privileges::SeccompMode;
 use crate::task::TaskTemplate;
@@ -53,7 +53,7 @@ impl TaskTemplate {
     }
 
     fn has_image_mount(&self) -> bool {
-        self.has_mount(|mount| mount.kind == Some(MountType::Image))
+        self.has_mount(Mount::is_engine_image)
     }
 
     fn has_interface_sysctls(&self) -> bool {

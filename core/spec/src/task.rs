@@ -2,7 +2,7 @@
 
 use crate::container::ContainerSpec;
 use crate::field::keywords;
-use crate::mount::{Driver, MountType};
+use crate::mount::Driver;
 use crate::object::{ParseError, parse};
 use crate::resources::Resources;
 use alloc::collections::BTreeMap;
@@ -85,7 +85,7 @@ impl TaskTemplate {
 
     /// The images that a node needs for the task: first the container's, then those of image mounts.
     pub fn images(&self) -> impl Iterator<Item = &str> {
-        let mounts = self.container.mounts.iter().filter(|mount| mount.kind == Some(MountType::Image));
+        let mounts = self.container.mounts.iter().filter(|mount| mount.is_engine_image());
         core::iter::once(self.container.image.as_str()).chain(mounts.map(|mount| mount.source.as_str()))
     }
 }

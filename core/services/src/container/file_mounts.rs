@@ -6,8 +6,8 @@ use alloc::format;
 use swarm_spec::{Mount, MountType};
 
 pub fn add_file_mounts(host: &mut HostConfig, files: &[ContainerFile]) -> Result<(), RequestError> {
-    // The engine does not know this type. `files` has the unpacked copies.
-    host.mounts.retain(|mount| mount.kind != Some(MountType::Files));
+    // `files` has their unpacked copies.
+    host.mounts.retain(|mount| !mount.has_project_files());
     for ContainerFile { source, target, relabel } in files.iter().cloned() {
         if relabel.is_none() {
             let kind = Some(MountType::Bind);

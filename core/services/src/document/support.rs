@@ -204,8 +204,8 @@ impl Findings {
                     format!("{} mounts are not supported; use bind, volume, tmpfs or image", kind.as_str());
                 self.reject("Mounts[].Type", &mount.source, &reason);
             }
+            _ if mount.has_project_files() => self.check_files_mount(mount),
             Some(MountType::Image) => self.check_image_mount(mount),
-            Some(MountType::Files) => self.check_files_mount(mount),
             _ if !mount.image.subpath.is_empty() => {
                 self.reject("Mounts[].ImageOptions", &mount.image, "they require the mount type \"image\"");
             }
@@ -246,7 +246,7 @@ impl Findings {
             self.reject(
                 "Mounts[].Type",
                 &mount.source,
-                "only `swarmctl stack deploy` can write a files mount",
+                "only `swarmctl stack deploy` can mount project files",
             );
         }
     }
