@@ -28,6 +28,13 @@ pub struct Circumstances<'c> {
     pub is_remote: bool,
 }
 
+impl Circumstances<'_> {
+    /// A client on a manager needs no node to confirm it.
+    fn is_on_all_nodes(&self) -> bool {
+        self.on_nodes.absent == 0 && (self.on_nodes.present > 0 || !self.is_remote)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
     Ship,
@@ -40,7 +47,7 @@ pub enum Decision {
 impl ProjectMount<'_> {
     pub fn decide(&self, circumstances: &Circumstances<'_>) -> Decision {
         let Circumstances { on_client, on_nodes, deployed, is_remote } = *circumstances;
-        let OnNodes { present, absent, unknown } = on_nodes;
+        let OnNodes { present, unknown, .. } = on_nodes;
         // A mount keeps its meaning when nodes come and go. Only one that cannot work anywhere is decided again.
         if deployed.is_some_and(|spec| self.is_bound_in(spec)) && (present + unknown > 0 || !is_remote) {
             return Decision::Bind;
@@ -49,35 +56,55 @@ impl ProjectMount<'_> {
         if self.has_writer && on_client == OnClient::Directory && present > 0 {
             return Decision::Bind;
         }
-        let was_shipped = deployed.is_some_and(|spec| self.is_shipped_in(spec));
-        let is_on_all_nodes = absent == 0 && (present > 0 || !is_remote);
-        let Some(obstacle) = self.obstacle(on_client) else {
-            // If the constraints match no node yet, nothing says that a later one has the path.
-            let has_nodes = present + unknown > 0;
-            return if has_nodes && is_on_all_nodes && !was_shipped {
-                Decision::Bind
-            } else {
-                Decision::Ship
-            };
-        };
+        match self.obstacle(on_client) {
+            None => self.decide_shippable(circumstances),
+            Some(obstacle) => self.decide_unshippable(circumstances, obstacle),
+        }
+    }
+
+    fn decide_shippable(&self, circumstances: &Circumstances<'_>) -> Decision {
+        let Circumstances { on_nodes, deployed, .. } = *circumstances;
+        // If the constraints match no node yet, nothing says that a later one has the path.
+        let has_nodes = on_nodes.present + on_nodes.unknown > 0;
+        if has_nodes
+            && circumstances.is_on_all_nodes()
+            && !deployed.is_some_and(|spec| self.is_shipped_in(spec))
+        {
+            return Decision::Bind;
+        }
+        // The node's file may be a database.
+        match deployed.and_then(|spec| self.other_source_in(spec)).filter(|_| !self.is_read_only) {
+            Some(source) => self.reject(&format!(
+                "would replace {source} of its node with a read-only copy; add `:ro` to ship the file, or mount that absolute path"
+            )),
+            None => Decision::Ship,
+        }
+    }
+
+    fn decide_unshippable(&self, circumstances: &Circumstances<'_>, obstacle: &str) -> Decision {
+        let Circumstances { on_client, on_nodes, deployed, is_remote } = *circumstances;
+        let is_missing = on_client == OnClient::Missing;
         let is_created = match self.path.anchor {
-            Anchor::Project => on_client == OnClient::Missing && !is_remote,
-            Anchor::Absolute => on_client == OnClient::Missing || !is_remote,
+            Anchor::Project => is_missing && !is_remote,
+            Anchor::Absolute => is_missing || !is_remote,
             Anchor::Home => !is_remote,
         };
-        let has_vanished = was_shipped && on_client == OnClient::Missing;
-        if !has_vanished && (present > 0 || is_on_all_nodes || is_created) {
+        let has_vanished = is_missing && deployed.is_some_and(|spec| self.is_shipped_in(spec));
+        if !has_vanished && (on_nodes.present > 0 || circumstances.is_on_all_nodes() || is_created) {
             return Decision::Bind;
         }
         // Following the usual advice would leave the data behind.
-        let obstacle = match deployed.and_then(|spec| self.other_source_in(spec)) {
-            Some(source) => format!(
+        match deployed.and_then(|spec| self.other_source_in(spec)) {
+            Some(source) => self.reject(&format!(
                 "cannot be shipped, and the service now has {source} of its node there; to keep those files, mount that absolute path"
-            ),
-            None => obstacle.to_owned(),
-        };
+            )),
+            None => self.reject(obstacle),
+        }
+    }
+
+    fn reject(&self, reason: &str) -> Decision {
         Decision::Reject(format!(
-            "the bind mount {} of service \"{}\" {obstacle}",
+            "the bind mount {} of service \"{}\" {reason}",
             self.path.name, self.service.key
         ))
     }

@@ -87,6 +87,13 @@ fn rejection_names_the_path_that_the_service_has_now() {
 }
 
 #[test]
+fn writable_file_of_a_node_is_replaced_only_by_a_read_only_mount() {
+    let deployed = stack("/opt/shop/db:/db").services.remove(0).spec;
+    assert_eq!(decide("./db:/db", File, NOWHERE, Some(&deployed)), "reject reject");
+    assert_eq!(decide("./db:/db:ro", File, NOWHERE, Some(&deployed)), "ship ship");
+}
+
+#[test]
 fn paths_of_the_nodes_are_no_project_mounts() {
     for mount in ["/etc/a:/a", "/srv-2/a:/a", "/srv/../a:/a", "./{{.Task.Slot}}:/a"] {
         assert!(stack(mount).project_mounts().is_empty(), "{mount}");
