@@ -78,6 +78,10 @@ fn list(source: &Path, hidden: &BTreeMap<PathBuf, MountPoint>) -> Result<BTreeMa
     let mut pending = vec![PathBuf::new()];
     let mut bytes = 0;
     while let Some(relative) = pending.pop() {
+        // It differs between checkouts, and often holds a token of the CI system.
+        if relative.ends_with(".git") {
+            continue;
+        }
         let path = below(source, &relative);
         let unreadable = |e| PackError::Unreadable(path.clone(), e);
         let found = path.symlink_metadata().map_err(unreadable)?;
@@ -223,7 +227,10 @@ mod tests {
 
     #[test]
     fn two_checkouts_give_the_same_archive() {
-        let checkouts = [project(&[("a", 0o644), ("b", 0o644)]), project(&[("b", 0o644), ("a", 0o644)])];
+        let checkouts = [
+            project(&[("a", 0o644), ("b", 0o644)]),
+            project(&[("b", 0o644), ("a", 0o644), (".git/index", 0o644)]),
+        ];
         File::open(checkouts[0].path().join("a")).unwrap().set_modified(UNIX_EPOCH).unwrap();
         let [first, second] = checkouts.map(|dir| pack(dir.path(), &BTreeMap::new()).unwrap().archive);
         assert_eq!(first, second);

@@ -157,6 +157,7 @@ fn mount_point(mount: &Mount) -> MountPoint {
 fn describe(ProjectMount { service, path, is_read_only, .. }: &ProjectMount<'_>, packed: &Packed) -> String {
     let ClientPath { name, target, .. } = path;
     let size = binary_size(packed.bytes);
+    let omitted = if Path::new(&path.absolute).join(".git").exists() { ", without .git" } else { "" };
     let access = if *is_read_only { "" } else { ", where it is read-only" };
-    format!("{name} ({size}) is shipped to {target} of service \"{}\"{access}", service.name)
+    format!("{name} ({size}{omitted}) is shipped to {target} of service \"{}\"{access}", service.name)
 }
