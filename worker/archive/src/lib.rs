@@ -25,7 +25,7 @@ pub use checksum::Checksum;
 pub use contents::Contents;
 pub use decode::check_format;
 pub use foreign::ForeignMetadata;
-pub use link::{link_all, list, unlink_all};
+pub use link::{link_all, list, read_start, unlink_all};
 pub use owners::{IdKind, MapId};
 pub use pack::{Changes, Holes, pack, verify};
 pub use unpack::unpack;

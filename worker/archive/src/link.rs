@@ -2,11 +2,11 @@
 
 use crate::entry::{invalid, with_path};
 use crate::walk::{open_directory, walk};
-use rustix::fs::{AtFlags, FileType, Mode, Statx, linkat, mkdirat, statat, syncfs, unlinkat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Statx, linkat, mkdirat, openat, statat, syncfs, unlinkat};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
@@ -61,9 +61,7 @@ fn copy_access(from: &File, to: &File) -> io::Result<()> {
 /// `paths` has parents before their contents. A directory with other contents stays.
 pub fn unlink_all(root: &File, paths: &[String]) -> io::Result<()> {
     for path in paths.iter().rev().map(Path::new) {
-        let mut names = path.iter();
-        let name = names.next_back().ok_or_else(|| invalid("the path is empty"))?;
-        let parent = names.try_fold(root.try_clone()?, |parent, name| open_directory(&parent, name))?;
+        let (parent, name) = open_parent(root, path)?;
         let flags = if is_directory(&parent, name)? { AtFlags::REMOVEDIR } else { AtFlags::empty() };
         match unlinkat(&parent, name, flags) {
             Err(Errno::NOTEMPTY) => {}
@@ -71,6 +69,24 @@ pub fn unlink_all(root: &File, paths: &[String]) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the first bytes of a regular file below `root`.
+pub fn read_start<const N: usize>(root: &File, path: &str) -> io::Result<[u8; N]> {
+    let (parent, name) = open_parent(root, Path::new(path))?;
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let mut file = File::from(openat(parent, name, flags, Mode::empty())?);
+    if !file.metadata()?.is_file() {
+        return Err(invalid("it is not a regular file"));
+    }
+    let mut start = [0; N];
+    file.read_exact(&mut start).map(|()| start)
+}
+
+fn open_parent<'p>(root: &File, path: &'p Path) -> io::Result<(File, &'p OsStr)> {
+    let mut names = path.iter();
+    let name = names.next_back().ok_or_else(|| invalid("the path is empty"))?;
+    Ok((names.try_fold(root.try_clone()?, |parent, name| open_directory(&parent, name))?, name))
 }
 
 fn is_directory(parent: &File, name: &OsStr) -> io::Result<bool> {

@@ -5,7 +5,7 @@ use rustix::fs::{FileType, Statx};
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use swarm_archive::{link_all, list, unlink_all};
+use swarm_archive::{link_all, list, read_start, unlink_all};
 use swarm_services::{Baseline, Claimant, FileStamp, FileTree, VolumeRole};
 
 /// Limits the memory for one listing, which is enough for about 400,000 files.
@@ -27,6 +27,8 @@ pub(super) enum Carried {
     /// The new image has nothing that the old volume lacks.
     Needless,
     Impossible,
+    /// A hook must not get a second name for this database.
+    OpenDatabase(String),
 }
 
 impl VolumeFiles {
@@ -65,6 +67,24 @@ impl VolumeFiles {
         self.tree().ok().is_none_or(|tree| baseline.has_own_files(tree))
     }
 
+    /// With two names, an SQLite database in WAL mode would get two logs, which corrupts it.
+    fn find_logging_database<'t>(&self, files: &'t FileTree) -> Option<&'t String> {
+        let root = self.root.as_ref()?;
+        let has_pages =
+            |stamp: &FileStamp| matches!(stamp, FileStamp::File { size: size @ 1.., .. } if size % 512 == 0);
+        let mut candidates = files.iter().filter(|(_, stamp)| has_pages(stamp)).map(|(path, _)| path);
+        candidates.find(|path| read_start(root, path).is_ok_and(is_sqlite_with_log))
+    }
+
+    /// Leaves what containers have added. Changes nothing if they have changed a file of the image, which may need the others.
+    pub(super) fn remove_image_files(&self, baseline: &Baseline) -> io::Result<()> {
+        if baseline.added(self.tree()?).is_none() {
+            return Ok(());
+        }
+        let files = baseline.of_image.iter().filter(|(_, stamp)| **stamp != FileStamp::Directory);
+        unlink_all(self.root()?, &Vec::from_iter(files.map(|(path, _)| path.clone())))
+    }
+
     fn is_prepared(&self) -> bool {
         matches!(self.role, VolumeRole::Prepared { .. })
     }
@@ -99,6 +119,11 @@ impl VolumeFiles {
         if carry.has_conflict && !self.is_prepared() {
             return Ok(Carried::Impossible);
         }
+        if matches!(claimant, Claimant::Step { .. })
+            && let Some(path) = old.find_logging_database(&added)
+        {
+            return Ok(Carried::OpenDatabase(path.clone()));
+        }
         unlink_all(self.root()?, &carry.remove)?;
         link_all(old.root()?, self.root()?, &carry.link)?;
         if claimant != Claimant::Task {
@@ -108,6 +133,11 @@ impl VolumeFiles {
         }
         Ok(if carry.has_conflict { Carried::Partly } else { Carried::All })
     }
+}
+
+/// Byte 18 of the header is the version for writing, which is 2 in WAL mode.
+fn is_sqlite_with_log(header: [u8; 19]) -> bool {
+    header.starts_with(b"SQLite format 3\0") && header.ends_with(&[2])
 }
 
 #[derive(Default)]
@@ -157,4 +187,21 @@ mod tests {
         fs::write(directory.path().join("old/uploads/photo"), "saved").unwrap();
         assert!(matches!(new.carry_from(&old, &record, Claimant::Task), Carried::Needless));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn added_database_is_recognized_and_outlives_the_files_of_the_image() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = File::open(&directory).ok();
+    let files = VolumeFiles { name: String::new(), role: VolumeRole::LeftBehind, root };
+    std::fs::write(directory.path().join("module"), "code").unwrap();
+    let baseline = Baseline { of_image: files.tree().unwrap(), ..Baseline::default() };
+    for (name, version) in [("journal.db", 1), ("wal.db", 2)] {
+        let page = [b"SQLite format 3\0".as_slice(), &[version; 496]].concat();
+        std::fs::write(directory.path().join(name), page).unwrap();
+    }
+    assert_eq!(files.find_logging_database(&files.tree().unwrap()).unwrap(), "wal.db");
+    files.remove_image_files(&baseline).unwrap();
+    assert_eq!(Vec::from_iter(files.tree().unwrap().into_keys()), ["journal.db", "wal.db"]);
 }

@@ -106,6 +106,11 @@ impl Provision<'_> {
                 old.claim.image.clone_from(&self.claim.image);
                 self.keep(old).await
             }
+            Carried::OpenDatabase(path) => Err(StartError::refused(format!(
+                "a step cannot share the database {}/{path} with the old task, because that anonymous volume also has files of the image; \
+                 move the database to a named volume",
+                self.claim.path.target
+            ))),
             Carried::Impossible => {
                 old.notices = vec![self.notice(VolumeNoticeKind::HidesImage, &old)];
                 if new.role != VolumeRole::Disposable {

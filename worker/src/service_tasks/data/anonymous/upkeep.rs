@@ -111,6 +111,11 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
         && slot.docker.inspect_volume(&name).await?.is_some()
         && slot.has_own_files(volume).await?
     {
+        // Otherwise each start-first update would keep a whole `node_modules` for one cache file.
+        if volume.role == VolumeRole::LeftBehind {
+            let files = slot.files(volume).await?;
+            let _ = slot.blocking(move |record| files.remove_image_files(&record.baseline(&name)?)).await;
+        }
         return Ok(true);
     }
     slot.docker.remove_volume(&name).await?;
