@@ -7,7 +7,7 @@ mod slow {
     use swarm_tests::fix::finding;
     use swarm_tests::{Setup, World, scenario};
 
-    const HOOK: &str = "pre_start: [{command: 'cp /app/lib/version /app/lib/built'}],";
+    const HOOK: &str = "pre_start: [{command: 'busybox cp /app/lib/version /app/lib/built'}],";
 
     #[test]
     fn slot_keeps_its_files_and_gets_those_of_a_new_image() {

@@ -41,7 +41,7 @@ mod slow {
             write_web(
                 &project,
                 "command: /run.sh, volumes: ['./run.sh:/run.sh', './www:/www:ro', './data:/data'], tmpfs: /www/cache, \
-                 pre_start: [{command: 'test -s /data'}]",
+                 pre_start: [{command: 'busybox test -s /data'}]",
             )?;
             project.ctl(DEPLOY)?.ok()?;
             let first = wait_for_page(manager, "shop_web", PASSWORD)?;
@@ -62,6 +62,7 @@ mod slow {
             wait_for_page(manager, "shop_web", PASSWORD)?;
 
             let _late_engine = Engine::start_on(late, w.dir())?;
+            late.start()?;
             join(late, manager)?;
             scale(manager, 2)?;
             wait_for_page(late, "shop_web", PASSWORD)?;
