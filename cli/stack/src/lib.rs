@@ -15,6 +15,7 @@ mod budget;
 mod build;
 mod build_sections;
 mod clean_path;
+mod client_path;
 mod container;
 mod deploy;
 mod devices;

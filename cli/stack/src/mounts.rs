@@ -1,9 +1,9 @@
 //! Volumes and mounts, in the short and long syntax.
 
 use crate::clean_path::clean;
+use crate::client_path::ClientPath;
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
-use crate::project_mounts::ClientPath;
 use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};

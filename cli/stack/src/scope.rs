@@ -2,9 +2,9 @@
 
 use crate::budget::Budget;
 use crate::build::BuildOptions;
+use crate::client_path::ClientPath;
 use crate::inputs::Inputs;
 use crate::objects::Volume;
-use crate::project_mounts::ClientPath;
 use crate::secrets_and_configs::DeclaredSecretOrConfig;
 use crate::stack::StackNetwork;
 use std::cell::RefCell;

@@ -1,13 +1,13 @@
 //! A stack as its files describe it.
 
 use crate::At;
-use crate::build::{Build, ImageSource};
+use crate::build::{Build, ImageSource, OptionalBuild};
+use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
 use crate::problem::Problem;
-use crate::project_mounts::ClientPath;
 use std::collections::BTreeMap;
 use swarm_model::{CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
-use swarm_spec::{MountType, ServiceSpec};
+use swarm_spec::{MountType, ServiceSpec, image};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct StackService {
@@ -153,6 +153,17 @@ impl std::fmt::Debug for Contents {
 }
 
 impl Stack {
+    /// `current` returns the image of the deployed service with a full name.
+    pub fn optional_builds(&self, current: impl Fn(&str) -> Option<String>) -> Vec<OptionalBuild> {
+        let mut builds = Vec::new();
+        for (name, _) in self.build_names.iter().filter(|(_, source)| **source == ImageSource::Named) {
+            let users = self.services.iter().filter(|service| image::canonical(&service.image) == *name);
+            let running = users.filter_map(|user| Some((user.name.clone(), current(&user.name)?)));
+            builds.push(OptionalBuild { image: name.clone(), running: running.collect() });
+        }
+        builds
+    }
+
     /// The deploy neither changes nor prunes this service. Its key must be its name, as in a release.
     pub fn leave_out(&mut self, name: String) {
         self.services.retain(|service| service.name != name);

@@ -1,7 +1,5 @@
 //! Decides whether a service with both `build` and `image` must be built, from what the cluster runs and the registry says.
 
-use super::ImageSource;
-use crate::stack::Stack;
 use std::collections::BTreeMap;
 use swarm_model::ImageRef;
 use swarm_spec::{Registry, image};
@@ -35,19 +33,6 @@ pub struct OptionalBuild {
     pub image: String,
     /// The current images of the services that name it, by their full names.
     pub running: BTreeMap<String, String>,
-}
-
-impl Stack {
-    /// `current` returns the image of the deployed service with a full name.
-    pub fn optional_builds(&self, current: impl Fn(&str) -> Option<String>) -> Vec<OptionalBuild> {
-        let mut builds = Vec::new();
-        for (name, _) in self.build_names.iter().filter(|(_, source)| **source == ImageSource::Named) {
-            let users = self.services.iter().filter(|service| image::canonical(&service.image) == *name);
-            let running = users.filter_map(|user| Some((user.name.clone(), current(&user.name)?)));
-            builds.push(OptionalBuild { image: name.clone(), running: running.collect() });
-        }
-        builds
-    }
 }
 
 impl OptionalBuild {

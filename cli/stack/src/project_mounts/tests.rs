@@ -99,12 +99,3 @@ fn paths_of_the_nodes_are_no_project_mounts() {
         assert!(stack(mount).project_mounts().is_empty(), "{mount}");
     }
 }
-
-#[test]
-fn name_is_relative_and_the_boundary_includes_named_parents() {
-    for (path, boundary, name) in
-        [("/a/b", "/a/b", "."), ("/a/b/c", "/a/b", "./c"), ("/a/x/y", "/a", "../x/y")]
-    {
-        assert_eq!(relative_to("/a/b", path), (boundary.to_owned(), name.to_owned()));
-    }
-}
