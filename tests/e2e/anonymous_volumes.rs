@@ -1,7 +1,8 @@
 //! Tests that a slot keeps what its containers wrote to anonymous volumes, and still gets the files of a new image.
 
 mod slow {
-    use crate::services::{container_of, form};
+    use crate::code;
+    use crate::services::{container_of, form, swarm};
     use anyhow::{Result, ensure};
     use swarm_tests::docker::{Engine, IMAGE};
     use swarm_tests::fix::finding;
@@ -47,6 +48,29 @@ mod slow {
             ensure!(container_of(engine.host, "shop_web", "")? == renewed);
             engine.host.ctl("service rollback shop_web")?.ok()?;
             ensure!(inside(engine, "cat rows")? == "again");
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn hidden_data_blocks_a_move_and_is_named_by_a_one_off() {
+        scenario(Setup::hosts(2), |w| {
+            let engines = form(w, 2)?;
+            let manager = w.host(1);
+            build(&engines[0], 1)?;
+            manager.ctl("node update --availability pause h2")?.ok()?;
+            deploy(w, 1, "", "")?;
+            manager.ctl("node update --availability active h2")?.ok()?;
+            manager
+                .ctl("volume move shop_data h2")?
+                .refused_naming(&[code::FAILED], &["declares VOLUME /app/lib"])?;
+
+            let create = format!(
+                "docker service create -d --no-resolve-image --name idle --replicas 0 --mount dst=/rows {IMAGE}"
+            );
+            swarm(manager, &create)?.ok()?;
+            let said = manager.ctl("service run --volumes idle true")?.stderr;
+            ensure!(said.contains("/rows is a new anonymous volume"), "{said}");
             Ok(())
         });
     }

@@ -11,6 +11,8 @@ pub struct LeftBehind {
     pub storage: Storage,
     /// The mount that seems to take its place, with the name of its service.
     pub successor: Option<(String, Storage)>,
+    /// Set if the image's `VOLUME` hides a part of this named volume, which another service takes over as if it had the data.
+    pub hides: Option<Storage>,
 }
 
 impl LeftBehind {
@@ -33,11 +35,20 @@ pub(super) fn find(usage: &Usage<'_>, all: &[Usage<'_>]) -> Vec<LeftBehind> {
             continue;
         }
         let successor = successor(usage, &storage, heirs);
-        if successor.is_some() || is_abandoned(usage, &storage, all) {
-            found.push(LeftBehind { service: usage.service.name.into(), storage, successor });
+        let hides = hidden_volume(usage, &storage, heirs).filter(|_| successor.is_none()).cloned();
+        if successor.is_some() || hides.is_some() || is_abandoned(usage, &storage, all) {
+            found.push(LeftBehind { service: usage.service.name.into(), storage, successor, hides });
         }
     }
     found
+}
+
+fn hidden_volume<'u>(usage: &'u Usage<'_>, old: &Storage, heirs: &[Usage<'_>]) -> Option<&'u Storage> {
+    if usage.service.before?.task.container.mounts.iter().any(|mount| old.is_at(&mount.target)) {
+        return None;
+    }
+    let mut above = usage.before.iter().filter(|named| old.is_below(&named.target));
+    above.find(|named| heirs.iter().flat_map(added).any(|new| is_same_mount(new, named)))
 }
 
 fn is_same_mount(new: &Storage, old: &Storage) -> bool {

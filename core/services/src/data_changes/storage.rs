@@ -98,6 +98,10 @@ impl Storage {
         components(&self.target) == components(target)
     }
 
+    pub(super) fn is_below(&self, target: &str) -> bool {
+        components(&self.target).starts_with(&components(target))
+    }
+
     /// True if some file may be in both.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let may_be_equal = |(a, b): (&String, &String)| a == b || can_expand_to(a, b) || can_expand_to(b, a);

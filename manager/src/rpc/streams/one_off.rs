@@ -7,6 +7,7 @@ use super::relay::relay;
 use super::{Opener, open_to_node};
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_deployer::StackScope;
 use swarm_identity::random;
@@ -17,7 +18,7 @@ use swarm_model::{
 use swarm_os::now_ms;
 use swarm_proto::stream::{Frame, Operation, Stream};
 use swarm_proto::v1;
-use swarm_services::{OneOffJob, OneOffOptions, one_off_job};
+use swarm_services::{OneOffJob, OneOffOptions, one_off_job, parse_stored};
 use swarm_state::{Command, Confined, CreateService, ReleasePart, State};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -37,10 +38,17 @@ pub async fn run(
     let (id, manager): (ServiceId, _) = (random::new_id(), ctx.me().node);
     let v1::Exec { stdin, tty, size, .. } = request.process.clone().unwrap_or_default();
     ctx.linearizer.barrier().await?;
+    let empty = ctx.replica.read(|state| anonymous_targets(state, scope, &request));
     let OneOffJob { spec, omitted_mounts } =
         ctx.replica.read(|state| derive_job(state, scope, request, id, manager))?;
     if !omitted_mounts.is_empty() {
         let note = format!("note: not mounted without `--volumes`: {}\n", omitted_mounts.join(", "));
+        client.tx.send(Frame::Stderr(note.into())).await?;
+    }
+    for target in empty {
+        let note = format!(
+            "warning: {target} is a new anonymous volume, without the service's data; `swarmctl service exec` sees that\n"
+        );
         client.tx.send(Frame::Stderr(note.into())).await?;
     }
     let _lease = ctx.streams.one_offs.lease(id);
@@ -51,6 +59,17 @@ pub async fn run(
     let result = attach(ctx, id, v1::AttachOneOff { stdin, tty, size }, client, opener).await;
     let _ = timeout(REMOVAL_WAIT, ctx.write_own(Command::RemoveService { service: id })).await;
     result
+}
+
+/// The paths at which `--volumes` does not give the container the data of the service's tasks.
+fn anonymous_targets(state: &State, scope: &StackScope, request: &v1::RunOneOff) -> BTreeSet<String> {
+    let service = scope.service(state, &request.service, Purpose::Change).ok();
+    let Some(service) = service.filter(|_| request.volumes) else { return BTreeSet::new() };
+    let current = state.tasks_of(&service.id).filter(|task| task.version == service.version);
+    let reported = current.flat_map(|task| &task.status.data.anonymous_volumes).map(|own| own.target.clone());
+    let mounts = parse_stored(&service.spec).task.container.mounts.into_iter();
+    let declared = mounts.filter(|mount| mount.source.is_empty() && mount.data_kind().is_some());
+    reported.chain(declared.map(|mount| mount.target)).collect()
 }
 
 /// Makes a deployer's job count against its quota. The job is derived from a spec that was checked, so no later change outdates it.

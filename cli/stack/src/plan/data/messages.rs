@@ -7,6 +7,12 @@ use swarm_services::{DataChanges, LeftBehind, NewWriter, Predecessor, Predecesso
 use swarm_spec::DataKind;
 
 pub fn conflicts(changes: &DataChanges, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
+    let hidden: Vec<Problem> =
+        changes.left_behind.iter().filter_map(|left| hidden_data(left, deployed)).collect();
+    // The advice for the other conflicts would leave this data behind.
+    if !hidden.is_empty() {
+        return hidden;
+    }
     handovers(changes).filter_map(|(writer, other)| conflict(writer, other, stack, deployed)).collect()
 }
 
@@ -62,6 +68,19 @@ fn conflict(writer: &NewWriter, other: &Predecessor, stack: &Stack, deployed: &D
     Some(Problem::new(position(stack, service), text))
 }
 
+fn hidden_data(left: &LeftBehind, deployed: &Deployed) -> Option<Problem> {
+    let LeftBehind { service, storage, .. } = left;
+    let named = left.hides.as_ref()?;
+    let target = &storage.target;
+    let text = format!(
+        "the successor of service \"{service}\" would start without the data at {target}, which is in {storage}{} and not in {named}; \
+         keep the service's name, or {} and mount that at {target}; to start without the data, run `swarmctl service rm {service}`",
+        nodes(left, deployed),
+        remedy(storage, None)
+    );
+    Some(Problem::new(At::NOWHERE, text))
+}
+
 fn shared_with_inactive(
     NewWriter { service, storage, .. }: &NewWriter,
     other: &str,
@@ -75,12 +94,12 @@ fn shared_with_inactive(
 }
 
 fn left_behind(left: &LeftBehind, stack: &Stack, deployed: &Deployed) -> Problem {
-    let LeftBehind { service, storage: old, successor } = left;
+    let LeftBehind { service, storage: old, successor, .. } = left;
     let target = &old.target;
     let nodes = nodes(left, deployed);
     let Some((heir, new)) = successor else {
         let text = format!(
-            "the data that service \"{service}\" has at {target} stays behind in {old}{nodes}; to keep using it, {}",
+            "the data that service \"{service}\" has at {target} stays behind in {old}{nodes}; if you still need that data, {}",
             remedy(old, None)
         );
         return Problem::new(position(stack, service), text);
@@ -95,7 +114,7 @@ fn left_behind(left: &LeftBehind, stack: &Stack, deployed: &Deployed) -> Problem
         let owner =
             if heir == service { "its data".into() } else { format!("the data of service \"{service}\"") };
         format!(
-            "service \"{heir}\" gets {new} at {}, but {owner} stays behind in {old}{nodes}; to keep using it, {}",
+            "service \"{heir}\" gets {new} at {}, but {owner} stays behind in {old}{nodes}; if you still need that data, {}",
             new.target,
             remedy(old, Some(new).filter(|_| stack.restores.is_none()))
         )

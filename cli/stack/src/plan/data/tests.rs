@@ -126,3 +126,20 @@ fn anonymous_volume_is_left_behind_unless_service_and_target_stay() {
         assert_eq!(inspected.is_empty(), name == "db" && old == new);
     }
 }
+
+#[test]
+fn rename_is_rejected_while_the_data_only_seems_to_be_in_the_named_volume() {
+    for (old, new, is_rejected) in [
+        ("a:/d", "a:/d", true),
+        ("a:/d", "a:/d, b:/d/data", false),
+        ("a:/d, /d/data", "a:/d, /d/data", false),
+    ] {
+        let mut deployed = with_db(old);
+        let volume = AnonymousVolume { name: "0a".into(), target: "/d/data".into() };
+        service(&mut deployed, "shop_db").tasks[0].anonymous_volumes.push(volume);
+        for prune in [false, true] {
+            let result = deploy(&deployed, &[("pg", new, "")], prune);
+            assert_eq!(result.is_err_and(|text| text.contains("\"0a\" on h2")), is_rejected, "{old} {new}");
+        }
+    }
+}

@@ -6,7 +6,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{MovePhase, RequestId, VolumeMove};
+use swarm_model::{MovePhase, RequestId, Service, Task, VolumeMove, VolumeNoticeKind};
 use swarm_os::now_ms;
 use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result};
 use swarm_proto::stream::StreamSender;
@@ -94,6 +94,7 @@ fn plan(state: &State, call: VolumeCall<'_>, id: RequestId, target: &str) -> Res
     }
     let begin = BeginMove { id, volumes: state.volumes_tied_to(from, name), from, to };
     state.check_move(&begin).map_err(|e| refusal(&e))?;
+    check_nothing_is_hidden(state, &begin)?;
     match move_hindrance(state, &begin.volumes, from, to) {
         Some(MoveHindrance::Outage(reason) | MoveHindrance::Permanent(reason)) => {
             Err(Status::failed_precondition(format!(
@@ -131,18 +132,37 @@ async fn check_nodes(ctx: &ManagerContext, begin: &BeginMove) -> Result<v1::Volu
 }
 
 /// The history counts too, because a drain may have stopped the tasks already.
-fn left_behind(state: &State, begin: &BeginMove) -> Vec<String> {
-    let mut found = BTreeSet::new();
-    for task in state
+fn moved_tasks<'s>(state: &'s State, begin: &'s BeginMove) -> impl Iterator<Item = (&'s Service, &'s Task)> {
+    state
         .tasks_on(&begin.from)
         .filter(|task| task.volumes.iter().any(|name| begin.volumes.contains(name)))
-    {
-        let service =
-            state.service(&task.service).filter(|service| task.is_live() || task.version == service.version);
-        let data = service.map(|service| data_left_behind(service, task)).unwrap_or_default();
-        found.extend(data.iter().map(|data| format!("{data} of {}", task.service_name)));
+        .filter_map(|task| Some((state.service(&task.service)?, task)))
+        .filter(|(service, task)| task.is_live() || task.version == service.version)
+}
+
+fn left_behind(state: &State, begin: &BeginMove) -> Vec<String> {
+    let mut found = BTreeSet::new();
+    for (service, task) in moved_tasks(state, begin) {
+        found.extend(
+            data_left_behind(service, task).iter().map(|data| format!("{data} of {}", task.service_name)),
+        );
     }
     found.into_iter().collect()
+}
+
+/// Rejects a move of files that only seem to be in one of the volumes.
+fn check_nothing_is_hidden(state: &State, begin: &BeginMove) -> Result<(), Status> {
+    for (_, task) in moved_tasks(state, begin) {
+        let data = &task.status.data;
+        let mut hiding = data.notices.iter().filter(|notice| notice.kind == VolumeNoticeKind::HidesVolume);
+        if let Some(notice) =
+            hiding.find(|notice| data.anonymous_volumes.iter().any(|own| own.target == notice.target))
+        {
+            let reason = notice.describe(task.service_name.as_str(), &state.hostname(begin.from));
+            return Err(Status::failed_precondition(format!("the move would leave data behind: {reason}")));
+        }
+    }
+    Ok(())
 }
 
 fn describe(state: &State, BeginMove { id, volumes, from, to }: &BeginMove) -> v1::MoveProgress {
