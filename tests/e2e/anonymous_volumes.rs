@@ -4,9 +4,10 @@ mod slow {
     use crate::code;
     use crate::services::{container_of, form, swarm};
     use anyhow::{Result, ensure};
+    use std::time::Duration;
     use swarm_tests::docker::{Engine, IMAGE};
     use swarm_tests::fix::finding;
-    use swarm_tests::{Setup, World, scenario};
+    use swarm_tests::{Setup, World, scenario, within};
 
     const HOOK: &str = "pre_start: [{command: 'busybox cp /app/lib/version /app/lib/built'}],";
 
@@ -73,6 +74,31 @@ mod slow {
             ensure!(said.contains("/rows is a new anonymous volume"), "{said}");
             Ok(())
         });
+    }
+
+    #[test]
+    fn only_written_files_outlive_a_start_first_update_and_the_service() {
+        scenario(Setup::hosts(1), |w| {
+            let engines = form(w, 1)?;
+            let engine = &engines[0];
+            build(engine, 1)?;
+            let create = "docker service create -d --no-resolve-image --name shop_web --update-order start-first \
+                          --update-monitor 1s --stop-grace-period 0s app:1 sleep 1000";
+            swarm(engine.host, create)?.ok()?;
+            inside(engine, "echo saved >rows")?;
+            engine.host.ctl("service restart shop_web")?.ok()?;
+            ensure!(inside(engine, "ls")? == "version");
+            engine.host.ctl("service rm shop_web")?.ok()?;
+            within(Duration::from_secs(120), "one volume stays", || has_only_rows(engine)).map(drop)
+        });
+    }
+
+    fn has_only_rows(engine: &Engine<'_>) -> Result<()> {
+        let directories = engine.docker("volume ls --format {{.Mountpoint}}")?.ok()?;
+        ensure!(directories.lines().count() == 1, "{directories}");
+        let files = engine.host.sh(&format!("ls -A {directories}"))?.ok()?;
+        ensure!(files == "rows", "{files}");
+        Ok(())
     }
 
     fn build(engine: &Engine<'_>, version: u32) -> Result<()> {
