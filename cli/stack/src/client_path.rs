@@ -1,7 +1,7 @@
 //! Recognizes the bind mounts whose source is a path of the client.
 
 use crate::At;
-use crate::clean_path::clean;
+use swarm_spec::path::clean;
 use swarm_spec::{Mount, MountType};
 
 /// The source of a bind mount that depends on where the client runs.

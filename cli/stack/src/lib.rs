@@ -14,7 +14,6 @@
 mod budget;
 mod build;
 mod build_sections;
-mod clean_path;
 mod client_path;
 mod container;
 mod deploy;

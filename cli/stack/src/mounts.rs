@@ -1,6 +1,5 @@
 //! Volumes and mounts, in the short and long syntax.
 
-use crate::clean_path::clean;
 use crate::client_path::ClientPath;
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
@@ -8,6 +7,7 @@ use crate::scope::Scope;
 use crate::yaml::{Node, Value};
 use crate::{At, keys, mode, tmpfs};
 use std::collections::BTreeMap;
+use swarm_spec::path::clean;
 use swarm_spec::{BindOptions, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 
 const SHM: &str = "/dev/shm";

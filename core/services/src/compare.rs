@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, NetworkId, SecretOrConfigRef, ServicePort, StoredSpec, has_read_socket};
 use swarm_spec::{
-    Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image,
+    Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image, path,
 };
 
 /// True if the tasks of both specs have the same container, with the same networks, ports, secrets, configs and `pre_start` steps.
@@ -120,7 +120,7 @@ fn normalize(config: &mut ContainerConfig) {
     for mount in &mut host.mounts {
         mount.source = match mount.kind {
             Some(MountType::Image) => image::canonical(&mount.source),
-            _ => clean_path(&mount.source),
+            _ => path::clean(&mount.source),
         };
         // It has no effect on a container that exists, and `docker stack deploy` does not send it.
         mount.bind.create_mountpoint = false;
@@ -128,22 +128,6 @@ fn normalize(config: &mut ContainerConfig) {
             mount.volume.driver.name.clear();
         }
     }
-}
-
-/// Resolves `.`, `..` and repeated or final slashes in an absolute path, as Docker's client does before it sends one.
-fn clean_path(path: &str) -> String {
-    let Some(relative) = path.strip_prefix('/') else { return path.into() };
-    let mut parts = Vec::new();
-    for part in relative.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            name => parts.push(name),
-        }
-    }
-    alloc::format!("/{}", parts.join("/"))
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub mod image;
 mod mount;
 pub mod object;
 mod older_clients;
+pub mod path;
 mod privileges;
 mod project_files;
 mod registry;

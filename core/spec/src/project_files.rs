@@ -15,7 +15,7 @@ const PATH_LABEL: &str = "path";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProjectFiles {
-    /// Its only layer is the encrypted archive.
+    /// The only layer of this image is the encrypted archive.
     pub image: ImageRef,
     pub key: FilesKey,
     /// The path in the project, for messages.

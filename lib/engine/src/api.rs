@@ -88,6 +88,10 @@ impl ListedMount {
 }
 
 impl ContainerSummary {
+    pub fn is_active(&self) -> bool {
+        matches!(self.state.as_str(), "running" | "paused" | "restarting")
+    }
+
     pub fn anonymous_volumes(&self) -> impl Iterator<Item = &ListedMount> {
         self.mounts.iter().filter(|mount| mount.is_anonymous_volume())
     }

@@ -76,7 +76,7 @@ mod slow {
     }
 
     #[test]
-    fn paths_that_the_node_lacks_are_rejected_together_and_those_that_it_has_stay() {
+    fn unshippable_mounts_are_rejected_unless_the_node_has_them() {
         scenario(Setup::hosts(2), |w| {
             let manager = w.host(1);
             let project = Project::new(w.host(2), w.dir(), "web")?;

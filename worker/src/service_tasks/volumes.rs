@@ -22,9 +22,7 @@ pub(crate) async fn find_volumes(
             docker.inspect_volume(&name).await.map_err(unavailable)?
         {
             let mut users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;
-            users.retain(|user| {
-                matches!(user.state.as_str(), "running" | "paused" | "restarting") && is_foreign(user)
-            });
+            users.retain(|user| user.is_active() && is_foreign(user));
             let leftovers = users.iter().filter(|user| node_of_task(user).is_some());
             found.leftovers.extend(leftovers.map(|user| user.name().to_owned()));
             users.retain(|user| user.mounts.iter().any(|mount| mount.name == name && mount.is_writable));

@@ -29,12 +29,12 @@ pub struct Archive {
 }
 
 impl LocalImage {
-    pub fn new(docker: &LocalDocker, name: &str, source: &str, known: Option<(Digest, Platform)>) -> Self {
+    pub fn new(docker: &LocalDocker, name: &str, source: &str) -> Self {
         Self {
             docker: docker.clone(),
             name: name.to_owned(),
             source: source.to_owned(),
-            known,
+            known: None,
             archive: None,
             uncached_id: None,
             launches: vec![Launch::default()],
@@ -43,7 +43,7 @@ impl LocalImage {
 
     /// The result of a build. If possible, it is identified without an export.
     pub async fn built(docker: &LocalDocker, name: &str, tag: &str, launches: Vec<Launch>) -> Self {
-        let unknown = Self { launches, ..Self::new(docker, name, tag, None) };
+        let unknown = Self { launches, ..Self::new(docker, name, tag) };
         let Some(found) = docker.inspect(tag).await.ok().filter(|found| !found.architecture.is_empty())
         else {
             return unknown;

@@ -45,7 +45,7 @@ pub async fn run(client: &Client, args: ImagePushArgs) -> Result<(), CliError> {
     })?;
     let own_stack = call(client.control().get_cluster(v1::GetClusterRequest {})).await?.deployer_stack;
     let stack = args.stack.as_deref().or(Some(own_stack.as_str())).filter(|stack| !stack.is_empty());
-    let mut image = LocalImage::new(&docker, &args.image, &found.id, None);
+    let mut image = LocalImage::new(&docker, &args.image, &found.id);
     choose_platform(client, &mut image, Platform { os: found.os, architecture: found.architecture }).await?;
     let reference = push(client, &mut image, Destination { stack, name, is_kept: true }).await?;
     print(&format!("{reference}\n"))

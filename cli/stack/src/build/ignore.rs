@@ -1,6 +1,6 @@
 //! Applies the patterns of a `.dockerignore` file. Unlike Git's, they all begin at the root.
 
-use crate::clean_path::clean;
+use swarm_spec::path::clean;
 
 pub struct DockerIgnore(Vec<Rule>);
 

@@ -11,8 +11,8 @@ pub use bake::Bake;
 pub use ignore::DockerIgnore;
 pub use need::{BuildNeed, BuildReason, OptionalBuild, RegistryFailure};
 
-use crate::clean_path::clean;
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_spec::path::clean;
 
 /// Which services get an image from their `build`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum BuildPolicy {
     Never,
 }
 
-/// What the command line and the cluster add to the `build` sections.
+/// Build settings that come from the command line and the cluster.
 #[derive(Debug, Clone, Default)]
 pub struct BuildOptions {
     pub policy: BuildPolicy,

@@ -1,7 +1,6 @@
 //! Lists the services that have `build`, with the names of their images, and decides which of them are built.
 
 use crate::build::{BuildOptions, BuildPolicy, BuildReason, ImageSource};
-use crate::clean_path::clean;
 use crate::fields::{self, Findings};
 use crate::inputs::Inputs;
 use crate::scope::Scope;
@@ -9,6 +8,7 @@ use crate::stack::StackService;
 use crate::yaml::{Entry, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::image;
+use swarm_spec::path::clean;
 
 pub struct Producer<'s> {
     pub entry: &'s Entry,

@@ -1,7 +1,6 @@
 //! Reads the `build` section of one service.
 
 use crate::build::{Build, BuildContext, BuildSecret};
-use crate::clean_path::clean;
 use crate::container::{hosts, ulimits};
 use crate::fields::{self, Fields, Findings};
 use crate::keys;
@@ -11,6 +10,7 @@ use crate::values::is_local_context;
 use crate::yaml::{Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
+use swarm_spec::path::clean;
 
 /// `None` if the service has no `build`.
 pub fn read_build(service: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Build> {

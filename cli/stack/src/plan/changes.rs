@@ -1,12 +1,12 @@
 //! Compares two specs of a service.
 
 use super::gates::{keep_existing_steps, step_changes};
-use crate::clean_path::clean;
 use crate::gate_labels::{take_canaries, take_steps};
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use swarm_model::{HttpRoute, ROUTE_KEYS, SecretOrConfigKind};
+use swarm_spec::path::clean;
 use swarm_spec::{ContainerSpec, Mode, Mount, MountType, RENEWAL_LABEL, ServiceSpec, image};
 
 /// A reason to update a service.

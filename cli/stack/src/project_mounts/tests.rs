@@ -59,7 +59,7 @@ fn deployed_bind_mount_stays_while_a_node_may_have_it() {
 }
 
 #[test]
-fn shipped_mount_never_turns_into_a_copy_on_the_nodes_or_an_empty_directory() {
+fn shipped_mount_never_becomes_a_bind_mount() {
     let image = ImageRef::new(None, "a", Digest([1; 32]));
     let files = ProjectFiles { image, key: FilesKey([2; 32]), path: "./a".into() };
     let mut deployed = ServiceSpec::default();

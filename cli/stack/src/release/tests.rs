@@ -141,7 +141,7 @@ fn rollback_over_a_rename_starts_no_second_writer_on_a_volume() {
 }
 
 #[test]
-fn rollback_updates_the_holder_of_a_volume_before_it_creates_the_next_writer() {
+fn rollback_updates_the_holder_before_it_creates_the_next_writer() {
     let old = release("services: {web: {image: w}, db: {image: d, volumes: ['/srv/d:/d']}}");
     let deployed = cluster("services: {web: {image: w, volumes: ['/srv/d:/d']}}");
     assert_eq!(rollback(&old, &deployed).lines(), ["~ service shop_web: volumes", "+ service shop_db"]);

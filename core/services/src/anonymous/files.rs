@@ -38,7 +38,7 @@ impl FileStamp {
     }
 }
 
-/// What a volume held before its first container started.
+/// The files that a volume held before its first container started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Baseline {
     pub of_image: FileTree,
@@ -70,7 +70,7 @@ impl Baseline {
             })
     }
 
-    /// What containers have added. `None` if they have changed or removed a file of the image.
+    /// Returns the files that containers have added, or `None` if they have changed or removed a file of the image.
     pub fn added(&self, mut now: FileTree) -> Option<FileTree> {
         let is_intact = |(path, stamp): (&String, &FileStamp)| {
             now.remove(path).is_some_and(|found| found.version() == stamp.version())

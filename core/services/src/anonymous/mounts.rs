@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use serde_json::{Value, json};
 use swarm_model::{AnonymousVolume, AssignedTask, JobOrigin, VolumeNotice, VolumeNoticeKind};
+use swarm_spec::path::from_root;
 use swarm_spec::{DataKind, Field, Mount, MountType, Style};
 
 /// On the job of a step whose task will start while its predecessor runs.
@@ -21,7 +22,7 @@ pub struct AnonymousMount(Mount);
 impl AnonymousMount {
     /// As the engine reports it.
     pub fn target(&self) -> String {
-        clean(&self.0.target)
+        from_root(&self.0.target)
     }
 
     /// Describes a container whose creation makes `volume`, and fills it from `image`.
@@ -52,7 +53,7 @@ pub fn anonymous_mounts<'i>(
 ) -> Result<Vec<AnonymousMount>, RequestError> {
     let mut mounts = mounts_by_target(task, host)?;
     // The engine accepts a relative path only from an image.
-    for target in of_image.filter(|path| path.starts_with('/')).map(clean) {
+    for target in of_image.filter(|path| path.starts_with('/')).map(from_root) {
         let mount = Mount { kind: Some(MountType::Volume), target: target.clone(), ..Mount::default() };
         mounts.entry(target).or_insert(mount);
     }
@@ -95,17 +96,5 @@ pub fn task_after_step<'t>(
 }
 
 fn mounts_by_target(task: &AssignedTask, host: &Host) -> Result<BTreeMap<String, Mount>, RequestError> {
-    Ok(expanded_mounts(task, host)?.into_iter().map(|(_, mount)| (clean(&mount.target), mount)).collect())
-}
-
-fn clean(path: &str) -> String {
-    let mut names = Vec::new();
-    for name in path.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => names.truncate(names.len().saturating_sub(1)),
-            name => names.push(name),
-        }
-    }
-    format!("/{}", names.join("/"))
+    Ok(expanded_mounts(task, host)?.into_iter().map(|(_, mount)| (from_root(&mount.target), mount)).collect())
 }

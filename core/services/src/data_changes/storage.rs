@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use swarm_model::AnonymousVolume;
+use swarm_spec::path::components;
 use swarm_spec::{DataKind, Mount, ServiceSpec};
 
 const SLOT: &str = "{{.Task.Slot}}";
@@ -150,18 +151,6 @@ fn device(mount: &Mount, kind: DataKind) -> Option<(Root, &str)> {
         return Some((Root::Server(address.into()), device));
     }
     device.starts_with('/').then_some((Root::Host, device))
-}
-
-fn components(path: &str) -> Vec<String> {
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            name => parts.push(String::from(name)),
-        }
-    }
-    parts
 }
 
 fn can_expand_to(template: &str, name: &str) -> bool {

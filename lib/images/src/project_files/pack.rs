@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tar::{Builder, EntryType, Header};
 
-/// What another mount needs as its target. The engine cannot create it in a read-only directory.
+/// The target of another mount. The engine cannot create it in a read-only directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MountPoint {
     File,

@@ -14,7 +14,7 @@ use swarm_model::{Digest, Platform};
 pub struct Sealed {
     pub key: [u8; 32],
     pub layer: Vec<u8>,
-    /// Its extent refers to `layer`.
+    /// Describes an image that has `layer` at offset 0.
     pub image: SavedImage,
 }
 

@@ -41,7 +41,7 @@ impl Tree {
         Self { mount_point: directory.join(name(files)), key: files.key.0, access }
     }
 
-    /// What the engine mounts into containers.
+    /// The path that the engine mounts into containers.
     pub(super) fn source(&self) -> PathBuf {
         self.mount_point.join(UNPACKED).join(ROOT)
     }

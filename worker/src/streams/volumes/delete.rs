@@ -1,7 +1,7 @@
 //! Deletes a volume, with the exited containers of tasks that keep the engine from doing so.
 
 use super::await_confirmation;
-use super::local::{LocalVolume, is_active};
+use super::local::LocalVolume;
 use crate::streams::engine::engine_status;
 use swarm_engine::transport::DockerError;
 use swarm_proto::stream::Stream;
@@ -17,7 +17,7 @@ pub(super) async fn serve(volume: LocalVolume<'_>, stream: &mut Stream) -> Resul
     }
     let containers = volume.containers().await?;
     if let Some(user) =
-        containers.iter().find(|container| is_active(container) || !volume.is_of_task(container))
+        containers.iter().find(|container| container.is_active() || !volume.is_of_task(container))
     {
         return Err(volume.in_use(user));
     }

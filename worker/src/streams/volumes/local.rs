@@ -73,12 +73,12 @@ impl LocalVolume<'_> {
         self.containers()
             .await?
             .iter()
-            .find(|container| is_active(container))
+            .find(|container| container.is_active())
             .map_or(Ok(()), |user| Err(self.in_use(user)))
     }
 
     pub(super) fn in_use(self, user: &ContainerSummary) -> Status {
-        let verb = if is_active(user) { "stop" } else { "remove" };
+        let verb = if user.is_active() { "stop" } else { "remove" };
         Status::failed_precondition(format!(
             "{self} is in use by container {:?}; {verb} it first",
             user.name()
@@ -99,10 +99,6 @@ impl LocalVolume<'_> {
             tokio::task::spawn_blocking(work).await.map_err(|e| Status::unavailable(e.to_string()))?;
         result.map_err(|e| Status::failed_precondition(format!("cannot {verb} {self}: {e}")))
     }
-}
-
-pub(super) fn is_active(container: &ContainerSummary) -> bool {
-    matches!(container.state.as_str(), "running" | "paused" | "restarting")
 }
 
 /// Translates between the IDs of the host and those of its containers.

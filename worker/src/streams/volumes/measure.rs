@@ -1,6 +1,6 @@
 //! Measures the disk space of volumes within a deadline.
 
-use super::local::{LocalVolume, is_active};
+use super::local::LocalVolume;
 use crate::context::WorkerContext;
 use std::time::{Duration, Instant};
 use swarm_archive::{DiskUsage, disk_usage};
@@ -36,7 +36,7 @@ pub(super) async fn sizes(
 pub(super) async fn check_source(volume: LocalVolume<'_>) -> Result<v1::VolumeSize, Status> {
     let containers = volume.containers().await?;
     if let Some(user) =
-        containers.iter().find(|container| is_active(container) && !volume.is_of_task(container))
+        containers.iter().find(|container| container.is_active() && !volume.is_of_task(container))
     {
         return Err(volume.in_use(user));
     }

@@ -77,7 +77,7 @@ impl Provision<'_> {
         }
         for user in self.slot.docker.all_containers("volume", &[&old.name]).await? {
             let is_of_task = self.slot.host.task_board.containers.task_of(&user.id).is_some();
-            if is_of_task && matches!(user.state.as_str(), "running" | "paused" | "restarting") {
+            if is_of_task && user.is_active() {
                 let target = &self.claim.path.target;
                 return Err(StartError::NotYet(format!(
                     "container {} still uses the volume at {target}",
