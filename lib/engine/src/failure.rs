@@ -79,10 +79,13 @@ impl DockerError {
         matches!(self, Self::Refused { message, .. } if phrases.iter().any(|phrase| message.contains(phrase)))
     }
 
-    /// True if a registry said that it has no such repository or tag. The engine's status for that differs between releases.
+    /// True if a registry said that it has no such repository or tag. A 404 alone may come from a proxy whose registry is down.
     pub fn is_missing_in_registry(&self) -> bool {
-        let phrases = ["manifest unknown", "name unknown", "not found"];
-        matches!(self, Self::Refused { message, .. } if phrases.iter().any(|phrase| message.contains(phrase)))
+        let Self::Refused { message, .. } = self else { return false };
+        let has_any = |phrases: [&str; 2]| phrases.iter().any(|phrase| message.contains(phrase));
+        // Harbor has an error code of its own, which the engine does not know.
+        has_any(["manifest unknown", "name unknown"])
+            || (has_any(["unknown: artifact ", "unknown: repository "]) && message.ends_with(" not found"))
     }
 
     /// True if a registry rejected a pull because credentials are missing or wrong.
@@ -121,6 +124,19 @@ mod tests {
             ("runc create failed", "runc create failed"),
         ] {
             assert_eq!(start_failure_cause(error), expected);
+        }
+    }
+
+    #[test]
+    fn not_found_from_a_proxy_is_no_missing_image() {
+        for (message, expected) in [
+            ("manifest unknown", true),
+            ("unknown: artifact team/app:1 not found", true),
+            ("unknown: 404 page not found\n", false),
+            ("error parsing HTTP 404 response body: invalid character 'p': \"404 page not found\"", false),
+        ] {
+            let error = DockerError::Refused { status: 404, message: message.into() };
+            assert_eq!(error.is_missing_in_registry(), expected, "{message}");
         }
     }
 
