@@ -93,7 +93,7 @@ impl TryFrom<v1::Finding> for Finding {
 
 impl v1::Findings {
     pub fn new(findings: &[Finding]) -> Self {
-        Self { findings: findings.iter().map(Into::into).collect() }
+        Self { findings: findings.iter().map(Into::into).collect(), ..Self::default() }
     }
 
     /// The findings that can be read. Others come from a newer release, and are left out.

@@ -104,6 +104,8 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             attempts: status.attempts,
             last_attempt: status.last_attempt.as_ref().map(Into::into),
             anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
+            anonymous_paths: status.data.anonymous_paths.clone(),
+            has_only_image_files: status.data.has_only_image_files,
             volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
@@ -130,6 +132,8 @@ impl From<v1::TaskStatus> for model::TaskStatus {
             last_attempt: status.last_attempt.map(Into::into),
             data: model::DataStatus {
                 anonymous_volumes: status.anonymous_volumes.into_iter().map(Into::into).collect(),
+                anonymous_paths: status.anonymous_paths,
+                has_only_image_files: status.has_only_image_files,
                 missing: status.missing_data.map(Into::into),
                 notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },
@@ -164,6 +168,7 @@ impl From<&model::VolumeNotice> for v1::VolumeNotice {
             model::VolumeNoticeKind::HidesVolume => v1::VolumeNoticeKind::HidesVolume,
             model::VolumeNoticeKind::HidesImage => v1::VolumeNoticeKind::HidesImage,
             model::VolumeNoticeKind::LeftBehind => v1::VolumeNoticeKind::LeftBehind,
+            model::VolumeNoticeKind::Deleted => v1::VolumeNoticeKind::Deleted,
         };
         Self { kind: kind.into(), target: notice.target.clone(), volume: notice.volume.clone() }
     }
@@ -177,6 +182,7 @@ impl v1::VolumeNotice {
             v1::VolumeNoticeKind::HidesVolume => model::VolumeNoticeKind::HidesVolume,
             v1::VolumeNoticeKind::HidesImage => model::VolumeNoticeKind::HidesImage,
             v1::VolumeNoticeKind::LeftBehind => model::VolumeNoticeKind::LeftBehind,
+            v1::VolumeNoticeKind::Deleted => model::VolumeNoticeKind::Deleted,
         };
         Some(model::VolumeNotice { kind, target: self.target.clone(), volume: self.volume.clone() })
     }

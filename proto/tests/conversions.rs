@@ -97,8 +97,10 @@ prop_compose! {
         let missing = [None, Some(MissingData::Volume("data".into())), Some(MissingData::Path("/srv".into()))];
         let data = DataStatus {
             anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
+            anonymous_paths: vec!["/empty".into()],
+            has_only_image_files: attempts % 2 == 0,
             missing: missing[attempts as usize % 3].clone(),
-            notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind]
+            notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),
         };
         TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data }
@@ -455,7 +457,7 @@ fn findings_of_a_newer_release_are_left_out() {
     let known =
         v1::Finding { code: "clock".into(), severity: v1::Severity::Risk.into(), ..Default::default() };
     let newer = v1::Finding { severity: 77, ..known.clone() };
-    let readable = v1::Findings { findings: vec![newer, known] }.readable();
+    let readable = v1::Findings { findings: vec![newer, known], ..Default::default() }.readable();
     assert_eq!(readable.iter().map(|finding| finding.code.as_str()).collect::<Vec<_>>(), ["clock"]);
 }
 

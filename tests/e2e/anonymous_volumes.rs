@@ -7,7 +7,7 @@ mod slow {
     use std::time::Duration;
     use swarm_tests::docker::{Engine, IMAGE};
     use swarm_tests::fix::finding;
-    use swarm_tests::{Setup, World, scenario, within};
+    use swarm_tests::{Setup, World, eventually, scenario, within};
 
     const HOOK: &str = "pre_start: [{command: 'busybox cp /app/lib/version /app/lib/built'}],";
 
@@ -54,13 +54,22 @@ mod slow {
     }
 
     #[test]
-    fn hidden_data_blocks_a_move_and_is_named_by_a_one_off() {
+    fn hidden_data_of_a_stopped_service_blocks_a_move_and_a_rename() {
         scenario(Setup::hosts(2), |w| {
             let engines = form(w, 2)?;
             let manager = w.host(1);
             build(&engines[0], 1)?;
             manager.ctl("node update --availability pause h2")?.ok()?;
             deploy(w, 1, "", "")?;
+            inside(&engines[0], "echo saved >rows")?;
+            manager.ctl("service scale shop_web=0")?.ok()?;
+            let said = manager.ctl("service run --volumes shop_web true")?.stderr;
+            ensure!(said.contains("/app/lib is a new anonymous volume"), "{said}");
+            let renamed = "services: {www: {image: 'app:1', volumes: ['data:/app']}}\nvolumes: {data: }";
+            ensure!(
+                deploy_file(w, renamed, "")
+                    .is_err_and(|e| format!("{e:#}").contains("without the data at /app/lib"))
+            );
             manager.ctl("node update --availability active h2")?.ok()?;
             manager
                 .ctl("volume move shop_data h2")?
@@ -72,7 +81,11 @@ mod slow {
             swarm(manager, &create)?.ok()?;
             let said = manager.ctl("service run --volumes idle true")?.stderr;
             ensure!(said.contains("/rows is a new anonymous volume"), "{said}");
-            Ok(())
+            within(Duration::from_secs(120), "doctor names the stopped service's files", || {
+                ensure!(doctor(&engines[0])?.contains("until their slot runs there again"));
+                Ok(())
+            })
+            .map(drop)
         });
     }
 
@@ -89,8 +102,77 @@ mod slow {
             engine.host.ctl("service restart shop_web")?.ok()?;
             ensure!(inside(engine, "ls")? == "version");
             engine.host.ctl("service rm shop_web")?.ok()?;
-            within(Duration::from_secs(120), "one volume stays", || has_only_rows(engine)).map(drop)
+            within(Duration::from_secs(120), "one volume stays", || has_only_rows(engine))?;
+            ensure!(doctor(engine)?.contains("service \"shop_web\" wrote at /app/lib"));
+            delete_volumes(engine)?;
+            ensure!(!doctor(engine)?.contains("shop_web"));
+            Ok(())
         });
+    }
+
+    #[test]
+    fn deploy_names_the_files_that_a_task_does_not_get() {
+        scenario(Setup::hosts(1), |w| {
+            let engines = form(w, 1)?;
+            let engine = &engines[0];
+            build(engine, 1)?;
+            let said = deploy_file(w, &starting_first(HOOK, 2), "")?;
+            ensure!(said.contains("pre_start writes to the anonymous volume at /app/lib"), "{said}");
+            deploy_file(w, &starting_first("user: '0',", 2), "")?;
+            let said = engine.host.ctl("stack rollback shop")?.stderr;
+            ensure!(said.contains("could not take over the files at /app/lib"), "{said}");
+
+            deploy_file(w, &starting_first("", 1), "")?;
+            inside(engine, "echo saved >rows")?;
+            engine.host.stop()?;
+            engine.docker(&format!("rm -f {}", engine.docker("ps -aq")?.ok()?.replace('\n', " ")))?.ok()?;
+            delete_volumes(engine)?;
+            engine.host.start()?;
+            eventually("doctor names the deleted volume", || {
+                ensure!(doctor(engine)?.contains("was deleted on h1"));
+                Ok(())
+            })
+            .map(drop)
+        });
+    }
+
+    #[test]
+    fn failing_task_with_only_the_files_of_its_image_moves() {
+        scenario(Setup::hosts(2), |w| {
+            let engines = form(w, 2)?;
+            let manager = w.host(1);
+            engines.iter().try_for_each(|engine| build(engine, 1))?;
+            manager.ctl("node update --availability pause h2")?.ok()?;
+            let file = "services: {web: {image: 'app:1', environment: ['NODE={{.Node.Hostname}}'], \
+                        command: [sh, -c, '[ $$NODE = h2 ] && exec sleep 999'], deploy: {restart_policy: {delay: 1s}}}}";
+            deploy_file(w, file, "--detach")?;
+            eventually("the task fails on h1", || {
+                ensure!(!engines[0].docker("ps -aq -f exited=1")?.ok()?.is_empty());
+                Ok(())
+            })?;
+            manager.ctl("node update --availability active h2")?.ok()?;
+            within(Duration::from_secs(120), "it runs on h2", || {
+                ensure!(!engines[1].docker("ps -q")?.ok()?.is_empty());
+                Ok(())
+            })
+            .map(drop)
+        });
+    }
+
+    fn starting_first(keys: &str, replicas: u32) -> String {
+        format!(
+            "services: {{web: {{image: 'app:1', command: sleep 1000, stop_grace_period: 0s, {keys} \
+             deploy: {{replicas: {replicas}, update_config: {{monitor: 1s, order: start-first}}}}}}}}"
+        )
+    }
+
+    fn doctor(engine: &Engine<'_>) -> Result<String> {
+        engine.host.ctl("doctor").map(|said| said.stdout + &said.stderr)
+    }
+
+    fn delete_volumes(engine: &Engine<'_>) -> Result<()> {
+        let names = engine.docker("volume ls -q -f label=swarm.anonymous-volume-of=shop_web")?.ok()?;
+        engine.docker(&format!("volume rm {}", names.replace('\n', " ")))?.ok().map(drop)
     }
 
     fn has_only_rows(engine: &Engine<'_>) -> Result<()> {
@@ -114,12 +196,16 @@ mod slow {
 
     /// Returns the warnings.
     fn deploy(w: &World, version: u32, hook: &str, flags: &str) -> Result<String> {
-        let file = w.dir().join("compose.yml");
         let service = format!(
             "image: 'app:{version}', command: sleep 1000, stop_grace_period: 1s, volumes: ['data:/app'], {hook} \
              deploy: {{update_config: {{monitor: 1s}}, restart_policy: {{delay: 1s}}}}"
         );
-        std::fs::write(&file, format!("services: {{web: {{{service}}}}}\nvolumes: {{data: }}"))?;
+        deploy_file(w, &format!("services: {{web: {{{service}}}}}\nvolumes: {{data: }}"), flags)
+    }
+
+    fn deploy_file(w: &World, text: &str, flags: &str) -> Result<String> {
+        let file = w.dir().join("compose.yml");
+        std::fs::write(&file, text)?;
         let output = w
             .host(1)
             .ctl(&format!("stack deploy --resolve-image never -c {} {flags} shop", file.display()))?;

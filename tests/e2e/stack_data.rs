@@ -1,6 +1,7 @@
 //! Tests that a deploy finds existing data, and starts no second writer on it.
 
 mod slow {
+    use crate::code;
     use crate::services::{all_run, form};
     use crate::volume_data::deploy;
     use anyhow::ensure;
@@ -30,6 +31,59 @@ mod slow {
             })?;
             deploy(w, &renamed)?;
             ensure!(log()? == "start\nstop\nexit\nstart\n");
+            w.host(1).ctl("service scale shop_db=1")?.refused_naming(&[code::FAILED], &["shop_pg=0"])?;
+            w.host(1).ctl("service scale shop_pg=0")?.ok()?;
+            w.host(1).ctl("service scale shop_db=1")?.ok()?;
+            w.host(1).ctl("service scale shop_pg=1")?.refused_naming(&[code::FAILED], &["shop_db=0"])?;
+            Ok(())
+        });
+    }
+
+    fn pair(of_a: &str, of_b: &str) -> String {
+        let keys = format!(
+            "image: {IMAGE}, command: sleep 999, stop_grace_period: 0s, deploy: {{update_config: {{monitor: 1s}}}}"
+        );
+        format!(
+            "services: {{a: {{{keys}, volumes: [{of_a}]}}, b: {{{keys}, volumes: [{of_b}]}}}}\nvolumes: {{data: }}"
+        )
+    }
+
+    #[test]
+    fn rollback_regains_a_volume_only_if_a_file_has_shared_it() {
+        scenario(Setup::hosts(1), |w| {
+            let _engines = form(w, 1)?;
+            let manager = w.host(1);
+            let mount = "'data:/d'";
+            deploy(w, &pair(mount, ""))?;
+            deploy(w, &pair("", mount))?;
+            manager.ctl("service rollback shop_a")?.refused_naming(&[code::FAILED], &["shop_b=0"])?;
+            let said = manager.ctl("service rollback shop_b")?.stderr;
+            ensure!(said.contains("stays behind in volume \"shop_data\""), "{said}");
+            manager.ctl("service rollback shop_a")?.ok()?;
+
+            deploy(w, &pair(mount, mount))?;
+            deploy(w, &pair("", mount))?;
+            for command in ["rollback shop_a", "scale shop_a=0", "scale shop_a=1"] {
+                manager.ctl(&format!("service {command}"))?.ok()?;
+            }
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn automatic_rollback_restores_no_second_writer() {
+        scenario(Setup::hosts(1), |w| {
+            let _engines = form(w, 1)?;
+            let mount = "'data:/d'";
+            let moved = pair("", mount);
+            deploy(w, &pair(mount, ""))?;
+            // Without tasks, this version never becomes the stable one.
+            deploy(w, &moved.replacen("deploy: {", "deploy: {replicas: 0, ", 1))?;
+            let failing = moved
+                .replacen("sleep 999", "missing", 1)
+                .replace("monitor", "failure_action: rollback, monitor");
+            let said = format!("{:?}", deploy(w, &failing));
+            ensure!(said.contains("there is no way back") && said.contains("shop_b=0"), "{said}");
             Ok(())
         });
     }

@@ -470,6 +470,7 @@ pub fn volumes() -> Vec<v1::Volume> {
         size: (hostname == "n1")
             .then_some(v1::VolumeSize { bytes: 3 << 29, is_partial: name == "shop_dumps" }),
         moving_to: String::new(),
+        hidden_by: None,
     };
     vec![
         volume("shop_data", 1, "n1", v1::VolumeStatus::InUse),

@@ -8,6 +8,8 @@ pub const FEATURE_LEVEL: u32 = 12;
 pub const PROJECT_FILES_LEVEL: u32 = 12;
 /// The first level at which a slot keeps its anonymous volumes on its node.
 pub const ANONYMOUS_VOLUMES_LEVEL: u32 = 12;
+/// The first level at which a release knows which of its services were in the stack's files.
+pub const ORPHANS_LEVEL: u32 = 12;
 /// The first level at which tasks that have ended keep no image in the cluster.
 pub const IMAGE_TURNOVER_LEVEL: u32 = 12;
 /// The first level with the history of stacks, `pre_start` hooks and canaries.

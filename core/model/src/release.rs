@@ -79,6 +79,9 @@ pub struct ReleasedService {
     pub is_changed: bool,
     /// True if its `pre_start` steps have never succeeded.
     pub awaits_hook: bool,
+    /// True if it had left the stack's files. Since `ORPHANS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_orphan: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

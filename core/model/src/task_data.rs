@@ -20,9 +20,15 @@ pub struct DataStatus {
     /// Set while the task has no container because its data is not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<MissingData>,
-    /// Since `ANONYMOUS_VOLUMES_LEVEL`. No decision depends on them.
+    /// Since `ANONYMOUS_VOLUMES_LEVEL`, like the fields below.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<VolumeNotice>,
+    /// Where the last container has anonymous volumes, including empty ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub anonymous_paths: Vec<String>,
+    /// The last container has exited, and nothing was written to `anonymous_volumes`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_only_image_files: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,16 +64,8 @@ pub enum VolumeNoticeKind {
     HidesImage,
     /// `volume` has data that the task did not get.
     LeftBehind,
-}
-
-impl AnonymousVolume {
-    pub fn left_behind(&self) -> VolumeNotice {
-        VolumeNotice {
-            kind: VolumeNoticeKind::LeftBehind,
-            target: self.target.clone(),
-            volume: self.name.clone(),
-        }
-    }
+    /// `volume` was the slot's, but something else has deleted it.
+    Deleted,
 }
 
 impl VolumeNotice {
@@ -87,6 +85,10 @@ impl VolumeNotice {
                 "service \"{service}\" could not take over the files at {target}; what earlier containers wrote stays on {host}, \
                  in the anonymous volume {volume}"
             ),
+            VolumeNoticeKind::Deleted => format!(
+                "service \"{service}\" has started without its earlier files at {target}, because the anonymous volume {volume} \
+                 was deleted on {host}"
+            ),
         }
     }
 
@@ -104,9 +106,28 @@ impl DataStatus {
         matches!(&self.missing, Some(MissingData::Volume(missing)) if missing == name)
     }
 
+    /// The anonymous volumes that may have more than the image's files.
+    pub fn written_volumes(&self) -> &[AnonymousVolume] {
+        if self.has_only_image_files { &[] } else { &self.anonymous_volumes }
+    }
+
+    /// An anonymous volume with files that covers a part of this named volume.
+    pub fn volume_hiding(&self, named: &str) -> Option<&AnonymousVolume> {
+        self.notices
+            .iter()
+            .filter(|notice| notice.kind == VolumeNoticeKind::HidesVolume && notice.volume == named)
+            .find_map(|notice| self.anonymous_volumes.iter().find(|own| own.target == notice.target))
+    }
+
+    /// True if it uses a field of `ANONYMOUS_VOLUMES_LEVEL`.
+    pub fn has_handover_fields(&self) -> bool {
+        !self.notices.is_empty() || !self.anonymous_paths.is_empty() || self.has_only_image_files
+    }
+
     /// Within the limits of a record of this feature level: few volumes, and texts of one short line.
     pub fn bounded(&self, level: u32) -> Self {
-        let max_notices = if level >= ANONYMOUS_VOLUMES_LEVEL { MAX_ANONYMOUS_VOLUMES } else { 0 };
+        let has_handover = level >= ANONYMOUS_VOLUMES_LEVEL;
+        let limit = if has_handover { MAX_ANONYMOUS_VOLUMES } else { 0 };
         let volumes = self.anonymous_volumes.iter().take(MAX_ANONYMOUS_VOLUMES);
         Self {
             anonymous_volumes: volumes
@@ -115,7 +136,9 @@ impl DataStatus {
                     target: one_line(&volume.target),
                 })
                 .collect(),
-            notices: self.notices.iter().take(max_notices).map(VolumeNotice::bounded).collect(),
+            notices: self.notices.iter().take(limit).map(VolumeNotice::bounded).collect(),
+            anonymous_paths: self.anonymous_paths.iter().take(limit).map(|path| one_line(path)).collect(),
+            has_only_image_files: self.has_only_image_files && has_handover,
             missing: self.missing.as_ref().map(|missing| match missing {
                 MissingData::Volume(name) => MissingData::Volume(one_line(name)),
                 MissingData::Path(path) => MissingData::Path(one_line(path)),

@@ -1,6 +1,6 @@
 //! Local volumes: which node holds the data of each replica.
 
-use crate::{Alias, DnsName, Node, NodeId, Revision, ServiceId};
+use crate::{Alias, AnonymousVolume, DnsName, Node, NodeId, Revision, ServiceId};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,10 @@ pub struct Volume {
     /// The stack that owns it. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<Arc<str>>,
+    /// Has files that only seem to be in this volume. Kept here, because scaling to 0 removes the task that has reported it. Since
+    /// `ANONYMOUS_VOLUMES_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_by: Option<AnonymousVolume>,
 }
 
 /// Takes the place of the service in the record of an imported volume. No service has a dot in its name.
@@ -42,6 +46,7 @@ impl Volume {
             node: node.id,
             hostname,
             has_data: true,
+            hidden_by: None,
             scaled_down: None,
             stack,
         })

@@ -1,11 +1,12 @@
 //! Chooses nodes for new tasks: it leaves out the nodes that cannot run the task, and takes the best of the others.
 
+use crate::anonymous::{self, AnonymousHome};
 use crate::classify::MANY_FAILURES;
 use crate::load::Loads;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Blocked, Obstacle, mismatch, unavailability};
 use crate::slots::ServiceView;
-use crate::{anonymous, volumes};
+use crate::volumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -64,7 +65,7 @@ pub struct Candidates<'v, 'a> {
     /// The service's live tasks on each node that this plan replaces. They do not lower the node's rank.
     leaving: BTreeMap<NodeId, u32>,
     failing: BTreeSet<NodeId>,
-    anonymous_homes: BTreeMap<SlotId, &'a Node>,
+    anonymous_homes: BTreeMap<SlotId, AnonymousHome<'a>>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
     /// By task template, so that each is parsed once.
@@ -120,7 +121,8 @@ impl<'v, 'a> Candidates<'v, 'a> {
         // A task that starts beside its predecessor gets no volumes from it.
         if (request.stops_first || request.replaces.is_empty())
             && let Some(home) = self.anonymous_home(request.slot)
-            && let Ok(choice) = self.try_node(request, home)
+            && (home.has_data || !self.failing.contains(&home.node.id))
+            && let Ok(choice) = self.try_node(request, home.node)
         {
             return Ok(choice);
         }
@@ -136,7 +138,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// The node with the slot's anonymous volumes.
-    pub fn anonymous_home(&self, slot: SlotId) -> Option<&'a Node> {
+    pub fn anonymous_home(&self, slot: SlotId) -> Option<AnonymousHome<'a>> {
         self.anonymous_homes.get(&slot).copied()
     }
 

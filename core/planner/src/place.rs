@@ -143,8 +143,10 @@ impl<'v, 'a> Placer<'v, 'a> {
     /// Another node for a task that keeps failing. `None` if the task is tied to its node, or tasks have kept failing on all others too.
     pub fn node_without_failures(&mut self, target: &Target<'v, 'a>, failing: &Task) -> Option<&'a Node> {
         let home = volumes::home(self.view, target.slot.id, target.version).ok()?;
-        let has_files_there =
-            self.candidates.anonymous_home(target.slot.id).is_some_and(|node| node.id == failing.node);
+        let has_files_there = self
+            .candidates
+            .anonymous_home(target.slot.id)
+            .is_some_and(|home| home.has_data && home.node.id == failing.node);
         if has_files_there || target.slot.id.node().is_some() || home.is_some_and(|home| home.is_binding) {
             return None;
         }

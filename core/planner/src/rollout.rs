@@ -3,6 +3,7 @@
 use crate::counts::finished_slots;
 use crate::gate::is_step_running;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::revival::revival;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
 use crate::steps::Steps;
@@ -196,8 +197,18 @@ fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment
     // A rollback is never rolled back.
     let is_update = view.service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
     let rolls_back = is_update && view.service.spec.update.on_failure == FailureAction::Rollback;
-    let verdict = if rolls_back { Verdict::RollBack(reason) } else { Verdict::Pause(reason) };
+    let verdict = if rolls_back { roll_back(view, reason) } else { Verdict::Pause(reason) };
     Judgment { verdict: Some((verdict, Some(cause))), due_in_ms: None }
+}
+
+/// The last stable version may be older than a deploy that gave its volume to another service.
+fn roll_back(view: &ServiceView<'_>, reason: String) -> Verdict {
+    let is_rollback = true;
+    let stable = view.service.previous.as_ref();
+    match stable.map(|stable| revival(view.state, view.service, &stable.spec, is_rollback).check()) {
+        Some(Err(conflict)) => Verdict::Pause(format!("{reason}; there is no way back: {conflict}")),
+        Some(Ok(_)) | None => Verdict::RollBack(reason),
+    }
 }
 
 /// Describes the first failure that a slot has recorded. The message begins like Docker's.

@@ -57,8 +57,8 @@ pub use container::{
     task_name,
 };
 pub use data_changes::{
-    DataChanges, LeftBehind, NewWriter, Predecessor, PredecessorKind, ServiceFate, ServiceTransition,
-    Storage, compare_data,
+    DataChanges, LeftBehind, Neighbor, NewWriter, Predecessor, PredecessorKind, Revival, SecondWriter,
+    ServiceFate, ServiceTransition, Storage, compare_data,
 };
 pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
 pub use document::{
@@ -87,7 +87,9 @@ pub use redact::{SpecView, document_without_labels, is_stack_label, template_wit
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
-pub use stored_data::{data_left_behind, moves_stop_first, updates_start_first};
+pub use stored_data::{
+    data_left_behind, has_mount_at, hook_output_warnings, moves_stop_first, updates_start_first,
+};
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,

@@ -8,8 +8,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
-    AnonymousVolume, AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort,
-    RegistryLogin, TaskState, TaskStatus, VolumeNotice,
+    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort, RegistryLogin,
+    TaskState, TaskStatus,
 };
 use swarm_spec::RestartPolicy;
 
@@ -152,10 +152,9 @@ impl TaskHistory {
         self.data.missing = Some(missing);
     }
 
-    /// `volumes`: the anonymous volumes of the last container that have files.
-    pub fn note_anonymous_volumes(&mut self, volumes: Vec<AnonymousVolume>, notices: Vec<VolumeNotice>) {
-        self.data.notices = notices;
-        self.data.anonymous_volumes = volumes;
+    /// Takes what `found` says about the anonymous volumes of the last container.
+    pub fn note_anonymous_volumes(&mut self, found: DataStatus) {
+        self.data = DataStatus { missing: self.data.missing.take(), ..found };
     }
 
     /// True if `next` will count this container's exit.

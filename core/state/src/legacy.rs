@@ -103,6 +103,7 @@ pub fn volumes(state: &State, service: &Service) -> Vec<Volume> {
                 node: task.node,
                 hostname: state.node(&task.node).map(|node| node.hostname.clone()).unwrap_or_default(),
                 has_data: has_data(task),
+                hidden_by: None,
                 scaled_down: (!slot_exists).then_some(task.revision),
                 stack: task.stack.clone(),
             };

@@ -2705,6 +2705,23 @@ pub struct Finding {
 pub struct Findings {
     #[prost(message, repeated, tag = "1")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// only for `examine`, newest first; since feature level 12
+    #[prost(message, repeated, tag = "2")]
+    pub kept_volumes: ::prost::alloc::vec::Vec<KeptVolume>,
+}
+/// An anonymous volume that no task uses, and that its node keeps because containers wrote to it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// its name; the service may have been removed
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub target: ::prost::alloc::string::String,
+    /// id of the service whose slot continues with it on this node; empty if the slot has another one
+    #[prost(string, tag = "4")]
+    pub resumed_by: ::prost::alloc::string::String,
 }
 /// A question to one node. Its manager sends it over the node's session, and the node answers there.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3394,9 +3411,15 @@ pub struct TaskStatus {
     /// those of the last container that have files; since feature level 11
     #[prost(message, repeated, tag = "12")]
     pub anonymous_volumes: ::prost::alloc::vec::Vec<AnonymousVolume>,
-    /// since feature level 12
+    /// this field and the next two since feature level 12
     #[prost(message, repeated, tag = "15")]
     pub volume_notices: ::prost::alloc::vec::Vec<VolumeNotice>,
+    /// of all anonymous volumes of the last container
+    #[prost(string, repeated, tag = "16")]
+    pub anonymous_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// that container has exited, and nothing was written to `anonymous_volumes`
+    #[prost(bool, tag = "17")]
+    pub has_only_image_files: bool,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -3878,6 +3901,8 @@ pub enum VolumeNoticeKind {
     HidesImage = 2,
     /// the volume has data that the task did not get
     LeftBehind = 3,
+    /// the volume was the slot's, and is gone
+    Deleted = 4,
 }
 impl VolumeNoticeKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3890,6 +3915,7 @@ impl VolumeNoticeKind {
             Self::HidesVolume => "VOLUME_NOTICE_KIND_HIDES_VOLUME",
             Self::HidesImage => "VOLUME_NOTICE_KIND_HIDES_IMAGE",
             Self::LeftBehind => "VOLUME_NOTICE_KIND_LEFT_BEHIND",
+            Self::Deleted => "VOLUME_NOTICE_KIND_DELETED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3899,6 +3925,7 @@ impl VolumeNoticeKind {
             "VOLUME_NOTICE_KIND_HIDES_VOLUME" => Some(Self::HidesVolume),
             "VOLUME_NOTICE_KIND_HIDES_IMAGE" => Some(Self::HidesImage),
             "VOLUME_NOTICE_KIND_LEFT_BEHIND" => Some(Self::LeftBehind),
+            "VOLUME_NOTICE_KIND_DELETED" => Some(Self::Deleted),
             _ => None,
         }
     }
@@ -5031,6 +5058,9 @@ pub struct BeginReleaseRequest {
     /// those that it will prune
     #[prost(string, repeated, tag = "7")]
     pub removed_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those that have left the files, and stay; since feature level 12
+    #[prost(string, repeated, tag = "8")]
+    pub orphaned_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -6275,6 +6305,9 @@ pub struct Volume {
     /// hostname
     #[prost(string, tag = "8")]
     pub moving_to: ::prost::alloc::string::String,
+    /// has files that only seem to be in this volume; since feature level 12
+    #[prost(message, optional, tag = "9")]
+    pub hidden_by: ::core::option::Option<AnonymousVolume>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptVolumesRequest {

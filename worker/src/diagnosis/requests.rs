@@ -75,11 +75,12 @@ impl Answerer {
         let (worker, searches) = (&*self.worker, &self.searches);
         match kind {
             question::Kind::Examine(v1::Examine {}) => {
-                let Examination { mut findings, unfinished } = worker.health.examine(within).await;
+                let (Examination { mut findings, unfinished }, kept_volumes) =
+                    tokio::join!(worker.health.examine(within), service_tasks::kept_volumes(worker, within));
                 let now_ms = now_ms();
                 let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
                 findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
-                Ok(answer::Kind::Findings(v1::Findings::new(&findings)))
+                Ok(answer::Kind::Findings(v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }))
             }
             question::Kind::Describe(v1::Describe {}) => {
                 Ok(answer::Kind::Description(describe(worker).await))

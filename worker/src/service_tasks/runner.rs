@@ -191,10 +191,8 @@ impl Runner {
             self.data = DataWatch::default();
             return Ok(None);
         };
-        let anonymous_volumes = self.data.observe(&self.host, &self.docker, task, &details).await;
-        board.with(task.id, |known| {
-            known.history.note_anonymous_volumes(anonymous_volumes, self.data.notices())
-        });
+        let data = self.data.observe(&self.host, &self.docker, task, &details).await;
+        board.with(task.id, |known| known.history.note_anonymous_volumes(data));
         let last_check = details.state.health.log.last();
         // The output of a health check is plain text without stream headers, like that of a terminal.
         let is_plain_text = true;

@@ -113,7 +113,7 @@ async fn examine(client: &Client, references: Vec<String>) -> Result<Examination
 async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examination, CliError> {
     let question = v1::Question { kind: Some(question::Kind::Examine(v1::Examine {})), ..Default::default() };
     let response = ask_host(client, question).await?;
-    let answer::Kind::Findings(v1::Findings { findings }) = response.into_result()? else {
+    let answer::Kind::Findings(v1::Findings { findings, .. }) = response.into_result()? else {
         return Err(
             CliError::Failed("unexpected response from swarmd".into()).with_help("check the swarmd log")
         );

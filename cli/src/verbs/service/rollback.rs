@@ -6,7 +6,7 @@ use super::wait::Watch;
 use crate::args::service::ServiceArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
-use crate::stdio::{print, say};
+use crate::stdio::{print, print_warnings, say};
 use crate::verbs::route::wait::until_routes_work;
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
@@ -35,7 +35,7 @@ pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
     let if_revision = Some(service.revision);
     let update = v1::UpdateServiceRequest { rollback: true, if_revision, ..request(&service)? };
     let watch = Watch::new(&client, [&service]).await?.for_rollback();
-    call(client.control().update_service(update)).await?;
+    print_warnings(&call(client.control().update_service(update)).await?.warnings);
     let routed = Vec::from_iter((has_routes && !args.detach).then(|| service.id.clone()));
     wait(watch, &[service], args.detach).await?;
     until_routes_work(&client, routed).await

@@ -91,6 +91,19 @@ pub enum Comparison {
 }
 
 impl Deployed {
+    /// Adds a volume whose task the cluster may have forgotten, as it does when a service is scaled to 0.
+    pub fn note_anonymous_volume(&mut self, service: &str, hostname: &str, volume: AnonymousVolume) {
+        if let Some(known) = self.services.get_mut(service)
+            && !known.tasks.iter().any(|task| task.anonymous_volumes.contains(&volume))
+        {
+            known.tasks.push(DeployedTask {
+                hostname: hostname.into(),
+                anonymous_volumes: vec![volume],
+                ..DeployedTask::default()
+            });
+        }
+    }
+
     /// True if the cluster supports redeploys. Without them, new data of a secret or config updates its services at once, and failed
     /// tasks cannot be retried.
     pub fn can_redeploy(&self) -> bool {

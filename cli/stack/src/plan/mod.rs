@@ -26,7 +26,7 @@ pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
 pub(crate) use services::files_of;
-pub use swarm_services::{NewWriter, PredecessorKind};
+pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};
 pub use unused::{ObjectKind, UnusedObject};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};

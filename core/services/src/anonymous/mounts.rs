@@ -1,6 +1,6 @@
 //! Finds the paths at which a container has anonymous volumes, and mounts the chosen volumes there.
 
-use super::Claimant;
+use super::{Claimant, SlotVolume};
 use crate::container::{ContainerRequest, Host, RequestError, expanded_mounts};
 use crate::placeholders::INHERITED_SLOT_LABEL;
 use alloc::collections::BTreeMap;
@@ -14,6 +14,8 @@ use swarm_spec::{DataKind, Field, Mount, MountType, Style};
 
 /// On the job of a step whose task will start while its predecessor runs.
 pub(crate) const STARTS_FIRST_LABEL: &str = "swarm.step-of.starts-first";
+/// On an anonymous volume, with the name of its service, so that an operator can prune those of one service.
+const VOLUME_OF_LABEL: &str = "swarm.anonymous-volume-of";
 
 /// A writable volume without a source.
 #[derive(Debug, Clone)]
@@ -25,10 +27,12 @@ impl AnonymousMount {
         from_root(&self.0.target)
     }
 
-    /// Describes a container whose creation makes `volume`, and fills it from `image`.
-    pub fn seed_request(&self, image: &str, volume: &str) -> Value {
-        let host = json!({ "NetworkMode": "none", "Mounts": [self.with_source(volume)] });
-        json!({ "Image": image, "Entrypoint": ["never-started"], "HostConfig": host })
+    /// Describes a container whose creation makes `volume`, and fills it from its image.
+    pub fn seed_request(&self, SlotVolume { name, claim, .. }: &SlotVolume) -> Value {
+        let mut labeled = self.clone();
+        labeled.0.volume.labels.insert(VOLUME_OF_LABEL.into(), claim.service_name.clone());
+        let host = json!({ "NetworkMode": "none", "Mounts": [labeled.with_source(name)] });
+        json!({ "Image": claim.image, "Entrypoint": ["never-started"], "HostConfig": host })
     }
 
     fn with_source(&self, volume: &str) -> Value {

@@ -25,6 +25,9 @@ impl SlotPath {
 pub struct VolumeClaim {
     pub path: SlotPath,
     pub task: TaskId,
+    /// For operators, who may ask after the service was removed.
+    #[serde(default)]
+    pub service_name: String,
     /// The engine's ID.
     pub image: String,
     /// See `swarm_spec::RENEWAL_LABEL`.
@@ -51,6 +54,8 @@ pub struct SlotVolume {
     pub made_for: Option<String>,
     /// For the status of the task.
     pub notices: Vec<VolumeNotice>,
+    /// `None` until the node has looked at what its last task left. Only for reports: a deletion looks again.
+    pub has_data: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +85,11 @@ pub enum Handover {
 
 impl SlotVolume {
     pub fn new(name: String, claim: VolumeClaim, role: VolumeRole) -> Self {
-        Self { name, claim, role, made_for: None, notices: Vec::new() }
+        Self { name, claim, role, made_for: None, notices: Vec::new(), has_data: None }
+    }
+
+    pub fn notice(&self, kind: VolumeNoticeKind) -> VolumeNotice {
+        VolumeNotice { kind, target: self.claim.path.target.clone(), volume: self.name.clone() }
     }
 
     /// `live`: the tasks that may start a container.
@@ -145,17 +154,33 @@ impl SlotVolumes {
             .collect()
     }
 
-    /// The slot's volumes at paths where the task's container has no anonymous one, because its mounts or its image have changed.
-    pub fn unmounted(&self, task: &AssignedTask, mounted: &[AnonymousVolume]) -> Vec<AnonymousVolume> {
-        self.iter()
-            .filter(|volume| volume.role == VolumeRole::Current)
+    /// The slot's volumes that the task has not got, newest first: those that were left behind, and those at paths where its container
+    /// has no anonymous volume.
+    pub fn missed_by(&self, task: &AssignedTask, mounted: &[AnonymousVolume]) -> Vec<&SlotVolume> {
+        let is_unmounted = |path: &SlotPath| mounted.iter().all(|other| other.target != path.target);
+        self.volumes
+            .iter()
+            .rev()
             .filter(|volume| volume.claim.path.service == task.service && volume.claim.path.slot == task.slot)
-            .map(|volume| AnonymousVolume {
-                name: volume.name.clone(),
-                target: volume.claim.path.target.clone(),
+            .filter(|volume| {
+                volume.role == VolumeRole::LeftBehind
+                    || (volume.role == VolumeRole::Current && is_unmounted(&volume.claim.path))
             })
-            .filter(|volume| mounted.iter().all(|other| other.target != volume.target))
             .collect()
+    }
+
+    /// The volumes that stay only because of their data, newest first.
+    pub fn kept(&self) -> impl Iterator<Item = &SlotVolume> {
+        self.volumes
+            .iter()
+            .rev()
+            .filter(|volume| volume.has_data == Some(true) && volume.role != VolumeRole::Disposable)
+    }
+
+    pub fn note_data(&mut self, name: &str, has_data: bool) {
+        if let Some(volume) = self.volumes.iter_mut().find(|volume| volume.name == name) {
+            volume.has_data = Some(has_data);
+        }
     }
 
     pub fn put(&mut self, volume: SlotVolume) {

@@ -10,7 +10,13 @@ use swarm_model::{AnonymousVolume, Id, TaskId, VolumeNotice, VolumeNoticeKind};
 
 fn claim(number: u8, image: &str, renewal: u64) -> VolumeClaim {
     let path = SlotPath::new(&task("{}"), "/data".into());
-    VolumeClaim { path, task: Id::from_random([number; 16]), image: image.into(), renewal }
+    VolumeClaim {
+        path,
+        task: Id::from_random([number; 16]),
+        service_name: "web".into(),
+        image: image.into(),
+        renewal,
+    }
 }
 
 fn volume(name: &str, task: u8) -> SlotVolume {
@@ -102,9 +108,9 @@ fn volume_of_the_image_counts_where_nothing_is_mounted() {
 fn volume_is_reported_when_its_path_is_no_longer_anonymous() {
     let mut record = SlotVolumes::default();
     record.put(volume("old", 1));
-    let unmounted = record.unmounted(&task("{}"), &[]);
-    assert_eq!(unmounted, [AnonymousVolume { name: "old".into(), target: "/data".into() }]);
-    assert!(record.unmounted(&task("{}"), &unmounted).is_empty());
+    assert_eq!(record.missed_by(&task("{}"), &[]), [&volume("old", 1)]);
+    let mounted = [AnonymousVolume { name: "old".into(), target: "/data".into() }];
+    assert!(record.missed_by(&task("{}"), &mounted).is_empty());
 }
 
 #[test]

@@ -4,9 +4,11 @@
 //! there must stop before a new writer starts.
 
 mod left_behind;
+mod revival;
 mod storage;
 
 pub use left_behind::LeftBehind;
+pub use revival::{Neighbor, Revival, SecondWriter};
 pub use storage::Storage;
 
 use alloc::string::String;

@@ -27,6 +27,7 @@ pub fn note_data(step: &mut Step<'_>, task: &Task) {
             node: task.node,
             hostname: step.host(task.node),
             has_data: true,
+            hidden_by: None,
             scaled_down: None,
             stack: ownership::volume_owner(step.state, task, name),
         };

@@ -80,6 +80,7 @@ fn in_use(step: &Step<'_>, name: &str, user: &Task) -> Refusal {
 
 fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
     let stack = ownership::volume_owner(step.state, task, name);
+    let earlier = step.state.tables.volumes.get(&key(task, name)).filter(|earlier| earlier.node == task.node);
     let (service, slot, name) = key(task, name);
     Volume {
         service,
@@ -89,6 +90,7 @@ fn record(step: &Step<'_>, task: &Task, name: &str, has_data: bool) -> Volume {
         hostname: step.host(task.node),
         has_data,
         scaled_down: None,
+        hidden_by: earlier.and_then(|earlier| earlier.hidden_by.clone()),
         stack,
     }
 }
@@ -118,7 +120,7 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
     }
 }
 
-/// Updates the records of a task's volumes when the task gets its first container or ends. The reported task must be stored already.
+/// Updates the records of a task's volumes. The reported task must be stored already.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     let has_first_container = !before.status.has_had_container() && task.status.has_had_container();
     if has_first_container {
@@ -141,6 +143,20 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
         // The task is on its way out, so only its own reservations are settled, and no record moves.
         let may_have_run = has_first_container;
         step.state.settle_volume_claims(task, may_have_run, &mut step.events);
+    }
+    task.volumes.iter().for_each(|name| note_hidden_files(step, task, name));
+}
+
+fn note_hidden_files(step: &mut Step<'_>, task: &Task, name: &str) {
+    let hidden_by = task.status.data.volume_hiding(name).cloned();
+    // Only a running container proves that nothing hides the volume.
+    if (hidden_by.is_some() || task.is_running())
+        && let Some(volume) = step.state.tables.volumes.get(&key(task, name))
+        && volume.node == task.node
+        && volume.hidden_by != hidden_by
+    {
+        let volume = Volume { hidden_by, ..Volume::clone(volume) };
+        step.state.put_volume(volume, &mut step.events);
     }
 }
 

@@ -3,14 +3,15 @@
 //! It is the maximum over the command's variant and its content, so the order of the rules does not matter.
 //! The level of a released command must never rise: a manager stops at an entry above its own level.
 
+use super::releases::HistoryChange;
 use super::services::{ServiceChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL, GROWTH_LEVEL,
-    HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, POLICY_LEVEL,
-    READINESS_LEVEL, REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL,
-    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
+    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL,
+    SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -82,6 +83,9 @@ impl Command {
             | Self::RenewCertificate { .. }
             | Self::SetAcmeAccount(_) => ROUTES_LEVEL,
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
+            Self::ChangeHistory(history) if matches!(&history.change, HistoryChange::Begin(new) if !new.orphans.is_empty()) => {
+                ORPHANS_LEVEL
+            }
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
         }
     }
@@ -107,8 +111,8 @@ impl Command {
             Self::UpdateService(update) => update.level(),
             Self::ReportTasks(report) => {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
-                let has_notices = report.tasks.iter().any(|(_, status)| !status.data.notices.is_empty());
-                highest_level(&[(has_data, DATA_LEVEL), (has_notices, ANONYMOUS_VOLUMES_LEVEL)])
+                let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
+                highest_level(&[(has_data, DATA_LEVEL), (has_handover, ANONYMOUS_VOLUMES_LEVEL)])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());

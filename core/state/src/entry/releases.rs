@@ -34,6 +34,9 @@ pub struct NewRelease {
     pub kept: Vec<DnsName>,
     /// The services that the deploy will prune.
     pub removed: Vec<DnsName>,
+    /// The services that have left the files, and stay. Since `ORPHANS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orphans: Vec<DnsName>,
 }
 
 /// Says which deploy a change of a service belongs to.

@@ -27,6 +27,7 @@ pub fn new_release(changed: &[&str], kept: &[&str]) -> NewRelease {
         changes: Vec::new(),
         changed: names(changed),
         kept: names(kept),
+        orphans: Vec::new(),
         removed: Vec::new(),
     }
 }

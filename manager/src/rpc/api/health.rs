@@ -69,11 +69,11 @@ pub async fn examine(
     );
     let manager_count = ctx.replica.read(|state| check_manager_count(state, &findings));
     findings.extend(rejected_logins.into_iter().chain(manager_count).chain(images).map(ClusterFinding::from));
-    let Results { reports, not_possible, .. } = results;
+    let Results { reports, not_possible, kept_volumes, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
-    notes.extend(ctx.replica.read(anonymous_volume_notes));
+    notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     if let Some(sites) = sites {
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));
@@ -162,6 +162,7 @@ fn partners(wanted: &BTreeSet<NodeId>, known: &[ClusterFinding]) -> BTreeSet<Nod
 #[derive(Default)]
 struct Results {
     reports: BTreeMap<NodeId, Vec<Finding>>,
+    kept_volumes: BTreeMap<NodeId, Vec<v1::KeptVolume>>,
     silent: BTreeSet<NodeId>,
     /// Nodes that counted as dead when they were asked.
     presumed_dead: Vec<NodeRef>,
@@ -188,7 +189,8 @@ impl Results {
             futures::stream::iter(nodes.into_iter().map(examine_one)).buffer_unordered(MAX_CONCURRENT_NODES);
         while let Some((node, examined)) = examinations.next().await {
             match examined {
-                Examined::Done(findings) => {
+                Examined::Done(mut findings) => {
+                    self.kept_volumes.insert(node.id, std::mem::take(&mut findings.kept_volumes));
                     self.reports.insert(node.id, accept_report(&node, findings.readable()));
                 }
                 Examined::Dead => self.presumed_dead.push(node),

@@ -33,6 +33,7 @@ mod root;
 mod routes;
 mod secrets_and_configs;
 mod service;
+mod service_data;
 mod service_gates;
 mod service_list;
 mod service_warnings;

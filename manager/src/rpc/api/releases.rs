@@ -3,7 +3,7 @@
 use crate::access::{Authorized, Caller};
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
-use swarm_model::{DnsName, Release, ReleaseResult};
+use swarm_model::{DnsName, ORPHANS_LEVEL, Release, ReleaseResult};
 use swarm_proto::{parse_all, required, v1};
 use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State};
 use tonic::Status;
@@ -22,6 +22,7 @@ pub async fn begin(
     };
     let (permit, params) = permit.split();
     let names = |field: &str, given: &[String]| parse_all::<DnsName>(field, given, "the name of a service");
+    let records_orphans = ctx.replica.read(State::feature_level) >= ORPHANS_LEVEL;
     let release = NewRelease {
         user: user.unwrap_or_else(|| audit_name.to_owned()),
         message: params.message,
@@ -30,6 +31,11 @@ pub async fn begin(
         changed: names("changed_services", &params.changed_services)?,
         kept: names("kept_services", &params.kept_services)?,
         removed: names("removed_services", &params.removed_services)?,
+        orphans: if records_orphans {
+            names("orphaned_services", &params.orphaned_services)?
+        } else {
+            Vec::new()
+        },
     };
     let change = permit.map(|()| HistoryChange::Begin(release));
     match propose(ctx, &params.stack, change, &params.request_id).await? {

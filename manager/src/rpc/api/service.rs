@@ -3,13 +3,14 @@
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::rollback_help::with_rollback_help;
+use super::service_data::check_data;
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings};
 use super::volume::record_existing;
 use super::{certificate_secrets, routes};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
-use crate::rpc::anonymous_volumes::anonymous_volume_warning;
+use crate::rpc::anonymous_volumes::{anonymous_volume_warning, hook_warnings};
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::{StackScope, network_outside_stack};
@@ -59,6 +60,7 @@ pub fn create_command(
     check_canary_count(&spec, None, release)?;
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, id, &spec)));
+    warnings.extend(records.read(|state| hook_warnings(state, id, &spec)));
     Ok((CreateService { id, spec, release }, warnings))
 }
 
@@ -173,10 +175,12 @@ pub fn update_command(
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
     if params.rollback {
+        let mut warnings = Vec::new();
         if let Some(target) = before.rollback_target() {
             certificate_secrets::check_service(records, scope, &target.spec, Some(&before.spec))?;
+            warnings = records.read(|state| check_data(state, before, &target.spec, params))?;
         }
-        return Ok((rollback_command(before, params)?, Vec::new()));
+        return Ok((rollback_command(before, params)?, warnings));
     }
     // An older client drops the `HostIP` of ports, so it is copied from the current spec.
     let restored = if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
@@ -188,8 +192,10 @@ pub fn update_command(
     if restored.is_some() {
         warnings.push("kept HostIP, which this client does not know".to_owned());
     }
+    warnings.extend(records.read(|state| check_data(state, before, &spec, params))?);
     warnings.extend(inherit_login(&mut spec, before));
     warnings.extend(records.read(|state| anonymous_volume_warning(state, before, &spec)));
+    warnings.extend(records.read(|state| hook_warnings(state, before.id, &spec)));
     warnings.extend(records.read(|state| unenforced_in_service(state, &before.id, &spec)));
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, before.id, &spec)));

@@ -40,18 +40,6 @@ pub fn older_nodes_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     })
 }
 
-/// A hook runs once, next to one task.
-fn hook_output_warning(spec: &StoredSpec) -> Option<String> {
-    if spec.hook_steps == 0 || matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) {
-        return None;
-    }
-    let data = TaskTemplate::parse(&spec.template).ok()?.data(&[]);
-    let volume = data.iter().find(|data| data.source.is_empty())?;
-    Some(format!(
-        "only one task gets what pre_start writes to {volume}; to share it, use a named volume or build it into the image"
-    ))
-}
-
 /// A warning for each alias that the change makes private.
 pub fn private_alias_warnings(
     state: &State,
@@ -76,7 +64,7 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
 
 pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
-    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec)).chain(hook_output_warning(spec))
+    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec))
 }
 
 fn macvlan_warnings(spec: &StoredSpec) -> Vec<String> {

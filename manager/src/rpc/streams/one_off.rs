@@ -6,6 +6,7 @@ use super::admission::step_not_accessible;
 use super::relay::relay;
 use super::{Opener, open_to_node};
 use crate::rpc::ManagerContext;
+use crate::rpc::anonymous_volumes::volume_hiding;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -66,7 +67,10 @@ fn anonymous_targets(state: &State, scope: &StackScope, request: &v1::RunOneOff)
     let service = scope.service(state, &request.service, Purpose::Change).ok();
     let Some(service) = service.filter(|_| request.volumes) else { return BTreeSet::new() };
     let current = state.tasks_of(&service.id).filter(|task| task.version == service.version);
-    let reported = current.flat_map(|task| &task.status.data.anonymous_volumes).map(|own| own.target.clone());
+    let reported = current.flat_map(|task| &task.status.data.anonymous_volumes);
+    let named = state.volumes_of(service);
+    let hiding = named.iter().filter_map(|volume| volume_hiding(state, volume));
+    let reported = reported.chain(hiding).map(|own| own.target.clone());
     let mounts = parse_stored(&service.spec).task.container.mounts.into_iter();
     let declared = mounts.filter(|mount| mount.source.is_empty() && mount.data_kind().is_some());
     reported.chain(declared.map(|mount| mount.target)).collect()

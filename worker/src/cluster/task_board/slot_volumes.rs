@@ -49,6 +49,14 @@ impl SlotVolumeRecord {
         self.write(volume, &serde_json::to_vec(baseline)?)
     }
 
+    /// Records an empty baseline. False if the volume has one already.
+    pub(crate) fn begin_baseline(&self, volume: &str) -> io::Result<bool> {
+        if self.directory.join(volume).try_exists()? {
+            return Ok(false);
+        }
+        self.set_baseline(volume, &Baseline::default()).map(|()| true)
+    }
+
     pub(crate) fn forget(&self, volume: &str) -> io::Result<()> {
         match fs::remove_file(self.directory.join(volume)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

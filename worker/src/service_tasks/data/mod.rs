@@ -6,6 +6,7 @@ pub(super) mod probe;
 mod removal;
 mod watch;
 
+pub(crate) use anonymous::kept_volumes;
 pub(super) use anonymous::{adopt_volumes, keep_tidying_volumes, provide_volumes};
 pub(super) use removal::Removal;
 pub(super) use watch::DataWatch;

@@ -1,5 +1,6 @@
 //! Notes the data that a task's container has. No event says that a volume has got its first file, so empty ones are polled.
 
+use super::anonymous::{find_notices, has_only_image_files};
 use super::probe;
 use crate::context::WorkerContext;
 use crate::service_tasks::start::this_host;
@@ -7,8 +8,8 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AnonymousVolume, AssignedTask, VolumeNotice};
-use swarm_services::{FoundVolume, GuardedBind, GuardedMounts, hidden_volumes};
+use swarm_model::{AnonymousVolume, AssignedTask, DataStatus};
+use swarm_services::{FoundVolume, GuardedBind, GuardedMounts};
 use tokio::time::timeout;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -21,8 +22,9 @@ pub(in crate::service_tasks) struct DataWatch {
     container: String,
     /// The volumes that have had no files so far.
     empty: Vec<Watched>,
-    anonymous_with_files: Vec<AnonymousVolume>,
-    notices: Vec<VolumeNotice>,
+    found: DataStatus,
+    /// The container had exited at the last observation.
+    has_exited: bool,
     /// `None` if no volume can get its first file.
     pause: Option<Duration>,
 }
@@ -39,28 +41,30 @@ impl DataWatch {
         self.pause.unwrap_or(Duration::MAX)
     }
 
-    /// About the anonymous volumes of the last observed container.
-    pub(in crate::service_tasks) fn notices(&self) -> Vec<VolumeNotice> {
-        self.notices.clone()
-    }
-
-    /// Returns the container's anonymous volumes that have files.
+    /// Returns what the task's status says about the container's anonymous volumes.
     pub(in crate::service_tasks) async fn observe(
         &mut self,
         host: &WorkerContext,
         docker: &DockerClient,
         task: &AssignedTask,
         container: &ContainerDetails,
-    ) -> Vec<AnonymousVolume> {
+    ) -> DataStatus {
+        // Each ended task in the history has a runner too, and its volumes may be another task's by now.
+        if task.status.state.is_final() {
+            self.pause = None;
+            return task.status.data.clone();
+        }
         if self.container != container.id {
             let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).unwrap_or_default();
             let named = mounts.volumes.into_iter().map(|volume| Watched::Named(volume.name));
             let anonymous = anonymous_volumes(container);
-            let notices = find_notices(host, docker, task, &anonymous).await;
-            let anonymous = anonymous.into_iter().map(Watched::Anonymous);
-            // Each ended task in the history has a runner too, and only a live one may speak for a named volume.
-            let empty = named.filter(|_| !task.status.state.is_final()).chain(anonymous).collect();
-            *self = Self { container: container.id.clone(), empty, notices, ..Self::default() };
+            let found = DataStatus {
+                notices: find_notices(host, docker, task, &anonymous).await,
+                anonymous_paths: anonymous.iter().map(|volume| volume.target.clone()).collect(),
+                ..DataStatus::default()
+            };
+            let empty = named.chain(anonymous.into_iter().map(Watched::Anonymous)).collect();
+            *self = Self { container: container.id.clone(), empty, found, ..Self::default() };
             note_binds(host, docker, task, &mounts.binds).await;
         }
         for volume in std::mem::take(&mut self.empty) {
@@ -71,8 +75,16 @@ impl DataWatch {
         }
         let longer = self.pause.map_or(FIRST_PAUSE, |pause| (pause * 2).min(LONGEST_PAUSE));
         self.pause = (container.state.running && !self.empty.is_empty()).then_some(longer);
-        self.anonymous_with_files.sort_by(|a, b| a.target.cmp(&b.target));
-        self.anonymous_with_files.clone()
+        self.found.anonymous_paths.sort();
+        self.found.anonymous_volumes.sort_by(|a, b| a.target.cmp(&b.target));
+        // Listing a whole `node_modules` is too costly to repeat while the container runs.
+        let has_exited = !container.state.running;
+        if has_exited != self.has_exited {
+            self.found.has_only_image_files =
+                has_exited && has_only_image_files(host, docker, &self.found.anonymous_volumes).await;
+            self.has_exited = has_exited;
+        }
+        self.found.clone()
     }
 
     async fn is_still_empty(
@@ -88,7 +100,7 @@ impl DataWatch {
                 host.task_board.seen_data.change(|seen| seen.note_volume(name, found));
             }
             (FoundVolume::WithFiles(_), Watched::Anonymous(anonymous)) => {
-                self.anonymous_with_files.push(anonymous.clone());
+                self.found.anonymous_volumes.push(anonymous.clone());
             }
             (FoundVolume::Missing | FoundVolume::Opaque, _) => {}
         }
@@ -101,26 +113,6 @@ fn anonymous_volumes(container: &ContainerDetails) -> Vec<AnonymousVolume> {
     mounts
         .map(|mount| AnonymousVolume { name: mount.name.clone(), target: mount.destination.clone() })
         .collect()
-}
-
-async fn find_notices(
-    host: &WorkerContext,
-    docker: &DockerClient,
-    task: &AssignedTask,
-    mounted: &[AnonymousVolume],
-) -> Vec<VolumeNotice> {
-    let record = host.task_board.slot_volumes.read();
-    let mut notices = hidden_volumes(task, &this_host(host, docker), mounted);
-    notices.extend(record.notices(task.id));
-    for volume in record.unmounted(task, mounted) {
-        if matches!(
-            probe::volume(docker, &volume.name).await,
-            Ok(FoundVolume::WithFiles(_) | FoundVolume::Opaque)
-        ) {
-            notices.push(volume.left_behind());
-        }
-    }
-    notices
 }
 
 async fn note_binds(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask, binds: &[GuardedBind]) {

@@ -3,14 +3,14 @@
 use crate::args::stack::DeployArgs;
 use crate::client::Client;
 use crate::error::CliError;
-use crate::stdio::print_warnings;
+use crate::stdio::{print_warnings, say};
 use crate::verbs::level;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeSet;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, VolumeNotice};
 use swarm_proto::v1;
-use swarm_stack::plan::{Action, Plan};
+use swarm_stack::plan::{Action, Plan, hook_output_warnings};
 use swarm_stack::{Stack, StackService};
 
 /// Applies `--renew-anon-volumes`.
@@ -42,15 +42,22 @@ pub async fn renew(
     Ok(())
 }
 
-/// A failed request does not fail the deploy, and `doctor` shows the same.
-pub async fn print_notices(client: &Client, plan: &Plan) {
+/// A failed request does not fail the deploy. `printed`: the warnings that the manager gave before it.
+pub async fn print_notices(client: &Client, plan: &Plan, printed: &BTreeSet<String>) {
     let mut tasks = Vec::new();
-    for step in &plan.steps {
-        if matches!(step.action, Action::CreateService(_) | Action::UpdateService { .. }) {
-            tasks.extend(client.tasks(&step.name).await.unwrap_or_default());
+    for step in plan.steps.iter().filter(|step| !step.is_release()) {
+        let (Action::CreateService(spec) | Action::UpdateService { spec, .. }) = &step.action else {
+            continue;
+        };
+        let mut own = client.tasks(&step.name).await.unwrap_or_default();
+        own.retain(|task| task.wanted);
+        // Nobody knows the volumes of a new image until a node has it.
+        let paths = own.iter().flat_map(|task| &task.status).flat_map(|status| &status.anonymous_paths);
+        for warning in hook_output_warnings(spec, paths).difference(printed) {
+            say(&format!("warning: {}: {warning}", step.object()));
         }
+        tasks.extend(own.into_iter().filter(|task| notices(task).next().is_some()));
     }
-    tasks.retain(|task| task.wanted && notices(task).next().is_some());
     if tasks.is_empty() {
         return;
     }

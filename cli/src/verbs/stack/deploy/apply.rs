@@ -93,14 +93,14 @@ impl Deployment<'_> {
     /// Executes the plan, as a release if it changes something.
     async fn execute(&self, plan: &Plan, warnings: BTreeSet<String>) -> Result<Cleanup, CliError> {
         let mut execution =
-            Execution::new(self.client, self.cluster, plan, self.requests(plan), warnings).await?;
+            Execution::new(self.client, self.cluster, plan, self.requests(plan), warnings.clone()).await?;
         if !plan.has_changes() || self.deployed.feature_level < RELEASES_LEVEL {
             return execution.run(self.options.detach).await;
         }
         let number = record::begin(self.client, plan, self.options.message.unwrap_or_default()).await?;
         execution.set_release(number);
         let result = execution.run(self.options.detach).await;
-        anonymous::print_notices(self.client, plan).await;
+        anonymous::print_notices(self.client, plan, &warnings).await;
         if let Some(reason) = execution.failure_reason() {
             record::fail(self.client, &plan.stack, number, reason).await;
         }

@@ -38,6 +38,9 @@ pub async fn read(
     let list = |request| async move { client.control().list_volumes(request).await };
     let volumes = client.read(v1::ListVolumesRequest::default(), list).await?.volumes;
     for volume in volumes.into_iter().filter(|volume| volume.status() != VolumeStatus::Outdated) {
+        if let Some(hiding) = volume.hidden_by {
+            deployed.note_anonymous_volume(&volume.service, &volume.hostname, hiding.into());
+        }
         deployed.volume_hosts.entry(volume.name).or_default().insert(volume.hostname);
     }
     Ok(())

@@ -27,6 +27,7 @@ pub async fn begin(client: &Client, plan: &Plan, message: &str) -> Result<u32, C
         kept_services: kept.difference(&changed).cloned().collect(),
         changed_services: changed.into_iter().collect(),
         removed_services: removed.into_iter().collect(),
+        orphaned_services: plan.orphans.clone(),
         request_id: request_id()?,
     };
     let number = call(client.control().begin_release(request)).await?.number;

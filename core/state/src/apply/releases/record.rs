@@ -9,8 +9,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AwaitedService, Escaped, Release, ReleasedFile, ReleasedService, Revision, SecretOrConfig, Service,
-    ServiceId, StackHistory, StoredSpec, is_derived_job,
+    AwaitedService, DnsName, Escaped, Release, ReleasedFile, ReleasedService, Revision, SecretOrConfig,
+    Service, ServiceId, StackHistory, StoredSpec, is_derived_job,
 };
 
 const MAX_LINE_CHARACTERS: usize = 500;
@@ -36,7 +36,9 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
         if is_derived_job(&service.spec.labels) || new.removed.contains(name) {
             continue;
         }
-        release.services.insert(name.clone(), copy_service(step.state, service, &mut history.files));
+        let is_orphan = is_orphan(history, new, name);
+        let copy = copy_service(step.state, service, &mut history.files);
+        release.services.insert(name.clone(), ReleasedService { is_orphan, ..copy });
         if new.kept.contains(name) {
             release.awaited.insert(name.clone(), Some(awaited(service, step.index)));
         }
@@ -45,6 +47,12 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
     copy_networks(step.state, &mut release);
     history.releases.push(Arc::new(release));
     history.last_number
+}
+
+/// A rollback deploys all services of its target, including those that had left the files.
+fn is_orphan(history: &StackHistory, new: &NewRelease, name: &DnsName) -> bool {
+    let restored = new.restores.and_then(|number| history.release(number)?.services.get(name));
+    new.orphans.contains(name) || restored.is_some_and(|service| service.is_orphan)
 }
 
 /// Returns the history of a service's stack, with the service as release `number` has just changed it. `None` if that release is gone.
@@ -64,7 +72,8 @@ pub fn with_change(step: &Step<'_>, service: ServiceId, number: u32) -> Option<S
             *entry = Some(awaited(service, step.index));
         }
         if !release.is_too_large {
-            release.services.insert(name.clone(), ReleasedService { is_changed, ..copy.clone() });
+            let is_orphan = release.services.get(name).is_some_and(|known| known.is_orphan);
+            release.services.insert(name.clone(), ReleasedService { is_changed, is_orphan, ..copy.clone() });
             copy_networks(step.state, release);
         }
     }
@@ -95,6 +104,7 @@ fn copy_service(state: &State, service: &Service, kept: &mut Vec<ReleasedFile>) 
         container: service.container(),
         files,
         is_changed: false,
+        is_orphan: false,
         awaits_hook: service.awaits_hook(),
     }
 }

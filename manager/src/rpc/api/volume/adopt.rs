@@ -185,6 +185,7 @@ mod tests {
             node: id,
             hostname: hostname.clone(),
             has_data: true,
+            hidden_by: None,
             scaled_down: None,
             stack: None,
         };

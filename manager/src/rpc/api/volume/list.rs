@@ -3,6 +3,7 @@
 use super::holders::{Holder, holders};
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
+use crate::rpc::anonymous_volumes::volume_hiding;
 use crate::rpc::streams::add_sizes;
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
@@ -57,6 +58,7 @@ fn to_messages(state: &State, scope: &StackScope, holder: Holder) -> impl Iterat
             Some(_) => VolumeStatus::Unused,
         };
         v1::Volume {
+            hidden_by: volume_hiding(state, &volume).filter(|_| shows_service).map(Into::into),
             name: volume.name,
             service,
             slot: volume.slot,

@@ -2,11 +2,12 @@
 
 use super::node::{NodeVolume, await_end, receive};
 use super::{VolumeCall, find_node, with_help};
+use crate::rpc::anonymous_volumes::volume_hiding;
 use crate::rpc::failure::refusal;
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{MovePhase, RequestId, Service, Task, VolumeMove, VolumeNoticeKind};
+use swarm_model::{MovePhase, RequestId, Service, Task, VolumeMove, VolumeNotice, VolumeNoticeKind};
 use swarm_os::now_ms;
 use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result};
 use swarm_proto::stream::StreamSender;
@@ -152,13 +153,15 @@ fn left_behind(state: &State, begin: &BeginMove) -> Vec<String> {
 
 /// Rejects a move of files that only seem to be in one of the volumes.
 fn check_nothing_is_hidden(state: &State, begin: &BeginMove) -> Result<(), Status> {
-    for (_, task) in moved_tasks(state, begin) {
-        let data = &task.status.data;
-        let mut hiding = data.notices.iter().filter(|notice| notice.kind == VolumeNoticeKind::HidesVolume);
-        if let Some(notice) =
-            hiding.find(|notice| data.anonymous_volumes.iter().any(|own| own.target == notice.target))
-        {
-            let reason = notice.describe(task.service_name.as_str(), &state.hostname(begin.from));
+    let records = begin.volumes.iter().flat_map(|name| state.volumes_named(name));
+    for volume in records.filter(|volume| volume.node == begin.from) {
+        if let Some(anonymous) = volume_hiding(state, volume) {
+            let notice = VolumeNotice {
+                kind: VolumeNoticeKind::HidesVolume,
+                target: anonymous.target.clone(),
+                volume: volume.name.clone(),
+            };
+            let reason = notice.describe(volume.service.as_str(), &state.hostname(begin.from));
             return Err(Status::failed_precondition(format!("the move would leave data behind: {reason}")));
         }
     }

@@ -11,6 +11,8 @@ use swarm_services::{Baseline, Claimant, FileStamp, FileTree, VolumeRole};
 /// Limits the memory for one listing, which is enough for about 400,000 files.
 const MAX_TREE_BYTES: usize = 64 << 20;
 const BYTES_PER_ENTRY: usize = 100;
+/// More added entries count as data whatever they are, so that a large volume is not listed to its end.
+const MAX_EMPTY_DIRECTORIES: usize = 1024;
 
 pub(super) struct VolumeFiles {
     pub(super) name: String,
@@ -64,7 +66,8 @@ impl VolumeFiles {
         if !self.is_prepared() {
             baseline.linked.clear();
         }
-        self.tree().ok().is_none_or(|tree| baseline.has_own_files(tree))
+        let max_entries = baseline.of_image.len() + baseline.linked.len() + MAX_EMPTY_DIRECTORIES;
+        self.tree_up_to(max_entries).ok().is_none_or(|tree| baseline.has_own_files(tree))
     }
 
     /// With two names, an SQLite database in WAL mode would get two logs, which corrupts it.

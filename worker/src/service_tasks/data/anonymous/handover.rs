@@ -2,7 +2,7 @@
 //! interrupted attempt can be repeated.
 
 use super::files::Carried;
-use super::slot::LockedSlot;
+use super::slot::{LockedSlot, has_own_files};
 use super::{adopt_volumes, live_tasks};
 use crate::service_tasks::start::StartError;
 use swarm_model::{VolumeNotice, VolumeNoticeKind};
@@ -18,8 +18,11 @@ pub(super) struct Provision<'a> {
 impl Provision<'_> {
     /// Returns the volume's name.
     pub(super) async fn run(mut self) -> Result<String, StartError> {
-        let Some(mut old) = self.current().await? else {
-            let first = self.slot.seed(self.mount, self.claim.clone()).await?;
+        let recorded = self.current().await?;
+        let Some(mut old) = self.if_present(recorded.clone()).await? else {
+            let mut first = self.slot.seed(self.mount, self.claim.clone()).await?;
+            let deleted = recorded.filter(|volume| volume.has_data != Some(false));
+            first.notices.extend(deleted.map(|volume| volume.notice(VolumeNoticeKind::Deleted)));
             return self.assign(first, None).await;
         };
         if old.claim.task != self.claim.task {
@@ -35,7 +38,11 @@ impl Provision<'_> {
         let mut new = match self.if_present(prepared).await? {
             Some(prepared) if self.claimant != Claimant::Task => return Ok(prepared.name),
             Some(prepared) => prepared,
-            None if handover == Handover::Whole => return self.keep(old).await,
+            None if handover == Handover::Whole => {
+                // Without a baseline, all files count as data. That is no reason to keep the container from starting.
+                let _ = self.restore_baseline_once(&old).await;
+                return self.keep(old).await;
+            }
             None => self.slot.seed(self.mount, self.claim.clone()).await?,
         };
         match handover {
@@ -52,7 +59,7 @@ impl Provision<'_> {
         if find().is_none() {
             adopt_volumes(host, self.slot.docker).await?;
         }
-        self.if_present(find()).await
+        Ok(find())
     }
 
     /// Forgets a volume that a user has removed.
@@ -99,7 +106,7 @@ impl Provision<'_> {
                 self.replace(&old, new, Some(VolumeRole::Disposable)).await
             }
             Carried::Partly => {
-                new.notices = vec![self.notice(VolumeNoticeKind::LeftBehind, &old)];
+                new.notices = vec![old.notice(VolumeNoticeKind::LeftBehind)];
                 self.replace(&old, new, Some(VolumeRole::LeftBehind)).await
             }
             Carried::Needless => {
@@ -112,7 +119,7 @@ impl Provision<'_> {
                 self.claim.path.target
             ))),
             Carried::Impossible => {
-                old.notices = vec![self.notice(VolumeNoticeKind::HidesImage, &old)];
+                old.notices = vec![old.notice(VolumeNoticeKind::HidesImage)];
                 if new.role != VolumeRole::Disposable {
                     old.notices.extend(self.notices_of_leaving(&new).await?);
                     self.slot
@@ -135,14 +142,19 @@ impl Provision<'_> {
         self.slot.blocking(move |record| files.save_as_baseline(record, &name)).await
     }
 
-    async fn notices_of_leaving(&self, volume: &SlotVolume) -> Result<Vec<VolumeNotice>, StartError> {
-        self.restore_baseline(volume).await?;
-        let has_data = self.slot.has_own_files(volume).await?;
-        Ok(Vec::from_iter(has_data.then(|| self.notice(VolumeNoticeKind::LeftBehind, volume))))
+    async fn restore_baseline_once(&self, volume: &SlotVolume) -> Result<(), StartError> {
+        let name = volume.name.clone();
+        if volume.made_for.is_some() && self.slot.blocking(move |record| record.begin_baseline(&name)).await?
+        {
+            self.restore_baseline(volume).await?;
+        }
+        Ok(())
     }
 
-    fn notice(&self, kind: VolumeNoticeKind, volume: &SlotVolume) -> VolumeNotice {
-        VolumeNotice { kind, target: self.claim.path.target.clone(), volume: volume.name.clone() }
+    async fn notices_of_leaving(&self, volume: &SlotVolume) -> Result<Vec<VolumeNotice>, StartError> {
+        self.restore_baseline(volume).await?;
+        let has_data = has_own_files(self.slot.host, self.slot.docker, volume).await?;
+        Ok(Vec::from_iter(has_data.then(|| volume.notice(VolumeNoticeKind::LeftBehind))))
     }
 
     /// A step takes nothing away from the old task, here and in `replace`, because its hook may fail.
@@ -177,6 +189,7 @@ impl Provision<'_> {
     ) -> Result<String, StartError> {
         volume.role = VolumeRole::Current;
         volume.claim.task = self.claim.task;
+        volume.has_data = None;
         let name = volume.name.clone();
         self.slot.put(replaced.into_iter().chain([volume]).collect()).await?;
         Ok(name)

@@ -3,9 +3,12 @@
 
 mod files;
 mod handover;
+mod report;
 mod slot;
 mod upkeep;
 
+pub(crate) use report::kept_volumes;
+pub(super) use report::{find_notices, has_only_image_files};
 pub(in crate::service_tasks) use upkeep::{adopt_volumes, keep_tidying_volumes};
 
 use crate::context::WorkerContext;
@@ -40,8 +43,13 @@ pub(in crate::service_tasks) async fn provide_volumes(
     for mount in &mounts {
         let path = SlotPath::new(&task, mount.target());
         let slot = LockedSlot::lock(host, docker, &path).await;
-        let claim =
-            VolumeClaim { path, task: task.id, image: image.id.clone(), renewal: container.renewal() };
+        let claim = VolumeClaim {
+            path,
+            task: task.id,
+            service_name: task.service_name.to_string(),
+            image: image.id.clone(),
+            renewal: container.renewal(),
+        };
         let volume = Box::pin(Provision { slot, mount, claim, claimant }.run()).await?;
         request.mount_volume(mount, &volume);
     }

@@ -43,16 +43,7 @@ impl<'a> LockedSlot<'a> {
     }
 
     pub(super) async fn files(&self, volume: &SlotVolume) -> Result<VolumeFiles, StartError> {
-        let found =
-            self.docker.inspect_volume(&volume.name).await?.filter(|found| found.is_plain_directory());
-        let path = found.map(|found| self.docker.engine_path(&found.mountpoint)).transpose()?;
-        let root = self.blocking(|_| Ok(path.and_then(|path| File::open(path).ok()))).await?;
-        Ok(VolumeFiles { name: volume.name.clone(), role: volume.role.clone(), root })
-    }
-
-    pub(super) async fn has_own_files(&self, volume: &SlotVolume) -> Result<bool, StartError> {
-        let files = self.files(volume).await?;
-        self.blocking(move |record| Ok(files.has_own_files(record))).await
+        open_files(self.docker, volume).await
     }
 
     /// Creates a disposable volume with the files of the claim's image.
@@ -65,13 +56,29 @@ impl<'a> LockedSlot<'a> {
         let name = random::bytes::<32>().map(|byte| format!("{byte:02x}")).concat();
         let volume = SlotVolume::new(name, claim, VolumeRole::Disposable);
         self.put(vec![volume.clone()]).await?;
-        let request = mount.seed_request(&volume.claim.image, &volume.name);
+        let request = mount.seed_request(&volume);
         let container = self.docker.create_container(&seed_container(&volume.name), &request).await?;
         self.docker.remove_container_if_present(&container).await?;
         let files = self.files(&volume).await?;
         self.blocking(move |record| files.save_as_baseline(record, &files.name)).await?;
         Ok(volume)
     }
+}
+
+async fn open_files(docker: &DockerClient, volume: &SlotVolume) -> Result<VolumeFiles, StartError> {
+    let found = docker.inspect_volume(&volume.name).await?.filter(|found| found.is_plain_directory());
+    let path = found.map(|found| docker.engine_path(&found.mountpoint)).transpose()?;
+    let root = spawn_blocking(|| File::open(path?).ok()).await.ok().flatten();
+    Ok(VolumeFiles { name: volume.name.clone(), role: volume.role.clone(), root })
+}
+
+pub(super) async fn has_own_files(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    volume: &SlotVolume,
+) -> Result<bool, StartError> {
+    let files = open_files(docker, volume).await?;
+    with_record(host, move |record| Ok(files.has_own_files(record))).await
 }
 
 /// The name of the container that fills a volume.

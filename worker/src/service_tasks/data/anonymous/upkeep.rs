@@ -1,7 +1,7 @@
 //! Adopts the anonymous volumes that the record lacks, and deletes those that nothing needs.
 
 use super::live_tasks;
-use super::slot::{LockedSlot, seed_container, with_record};
+use super::slot::{LockedSlot, has_own_files, seed_container, with_record};
 use crate::context::WorkerContext;
 use crate::service_tasks::containers;
 use crate::service_tasks::start::StartError;
@@ -42,8 +42,13 @@ fn volumes_of(container: &ContainerSummary, task: &AssignedTask) -> Vec<SlotVolu
     let mut volumes = Vec::new();
     for mount in container.anonymous_volumes().filter(|mount| !is_named(&mount.name)) {
         let path = SlotPath::new(task, mount.destination.clone());
-        let claim =
-            VolumeClaim { path, task: task.id, image: container.image_id.clone(), renewal: spec.renewal() };
+        let claim = VolumeClaim {
+            path,
+            task: task.id,
+            service_name: task.service_name.to_string(),
+            image: container.image_id.clone(),
+            renewal: spec.renewal(),
+        };
         let volume = SlotVolume::new(mount.name.clone(), claim, VolumeRole::Current);
         volumes.push(SlotVolume { made_for: Some(container.id.clone()), ..volume });
     }
@@ -101,7 +106,14 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
     if slot.host.task_board.slot_volumes.read().get(&name) != Some(volume) {
         return Ok(false);
     }
-    for user in slot.docker.all_containers("volume", &[&name]).await? {
+    let users = slot.docker.all_containers("volume", &[&name]).await?;
+    if volume.role != VolumeRole::Disposable
+        && volume.has_data.is_none()
+        && !users.iter().any(ContainerSummary::is_active)
+    {
+        note_data(slot, volume).await?;
+    }
+    for user in users {
         if user.name() != seed_container(&name) {
             return Ok(false);
         }
@@ -109,7 +121,7 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
     }
     if volume.role != VolumeRole::Disposable
         && slot.docker.inspect_volume(&name).await?.is_some()
-        && slot.has_own_files(volume).await?
+        && has_own_files(slot.host, slot.docker, volume).await?
     {
         // Otherwise each start-first update would keep a whole `node_modules` for one cache file.
         if volume.role == VolumeRole::LeftBehind {
@@ -121,4 +133,10 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
     slot.docker.remove_volume(&name).await?;
     slot.blocking(move |record| record.forget(&name)).await?;
     Ok(false)
+}
+
+async fn note_data(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Result<(), StartError> {
+    let has_data = has_own_files(slot.host, slot.docker, volume).await?;
+    let name = volume.name.clone();
+    slot.blocking(move |record| record.change(|volumes| volumes.note_data(&name, has_data))).await
 }

@@ -1,0 +1,31 @@
+//! Collects what decides whether a service may return to storage that it had before.
+
+use alloc::collections::BTreeSet;
+use swarm_model::{Service, StoredSpec, is_derived_job};
+use swarm_services::{Neighbor, Revival, parse_stored};
+use swarm_state::State;
+
+pub fn revival<'s>(
+    state: &'s State,
+    service: &Service,
+    after: &StoredSpec,
+    is_rollback: bool,
+) -> Revival<'s> {
+    let history = service.stack.as_deref().and_then(|stack| state.history(stack));
+    let in_stack = state.services().filter(|other| history.is_some() && other.stack == service.stack);
+    let others = in_stack.filter(|other| other.id != service.id && !is_derived_job(&other.spec.labels));
+    Revival {
+        before: parse_stored(&service.spec),
+        after: parse_stored(after),
+        is_rollback,
+        neighbors: others.map(|other| neighbor(state, other)).collect(),
+        releases: history.map_or(&[], |history| &history.releases),
+    }
+}
+
+fn neighbor(state: &State, service: &Service) -> Neighbor {
+    let running = state.tasks_of(&service.id).filter(|task| !task.status.state.is_final());
+    let versions: BTreeSet<_> = running.map(|task| task.version).collect();
+    let specs = versions.into_iter().filter_map(|version| service.spec_of(version));
+    Neighbor { spec: parse_stored(&service.spec), running: specs.map(|spec| parse_stored(spec)).collect() }
+}
