@@ -88,7 +88,7 @@ pub fn anonymous_volume_notes(state: &State, kept: &BTreeMap<NodeId, Vec<KeptVol
                     notes.insert(notice.describe(service_name, &state.hostname(task.node)));
                 }
             }
-            // The history speaks for a node that is down.
+            // A node that is down reports no volumes, so they come from the task history.
             if let Some(old) = predecessors.get(&task.slot_id())
                 && old.node != task.node
                 && state.node(&old.node).is_some_and(|node| node.status.state == NodeState::Down)

@@ -1,7 +1,7 @@
 //! A node's record of the anonymous volumes of its slots, and the choice among them.
 
 use alloc::collections::BTreeSet;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{AnonymousVolume, AssignedTask, ServiceId, TaskId, VolumeNotice, VolumeNoticeKind};
@@ -32,6 +32,13 @@ pub struct VolumeClaim {
     pub image: String,
     /// See `swarm_spec::RENEWAL_LABEL`.
     pub renewal: u64,
+}
+
+impl VolumeClaim {
+    pub fn new(task: &AssignedTask, target: String, image: String, renewal: u64) -> Self {
+        let path = SlotPath::new(task, target);
+        Self { path, task: task.id, service_name: task.service_name.to_string(), image, renewal }
+    }
 }
 
 /// Whose container mounts the volume.

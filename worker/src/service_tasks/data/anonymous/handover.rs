@@ -2,7 +2,7 @@
 //! interrupted attempt can be repeated.
 
 use super::files::Carried;
-use super::slot::{LockedSlot, has_own_files};
+use super::slot::{LockedSlot, has_own_files, open_files};
 use super::{adopt_volumes, live_tasks};
 use crate::service_tasks::start::StartError;
 use swarm_model::{VolumeNotice, VolumeNoticeKind};
@@ -97,8 +97,8 @@ impl Provision<'_> {
 
     async fn carry(&self, mut old: SlotVolume, mut new: SlotVolume) -> Result<String, StartError> {
         self.restore_baseline(&old).await?;
-        let from = self.slot.files(&old).await?;
-        let to = self.slot.files(&new).await?;
+        let from = open_files(self.slot.docker, &old).await?;
+        let to = open_files(self.slot.docker, &new).await?;
         let claimant = self.claimant;
         match self.slot.blocking(move |record| Ok(to.carry_from(&from, record, claimant))).await? {
             Carried::All => {
@@ -137,7 +137,7 @@ impl Provision<'_> {
             return Ok(());
         }
         let copy = self.slot.seed(self.mount, volume.claim.clone()).await?;
-        let files = self.slot.files(&copy).await?;
+        let files = open_files(self.slot.docker, &copy).await?;
         let name = volume.name.clone();
         self.slot.blocking(move |record| files.save_as_baseline(record, &name)).await
     }

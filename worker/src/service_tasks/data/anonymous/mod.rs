@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use swarm_engine::client::DockerClient;
 use swarm_model::{AssignedTask, TaskId};
 use swarm_services::{
-    Claimant, ContainerRequest, SlotPath, TaskTemplate, VolumeClaim, anonymous_mounts, engine_image_name,
+    Claimant, ContainerRequest, TaskTemplate, VolumeClaim, anonymous_mounts, engine_image_name,
     task_after_step,
 };
 
@@ -41,15 +41,8 @@ pub(in crate::service_tasks) async fn provide_volumes(
     let mounts =
         anonymous_mounts(&task, &this_host(host, docker), image.volumes()).map_err(StartError::refused)?;
     for mount in &mounts {
-        let path = SlotPath::new(&task, mount.target());
-        let slot = LockedSlot::lock(host, docker, &path).await;
-        let claim = VolumeClaim {
-            path,
-            task: task.id,
-            service_name: task.service_name.to_string(),
-            image: image.id.clone(),
-            renewal: container.renewal(),
-        };
+        let claim = VolumeClaim::new(&task, mount.target(), image.id.clone(), container.renewal());
+        let slot = LockedSlot::lock(host, docker, &claim.path).await;
         let volume = Box::pin(Provision { slot, mount, claim, claimant }.run()).await?;
         request.mount_volume(mount, &volume);
     }

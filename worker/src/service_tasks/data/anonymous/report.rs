@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 const MAX_REPORTED_VOLUMES: usize = 1000;
 
-/// Of the volumes that earlier tasks left behind, the notices name the newest one with data at each path.
+/// Earlier tasks may have left many volumes at a path. The notices name the newest one that has data.
 pub(in crate::service_tasks::data) async fn find_notices(
     host: &WorkerContext,
     docker: &DockerClient,

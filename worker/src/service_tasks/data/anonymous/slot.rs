@@ -42,10 +42,6 @@ impl<'a> LockedSlot<'a> {
         .await
     }
 
-    pub(super) async fn files(&self, volume: &SlotVolume) -> Result<VolumeFiles, StartError> {
-        open_files(self.docker, volume).await
-    }
-
     /// Creates a disposable volume with the files of the claim's image.
     pub(super) async fn seed(
         &self,
@@ -59,13 +55,16 @@ impl<'a> LockedSlot<'a> {
         let request = mount.seed_request(&volume);
         let container = self.docker.create_container(&seed_container(&volume.name), &request).await?;
         self.docker.remove_container_if_present(&container).await?;
-        let files = self.files(&volume).await?;
+        let files = open_files(self.docker, &volume).await?;
         self.blocking(move |record| files.save_as_baseline(record, &files.name)).await?;
         Ok(volume)
     }
 }
 
-async fn open_files(docker: &DockerClient, volume: &SlotVolume) -> Result<VolumeFiles, StartError> {
+pub(super) async fn open_files(
+    docker: &DockerClient,
+    volume: &SlotVolume,
+) -> Result<VolumeFiles, StartError> {
     let found = docker.inspect_volume(&volume.name).await?.filter(|found| found.is_plain_directory());
     let path = found.map(|found| docker.engine_path(&found.mountpoint)).transpose()?;
     let root = spawn_blocking(|| File::open(path?).ok()).await.ok().flatten();

@@ -1,7 +1,7 @@
 //! Adopts the anonymous volumes that the record lacks, and deletes those that nothing needs.
 
 use super::live_tasks;
-use super::slot::{LockedSlot, has_own_files, seed_container, with_record};
+use super::slot::{LockedSlot, has_own_files, open_files, seed_container, with_record};
 use crate::context::WorkerContext;
 use crate::service_tasks::containers;
 use crate::service_tasks::start::StartError;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use swarm_engine::api::ContainerSummary;
 use swarm_engine::client::DockerClient;
 use swarm_model::{AssignedTask, TaskId};
-use swarm_services::{ContainerRole, SlotPath, SlotVolume, TaskTemplate, VolumeClaim, VolumeRole};
+use swarm_services::{ContainerRole, SlotVolume, TaskTemplate, VolumeClaim, VolumeRole};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -41,14 +41,8 @@ fn volumes_of(container: &ContainerSummary, task: &AssignedTask) -> Vec<SlotVolu
     let is_named = |name: &str| spec.mounts.iter().any(|mount| mount.source == name);
     let mut volumes = Vec::new();
     for mount in container.anonymous_volumes().filter(|mount| !is_named(&mount.name)) {
-        let path = SlotPath::new(task, mount.destination.clone());
-        let claim = VolumeClaim {
-            path,
-            task: task.id,
-            service_name: task.service_name.to_string(),
-            image: container.image_id.clone(),
-            renewal: spec.renewal(),
-        };
+        let claim =
+            VolumeClaim::new(task, mount.destination.clone(), container.image_id.clone(), spec.renewal());
         let volume = SlotVolume::new(mount.name.clone(), claim, VolumeRole::Current);
         volumes.push(SlotVolume { made_for: Some(container.id.clone()), ..volume });
     }
@@ -125,7 +119,7 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
     {
         // Otherwise each start-first update would keep a whole `node_modules` for one cache file.
         if volume.role == VolumeRole::LeftBehind {
-            let files = slot.files(volume).await?;
+            let files = open_files(slot.docker, volume).await?;
             let _ = slot.blocking(move |record| files.remove_image_files(&record.baseline(&name)?)).await;
         }
         return Ok(true);
