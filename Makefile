@@ -35,7 +35,7 @@ FUZZ := target/tools/bin/cargo-fuzz
 FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_file netlink_reply gossip_frame machine_frame path_frame stack_file schedule volume_archive http_request route_label image_archive image_config image_blob
 
 # They build without tonic and openraft, whose users take minutes to compile.
-CORE := swarm-model swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack swarm-http
+CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack swarm-http
 
 .PHONY: help proto bpf build package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 

@@ -267,6 +267,16 @@ macro_rules! control_rpcs {
             }
 
             // ---- The history of stacks
+            CommitRelease commit_release(Streaming<CommitReleaseRequest>) -> CommitReleaseResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
+                action: "deploy stacks",
+                handler: |call| release_commit::commit(call.ctx, call.permit, &call.object, &call.caller_name).await,
+            }
+            GetReleaseProgress get_release_progress(GetReleaseProgressRequest) -> ReleaseProgress {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: Current,
+                action: "view releases",
+                handler: |call| release_progress::get(call.ctx, &call.permit),
+            }
             BeginRelease begin_release(BeginReleaseRequest) -> BeginReleaseResponse {
                 roles: Admins, deployer: Scoped, audit: always, freshness: Any,
                 action: "record releases",

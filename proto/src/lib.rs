@@ -24,6 +24,7 @@ mod node;
 mod pages;
 mod pair;
 mod port;
+mod release;
 mod rollout;
 mod routes;
 mod secret;

@@ -73,6 +73,7 @@ impl Ledger {
                 | Event::EdgeNodeChanged(_)
                 | Event::CertificatesChanged
                 | Event::ImagesChanged
+                | Event::ReleasesChanged
                 | Event::FileChanged(_) => {}
             }
         }

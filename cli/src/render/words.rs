@@ -4,7 +4,7 @@ use swarm_model::{Availability, Driver, MemberState, NodeState, Readiness, Role,
 use swarm_model::{Publication, PublishedPort};
 use swarm_proto::v1;
 
-pub use swarm_model::binary_size;
+pub use swarm_model::{binary_size, some_of};
 
 const UNKNOWN: &str = "unknown";
 pub const READY: &str = Readiness::Ready.as_str();
@@ -166,18 +166,6 @@ pub fn rotation_progress(rotation: &v1::RootRotation) -> String {
         missing => format!(", missing: {}", some_of(missing)),
     };
     format!("in progress: {} of {} nodes{missing}", rotation.renewed, rotation.nodes)
-}
-
-/// Maximum number of names in one line.
-const MAX_NAMED: usize = 8;
-
-/// The first few names, and how many more there are.
-pub fn some_of(names: &[String]) -> String {
-    let some = names.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(MAX_NAMED) {
-        0 => some,
-        more => format!("{some} and {more} more"),
-    }
 }
 
 /// A published port as `ps` shows it; empty if this release does not understand the daemon's response.

@@ -71,14 +71,26 @@ impl RunFailure {
 }
 
 impl ServiceUpdate {
+    /// A rollback that completes puts this before its message.
+    pub const ROLLED_BACK: &str = "rollback completed: ";
+
     /// The message without details, and the details. In all releases, what a task has reported follows a colon.
     pub fn split_details(&self) -> (&str, &str) {
+        self.split(&self.message)
+    }
+
+    /// As [`Self::split_details`], for the message with which a completed rollback began.
+    pub fn split_cause(&self) -> (&str, &str) {
+        self.split(self.message.strip_prefix(Self::ROLLED_BACK).unwrap_or(&self.message))
+    }
+
+    fn split<'m>(&self, message: &'m str) -> (&'m str, &'m str) {
         match self.cause {
             Some(RolloutCause::Requested | RolloutCause::NoSuitableNode | RolloutCause::HookFailed) => {
-                (&self.message, "")
+                (message, "")
             }
             Some(RolloutCause::TaskFailed | RolloutCause::NoProgress) | None => {
-                self.message.split_once(": ").unwrap_or((&self.message, ""))
+                message.split_once(": ").unwrap_or((message, ""))
             }
         }
     }

@@ -29,6 +29,9 @@ pub struct Gates {
     pub hook: Option<HookRun>,
     /// Since when the canaries of the open rollout have been stable.
     pub canaries_stable_ms: Option<u64>,
+    /// The current container stays in `awaiting_hook`, with or without steps, until a deploy lets it start. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_start_held: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

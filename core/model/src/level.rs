@@ -4,6 +4,8 @@
 /// below the cluster's level could not read them.
 pub const FEATURE_LEVEL: u32 = 12;
 
+/// The first level at which the leader carries out releases.
+pub const RELEASE_RUNS_LEVEL: u32 = 12;
 /// The first level at which files of a project travel with a release, and nodes mount them.
 pub const PROJECT_FILES_LEVEL: u32 = 12;
 /// The first level at which a slot keeps its anonymous volumes on its node.

@@ -63,6 +63,8 @@ mod port;
 mod read_socket;
 mod reference;
 mod release;
+mod release_progress;
+mod release_step;
 mod reported_text;
 mod revision;
 mod routes;
@@ -77,6 +79,7 @@ mod site_certificate;
 mod site_name;
 mod size;
 mod slot;
+mod some_of;
 mod stack;
 mod subnet;
 mod task;
@@ -132,9 +135,9 @@ pub use level::{
     EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGE_TURNOVER_LEVEL,
     IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, NAMES_LEVEL, ORPHANS_LEVEL,
     OUTDATED_LEVEL, POLICY_LEVEL, PROJECT_FILES_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL,
-    TEXT_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL,
+    TENANT_LEVEL, TEXT_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -172,6 +175,11 @@ pub use release::{
     AwaitedService, MAX_RELEASE_MESSAGE_BYTES, MAX_RELEASES, Release, ReleaseResult, ReleasedFile,
     ReleasedService, StackHistory,
 };
+pub use release_progress::{ServicePhase, ServiceProgress};
+pub use release_step::{
+    FailureCause, GroupRollback, ReleaseRun, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState,
+    StepWait, Takeover, Undo, Until,
+};
 pub use revision::Revision;
 pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};
@@ -193,6 +201,7 @@ pub use site_certificate::{
 pub use site_name::{SiteName, SiteNameError};
 pub use size::binary_size;
 pub use slot::{RolloutFailure, Slot, SlotId, SlotResult, SlotRuns};
+pub use some_of::some_of;
 pub use stack::{MAX_STACK_NAME, STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{

@@ -3,8 +3,8 @@
 //! A release has everything that a rollback needs, because the stack's services, secrets and networks may be gone by then.
 
 use crate::{
-    DnsName, ImageRef, NetworkId, NetworkSpec, Revision, SecretOrConfigData, SecretOrConfigId,
-    SecretOrConfigKind, ServiceId, StoredSpec,
+    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Revision, SecretOrConfigData, SecretOrConfigId,
+    SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -53,6 +53,12 @@ pub struct Release {
     pub awaited: BTreeMap<DnsName, Option<AwaitedService>>,
     /// True if it did not fit into the history. It then has no services and networks, and no rollback may return to it.
     pub is_too_large: bool,
+    /// `None` if a client carries it out. Otherwise `awaited` is empty. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<ReleaseRun>,
+    /// The `depends_on` of its services, for a rollback. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dependencies: BTreeMap<String, Vec<StepWait>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +126,12 @@ impl StackHistory {
 
     pub fn file(&self, number: u32, kind: SecretOrConfigKind, name: &str) -> Option<&ReleasedFile> {
         self.files_of(self.release(number)?).find(|file| file.kind == kind && file.name == name)
+    }
+
+    /// The release that the leader is carrying out. Only the latest one can be.
+    pub fn running(&self) -> Option<(&Release, &ReleaseRun)> {
+        let latest = self.releases.last().filter(|latest| latest.result.is_none())?;
+        Some((latest, latest.run.as_ref()?))
     }
 
     /// True if a release has no result yet.

@@ -36,6 +36,17 @@ impl Service {
         hook.filter(|hook| hook.container == self.container() && hook.state != HookState::Superseded)
     }
 
+    /// True if the current container has no steps, or all of them have succeeded in its last hook.
+    pub fn has_run_steps(&self) -> bool {
+        self.spec.hook_steps == 0
+            || self.current_hook().is_some_and(|hook| hook.state == HookState::Succeeded)
+    }
+
+    /// True if only a deploy has yet to let the current container start.
+    pub fn awaits_start(&self) -> bool {
+        self.gates.is_start_held && self.has_run_steps()
+    }
+
     /// Why the hook of the current container has failed.
     pub fn hook_failure(&self) -> Option<&HookFailure> {
         match &self.current_hook()?.state {

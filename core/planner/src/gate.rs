@@ -85,7 +85,7 @@ pub fn hook_slot<'v, 'a>(
     };
     let (needs_task, _, _, slot) = view.wanted.iter().map(rank).min()?;
     // A step needs the held task only to begin, so a slot that has lost its old task does not wait for a running one.
-    let is_needed = !is_step_running(view) && service.hook_failure().is_none();
+    let is_needed = !is_step_running(view) && service.hook_failure().is_none() && !service.awaits_start();
     (is_needed || !needs_task).then_some(slot)
 }
 

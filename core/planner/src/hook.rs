@@ -37,7 +37,7 @@ pub fn plan(
     random: &mut dyn FnMut() -> [u8; 16],
 ) -> HookPlan {
     let service = view.service;
-    let is_due = service.awaits_hook() && service.hook_failure().is_none();
+    let is_due = service.awaits_hook() && service.hook_failure().is_none() && !service.awaits_start();
     let hook = service.current_hook().filter(|_| is_due);
     let lost_ms = timers.lost_for(hook.is_some_and(|hook| has_lost_node(view, hook)));
     let begun = hook.map_or(0, |hook| hook.jobs.len());

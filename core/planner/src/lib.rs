@@ -14,7 +14,7 @@
 //! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
-//! order the certificates of sites, and `image_cleanup` when to remove unused images.
+//! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -42,6 +42,7 @@ mod pace;
 mod pass;
 mod place;
 mod rebalance;
+mod release;
 mod replace;
 mod revival;
 mod rollout;
@@ -73,6 +74,7 @@ pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 use pass::Pass;
 pub use rebalance::{TaskMove, Unmovable, rebalance};
+pub use release::{Admit, plan_release, stack_facts, step_rejected};
 pub use revival::revival;
 pub use runs::{job_result, next_run_ms};
 use slots::ServiceView;

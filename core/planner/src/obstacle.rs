@@ -165,6 +165,7 @@ impl Blocked {
     pub fn by_gate(service: &Service) -> Self {
         let reason = match service.hook_failure() {
             Some(failure) => &failure.error,
+            None if service.awaits_start() => "waiting for a release of its stack to start it",
             None if service.awaits_hook() => "waiting for the pre_start steps",
             None => "waiting for promotion of the canaries",
         };

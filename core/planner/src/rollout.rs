@@ -160,7 +160,9 @@ fn judge_progress(
         && blocked
             .is_some_and(|blocked| matches!(blocked.prospect, Prospect::Soon | Prospect::NodeUnavailable));
     let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
+    let awaits_release = view.service.awaits_start() && view.state.release_involving(view.service).is_some();
     let is_waiting = awaits_nodes
+        || awaits_release
         || awaits_other_service
         || is_step_running(view)
         || view.is_any_stopping()

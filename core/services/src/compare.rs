@@ -6,7 +6,9 @@ use crate::restart::is_periodic;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, NetworkId, SecretOrConfigRef, ServicePort, StoredSpec, has_read_socket};
+use swarm_model::{
+    DnsName, NetworkId, Revision, SecretOrConfigRef, Service, ServicePort, StoredSpec, has_read_socket,
+};
 use swarm_spec::{
     Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image, path,
 };
@@ -23,6 +25,15 @@ pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
         && files(a) == files(b)
         && steps(a) == steps(b)
         && is_same_template(a, b)
+}
+
+/// The versions of a service that have the same container as `spec`.
+pub fn same_container_versions(service: &Service, spec: &StoredSpec) -> Vec<Revision> {
+    service
+        .versions()
+        .filter(|(_, known)| is_same_container(known, spec))
+        .map(|(version, _)| version)
+        .collect()
 }
 
 /// Compares the normalized containers, or the texts if a template cannot be converted.

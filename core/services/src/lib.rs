@@ -50,7 +50,9 @@ pub use anonymous::{
     AnonymousMount, Baseline, Carry, Claimant, FileStamp, FileTree, Handover, SlotPath, SlotVolume,
     SlotVolumes, VolumeClaim, VolumeRole, anonymous_mounts, hidden_volumes, task_after_step,
 };
-pub use compare::{has_update_config, is_same_container, treats_success_differently};
+pub use compare::{
+    has_update_config, is_same_container, same_container_versions, treats_success_differently,
+};
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
     Relabel, RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents,

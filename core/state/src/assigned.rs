@@ -92,6 +92,7 @@ impl State {
                 Event::LockChanged
                 | Event::CertificatesChanged
                 | Event::ImagesChanged
+                | Event::ReleasesChanged
                 | Event::ServiceChanged(_)
                 | Event::FileChanged(_)
                 | Event::VolumesChanged
@@ -261,6 +262,7 @@ impl AffectedObjects {
             Event::LockChanged
             | Event::CertificatesChanged
             | Event::ImagesChanged
+            | Event::ReleasesChanged
             | Event::ServiceChanged(_)
             | Event::FileChanged(_)
             | Event::VolumesChanged

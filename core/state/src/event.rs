@@ -98,4 +98,6 @@ pub enum Event {
     CertificatesChanged,
     /// The record of an image or the image settings have changed. Concerns only managers.
     ImagesChanged,
+    /// A command has changed the history of a stack, or the progress of its release. Concerns only managers.
+    ReleasesChanged,
 }

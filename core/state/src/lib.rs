@@ -35,7 +35,9 @@ mod requests;
 mod retired;
 mod size;
 mod snapshot;
+mod spec_edits;
 mod stacks;
+mod stage;
 mod state;
 mod tables;
 #[cfg(test)]
@@ -50,7 +52,10 @@ pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
 pub use entry::gates::{AdvanceHook, HookChange, Promote};
 pub use entry::jobs::{ChangeRun, RunChange};
-pub use entry::releases::{ChangeHistory, HistoryChange, NewRelease, ReleasePart};
+pub use entry::releases::{
+    AdvanceRelease, ChangeHistory, CommitRelease, HistoryChange, NewRelease, PlanBasis, ReleasePart, RunStep,
+    StageSteps, StagedStep,
+};
 pub use entry::root::RotateRoot;
 pub use entry::secrets_and_configs::{CreateFile, UpdateFile};
 pub use entry::services::{
@@ -67,9 +72,9 @@ pub use event::Event;
 pub use limits::{
     IMAGE_CLAIM_MS, MAX_ENDPOINTS, MAX_ENDPOINTS_PER_COMMAND, MAX_ENDPOINTS_PER_HOST, MAX_FILE_BYTES,
     MAX_HAND_OVERS_PER_COMMAND, MAX_MOVES_PER_COMMAND, MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES,
-    MAX_READINESS_PER_COMMAND, MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED, MAX_SECRETS_AND_CONFIGS,
-    MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS,
-    MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
+    MAX_READINESS_PER_COMMAND, MAX_RELEASE_STEPS, MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED,
+    MAX_SECRETS_AND_CONFIGS, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_STAGED_BYTES,
+    MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
 };
 pub use name_conflicts::{ConflictCause, Hostname, NameChange, NameConflict, NameKind};
 pub use pool::routes_to_avoid;
@@ -80,6 +85,7 @@ pub use query::sites::{CertificateSource, Site};
 pub use refusal::{EndpointRef, Refusal, RefusalKind};
 pub use reply::{Applied, Reply};
 pub use snapshot::{FORMAT, Snapshot, SnapshotError};
+pub use stage::Stage;
 pub use state::State;
 pub use tables::{EndpointRow, Session};
 pub use volume_conflict::VolumeConflict;

@@ -53,6 +53,12 @@ pub const MAX_HISTORIES: usize = MAX_SERVICES + 100;
 /// Size of the histories of all stacks. Each can fill this, divided by `STACK_QUOTA_DIVISOR`. The latest release of a stack always keeps
 /// its texts and its result.
 pub const MAX_HISTORY_BYTES: usize = 128 * 1024 * 1024;
+/// Size of the steps of all open and staged releases. A deployer can fill this, divided by `STACK_QUOTA_DIVISOR`.
+pub const MAX_STAGED_BYTES: usize = 128 * 1024 * 1024;
+/// Steps of one release.
+pub const MAX_RELEASE_STEPS: usize = 10_000;
+/// How long staged steps wait for the next ones, or for their commit.
+pub const STAGE_MS: u64 = 3 * 60_000;
 /// Size of the lines that describe the changes of one release.
 pub const MAX_CHANGES_BYTES: usize = 16 * 1024;
 /// A deployer can fill each limit of the cluster, divided by this, with its stack.

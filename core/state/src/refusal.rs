@@ -415,6 +415,15 @@ pub enum Refusal {
     ImageStorageFull { stack: Option<String>, needed: u64, room: u64 },
     #[error("stack \"{stack}\" has no release {number}; `swarmctl stack history {stack}` lists its releases")]
     ReleaseNotFound { stack: String, number: u32 },
+    /// This and the next two exist since `RELEASE_RUNS_LEVEL`.
+    #[error("stack \"{0}\" has changed since the deploy was planned; deploy again")]
+    PlanOutdated(String),
+    #[error(
+        "release {number} of stack \"{stack}\" began later than this deploy, and takes its place; to replace it, deploy again"
+    )]
+    NewerRelease { stack: String, number: u32 },
+    #[error("the release has changed since its step was decided")]
+    StepOutdated,
     #[error(
         "release {number} of stack \"{stack}\" was too large for the history; choose another one with `--to`, or deploy its files again"
     )]
@@ -551,6 +560,9 @@ impl Refusal {
             | Self::NotAManager(_)
             | Self::NoLock
             | Self::CheckOutdated
+            | Self::PlanOutdated(_)
+            | Self::NewerRelease { .. }
+            | Self::StepOutdated
             | Self::InUse(_)
             | Self::LastManager(_)
             | Self::QuorumAtRisk { .. }

@@ -8,13 +8,13 @@ use alloc::string::String;
 use core::fmt::Display;
 use swarm_model::{
     Callers, DnsName, EarlierVersion, Engine, IpamConfig, NetworkLabels, NetworkSpec, PolicyRule, Release,
-    ReleasedFile, Service, StoredSpec,
+    ReleaseStep, ReleasedFile, Service, StepWait, StoredSpec,
 };
 
 /// Ids, numbers and field names of one object, with their encoding.
 const FIXED: usize = 512;
 /// The longest address or CIDR as text, with its encoding.
-const ADDRESS: usize = 64;
+pub const ADDRESS: usize = 64;
 /// One published port, with its field names.
 const PORT: usize = 48;
 /// The encoding of one short text, without the text.
@@ -118,8 +118,21 @@ pub fn of_release(release: &Release) -> usize {
     let changes: usize = release.changes.iter().map(|line| of_line(line)).sum();
     let services: usize = release.services.values().map(|service| FIXED + of_service(&service.spec)).sum();
     let networks: usize = release.networks.values().map(of_network).sum();
+    let steps: usize = release.run.iter().flat_map(|run| &run.steps).map(of_step).sum();
+    let dependencies: usize = release.dependencies.values().map(|waits| of_waits(waits)).sum();
     // The user, the message and the result are bounded.
-    MAX_OBJECT_BYTES + changes + services + networks + FIXED * release.awaited.len()
+    MAX_OBJECT_BYTES + changes + services + networks + steps + dependencies + FIXED * release.awaited.len()
+}
+
+pub fn of_step(step: &ReleaseStep) -> usize {
+    let predecessors =
+        step.takeover.iter().flat_map(|takeover| &takeover.predecessors).map(|name| of_line(name));
+    let failure = step.failure().map_or(0, |failure| failure.error.len() + failure.details.len());
+    FIXED + step.name.len() + of_waits(&step.after) + predecessors.sum::<usize>() + failure
+}
+
+pub fn of_waits(waits: &[StepWait]) -> usize {
+    waits.iter().map(|wait| PORT + wait.service.len()).sum()
 }
 
 pub fn of_released_file(file: &ReleasedFile) -> usize {

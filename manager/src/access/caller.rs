@@ -58,6 +58,13 @@ impl Caller {
         }
     }
 
+    pub fn user(&self) -> Option<UserId> {
+        match self {
+            Self::User(identity) => Some(identity.user),
+            Self::LocalOperator | Self::Anonymous | Self::Node(_) => None,
+        }
+    }
+
     /// Encodes the caller for the metadata of a forwarded call.
     pub fn to_metadata(&self) -> Result<MetadataValue<Ascii>, Status> {
         let text = serde_json::to_string(self).map_err(|e| Status::internal(e.to_string()))?;

@@ -13,6 +13,7 @@ mod local;
 mod pending_record;
 mod record;
 mod refusal_limiter;
+mod release;
 mod rule;
 mod stream_quota;
 mod summary;
@@ -20,6 +21,7 @@ mod writer;
 
 pub use local::{LocalAudit, LocalCaller};
 pub use pending_record::{AuditObject, PendingRecord};
+pub use release::ReleaseChange;
 pub use rule::AuditRule;
 pub use stream_quota::StreamKind;
 pub use summary::AuditSummary;

@@ -127,6 +127,12 @@ impl AuditSummary for v1::RemoveImageRequest {
     }
 }
 
+impl AuditSummary for tonic::Streaming<v1::CommitReleaseRequest> {
+    fn audit_summary(&self) -> String {
+        "release".to_owned()
+    }
+}
+
 impl AuditSummary for v1::BeginReleaseRequest {
     fn audit_summary(&self) -> String {
         match self.restores {

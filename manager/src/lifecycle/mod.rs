@@ -17,7 +17,7 @@ use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     end_stale_sessions, log_leader_changes, plan_services, remove_unused_images, run_certificates,
-    run_hand_overs, run_rounds, run_volume_moves,
+    run_hand_overs, run_releases, run_rounds, run_volume_moves,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -149,6 +149,7 @@ impl Manager {
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_releases(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));

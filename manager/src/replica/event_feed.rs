@@ -241,6 +241,7 @@ impl KnownObjects {
             | Event::EdgeNodeChanged(_)
             | Event::CertificatesChanged
             | Event::ImagesChanged
+            | Event::ReleasesChanged
             | Event::NetworkClosingChanged(_)
             | Event::PeerChanged(_)
             | Event::RoleChanged(_)

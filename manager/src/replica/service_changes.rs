@@ -42,6 +42,7 @@ impl ServiceChanges {
                     changed.has_freed_resources = true;
                 }),
                 Event::MovePhaseChanged => self.note_all(),
+                Event::ReleasesChanged => self.notifier.send_replace(()),
                 _ if !has_services => {}
                 Event::TaskChanged { task, .. } => self.note(|changed| {
                     let task = state.task(task);

@@ -44,9 +44,10 @@ pub fn naming(object: String) -> impl FnOnce(ProposeFailed) -> Status {
 
 fn reason(refusal: &Refusal) -> Option<ErrorReason> {
     Some(match refusal {
-        Refusal::NodeChanged { .. } | Refusal::ServiceChanged { .. } | Refusal::FileChanged { .. } => {
-            ErrorReason::OutOfSequence
-        }
+        Refusal::PlanOutdated(_)
+        | Refusal::NodeChanged { .. }
+        | Refusal::ServiceChanged { .. }
+        | Refusal::FileChanged { .. } => ErrorReason::OutOfSequence,
         Refusal::NodeIsManager(_) => ErrorReason::NodeIsManager,
         Refusal::LastManager(_) => ErrorReason::LastManager,
         Refusal::IngressOfService(_) => ErrorReason::ServiceOnIngress,

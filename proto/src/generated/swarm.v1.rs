@@ -5037,8 +5037,22 @@ pub struct Release {
     pub error: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub stack: ::prost::alloc::string::String,
+    /// The other fields are set only if the leader carries it out, which it does since feature level 12.
+    ///
+    /// the revision of its commit
+    #[prost(uint64, tag = "10")]
+    pub committed: u64,
+    /// unspecified: it needs no operator
+    #[prost(enumeration = "ReleaseWait", tag = "11")]
+    pub wait: i32,
+    /// with FAILED
+    #[prost(enumeration = "FailureCause", tag = "12")]
+    pub cause: i32,
+    /// the object that has failed, or the service whose change by another command has superseded it
+    #[prost(string, tag = "13")]
+    pub culprit: ::prost::alloc::string::String,
 }
-/// A deploy calls this before its first change, and sends the number with the changes of services.
+/// Below feature level 12, a deploy calls this before its first change, and sends the number with the changes of services.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginReleaseRequest {
     #[prost(string, tag = "1")]
@@ -5127,7 +5141,7 @@ pub struct GetReleaseResponse {
     #[prost(string, tag = "5")]
     pub next_page: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReleasedService {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -5136,6 +5150,8 @@ pub struct ReleasedService {
     pub document: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub is_redacted: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub depends_on: ::prost::alloc::vec::Vec<StepWait>,
     /// its pre_start steps have never succeeded
     #[prost(bool, tag = "4")]
     pub awaits_hook: bool,
@@ -5183,6 +5199,9 @@ pub struct ReleasePart {
     /// the spec has run before, so no hook runs and there are no canaries
     #[prost(bool, tag = "2")]
     pub is_rollback: bool,
+    /// the new container starts without its hook; needs feature level 12
+    #[prost(bool, tag = "3")]
+    pub skips_hook: bool,
 }
 /// Present if the service has steps or canaries, or has had a hook.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5202,6 +5221,9 @@ pub struct Gates {
     /// the running tasks of the current version, with `awaits_promotion`
     #[prost(uint32, tag = "5")]
     pub canaries: u32,
+    /// a release has prepared the current version, and only a deploy starts it
+    #[prost(bool, tag = "6")]
+    pub is_start_held: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hook {
@@ -5239,6 +5261,121 @@ pub struct PromoteServiceRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteServiceResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseHeader {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub restores: u32,
+    #[prost(string, repeated, tag = "4")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub orphaned_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the number of steps that follow, so that a broken stream commits nothing
+    #[prost(uint32, tag = "6")]
+    pub steps: u32,
+    /// The commit is rejected with OUT_OF_SEQUENCE unless these still have their revisions. The client then plans again.
+    ///
+    /// by id: all services of the stack, except derived jobs
+    #[prost(btree_map = "string, uint64", tag = "7")]
+    pub services: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// by id: the secrets and configs that the plan has compared
+    #[prost(btree_map = "string, uint64", tag = "8")]
+    pub files: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// It is also rejected if a deploy that began later has been committed.
+    ///
+    /// the stack's latest release when the client's command began
+    #[prost(uint32, tag = "9")]
+    pub known_release: u32,
+    /// since the client's command began
+    #[prost(uint64, tag = "10")]
+    pub elapsed_ms: u64,
+    /// the same for each repetition of one plan
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseStep {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "StepKind", tag = "2")]
+    pub kind: i32,
+    #[prost(message, repeated, tag = "3")]
+    pub after: ::prost::alloc::vec::Vec<StepWait>,
+    #[prost(uint32, optional, tag = "4")]
+    pub group: ::core::option::Option<u32>,
+    #[prost(enumeration = "GroupRollback", tag = "5")]
+    pub rollback: i32,
+    #[prost(message, optional, tag = "6")]
+    pub takeover: ::core::option::Option<Takeover>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepWait {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "Until", tag = "2")]
+    pub until: i32,
+    #[prost(bool, tag = "3")]
+    pub is_required: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Takeover {
+    #[prost(string, repeated, tag = "1")]
+    pub predecessors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub may_be_shared: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommitReleaseResponse {
+    /// that of the open release if it does the same; 0: there is nothing to change or to wait for
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// those that CheckChanges does not give
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetReleaseProgressRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// 0: the latest
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReleaseProgress {
+    /// without `changes`
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<Release>,
+    /// empty if a client carries it out
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ServiceProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceProgress {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "ServicePhase", tag = "2")]
+    pub phase: i32,
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// empty for viewers
+    #[prost(string, tag = "4")]
+    pub details: ::prost::alloc::string::String,
+    #[prost(enumeration = "FailureCause", tag = "5")]
+    pub cause: i32,
+    /// one that runs, or has begun during the release
+    #[prost(message, optional, tag = "6")]
+    pub hook: ::core::option::Option<Hook>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReleaseState {
@@ -5306,6 +5443,267 @@ impl HookState {
             "HOOK_STATE_RUNNING" => Some(Self::Running),
             "HOOK_STATE_SUCCEEDED" => Some(Self::Succeeded),
             "HOOK_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepKind {
+    Unspecified = 0,
+    Provide = 1,
+    Deploy = 2,
+    Prepare = 3,
+    Keep = 4,
+    Remove = 5,
+    Prune = 6,
+}
+impl StepKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_KIND_UNSPECIFIED",
+            Self::Provide => "STEP_KIND_PROVIDE",
+            Self::Deploy => "STEP_KIND_DEPLOY",
+            Self::Prepare => "STEP_KIND_PREPARE",
+            Self::Keep => "STEP_KIND_KEEP",
+            Self::Remove => "STEP_KIND_REMOVE",
+            Self::Prune => "STEP_KIND_PRUNE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_KIND_PROVIDE" => Some(Self::Provide),
+            "STEP_KIND_DEPLOY" => Some(Self::Deploy),
+            "STEP_KIND_PREPARE" => Some(Self::Prepare),
+            "STEP_KIND_KEEP" => Some(Self::Keep),
+            "STEP_KIND_REMOVE" => Some(Self::Remove),
+            "STEP_KIND_PRUNE" => Some(Self::Prune),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Until {
+    Unspecified = 0,
+    Migrated = 1,
+    Started = 2,
+    Converged = 3,
+    Promoted = 4,
+    Finished = 5,
+}
+impl Until {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UNTIL_UNSPECIFIED",
+            Self::Migrated => "UNTIL_MIGRATED",
+            Self::Started => "UNTIL_STARTED",
+            Self::Converged => "UNTIL_CONVERGED",
+            Self::Promoted => "UNTIL_PROMOTED",
+            Self::Finished => "UNTIL_FINISHED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNTIL_UNSPECIFIED" => Some(Self::Unspecified),
+            "UNTIL_MIGRATED" => Some(Self::Migrated),
+            "UNTIL_STARTED" => Some(Self::Started),
+            "UNTIL_CONVERGED" => Some(Self::Converged),
+            "UNTIL_PROMOTED" => Some(Self::Promoted),
+            "UNTIL_FINISHED" => Some(Self::Finished),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupRollback {
+    Unspecified = 0,
+    Asks = 1,
+    Follows = 2,
+    Never = 3,
+}
+impl GroupRollback {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GROUP_ROLLBACK_UNSPECIFIED",
+            Self::Asks => "GROUP_ROLLBACK_ASKS",
+            Self::Follows => "GROUP_ROLLBACK_FOLLOWS",
+            Self::Never => "GROUP_ROLLBACK_NEVER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROUP_ROLLBACK_UNSPECIFIED" => Some(Self::Unspecified),
+            "GROUP_ROLLBACK_ASKS" => Some(Self::Asks),
+            "GROUP_ROLLBACK_FOLLOWS" => Some(Self::Follows),
+            "GROUP_ROLLBACK_NEVER" => Some(Self::Never),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReleaseWait {
+    Unspecified = 0,
+    Promotion = 1,
+    SchedulingPaused = 2,
+}
+impl ReleaseWait {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RELEASE_WAIT_UNSPECIFIED",
+            Self::Promotion => "RELEASE_WAIT_PROMOTION",
+            Self::SchedulingPaused => "RELEASE_WAIT_SCHEDULING_PAUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RELEASE_WAIT_UNSPECIFIED" => Some(Self::Unspecified),
+            "RELEASE_WAIT_PROMOTION" => Some(Self::Promotion),
+            "RELEASE_WAIT_SCHEDULING_PAUSED" => Some(Self::SchedulingPaused),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FailureCause {
+    Unspecified = 0,
+    Rejected = 1,
+    HookFailed = 2,
+    TaskFailed = 3,
+    SomeTasksFailed = 4,
+    KeepsExiting = 5,
+    NoSuitableNode = 6,
+    NoProgress = 7,
+    MissingVolume = 8,
+    NodeDown = 9,
+    DependencyDown = 10,
+    RolledBack = 11,
+}
+impl FailureCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FAILURE_CAUSE_UNSPECIFIED",
+            Self::Rejected => "FAILURE_CAUSE_REJECTED",
+            Self::HookFailed => "FAILURE_CAUSE_HOOK_FAILED",
+            Self::TaskFailed => "FAILURE_CAUSE_TASK_FAILED",
+            Self::SomeTasksFailed => "FAILURE_CAUSE_SOME_TASKS_FAILED",
+            Self::KeepsExiting => "FAILURE_CAUSE_KEEPS_EXITING",
+            Self::NoSuitableNode => "FAILURE_CAUSE_NO_SUITABLE_NODE",
+            Self::NoProgress => "FAILURE_CAUSE_NO_PROGRESS",
+            Self::MissingVolume => "FAILURE_CAUSE_MISSING_VOLUME",
+            Self::NodeDown => "FAILURE_CAUSE_NODE_DOWN",
+            Self::DependencyDown => "FAILURE_CAUSE_DEPENDENCY_DOWN",
+            Self::RolledBack => "FAILURE_CAUSE_ROLLED_BACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FAILURE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "FAILURE_CAUSE_REJECTED" => Some(Self::Rejected),
+            "FAILURE_CAUSE_HOOK_FAILED" => Some(Self::HookFailed),
+            "FAILURE_CAUSE_TASK_FAILED" => Some(Self::TaskFailed),
+            "FAILURE_CAUSE_SOME_TASKS_FAILED" => Some(Self::SomeTasksFailed),
+            "FAILURE_CAUSE_KEEPS_EXITING" => Some(Self::KeepsExiting),
+            "FAILURE_CAUSE_NO_SUITABLE_NODE" => Some(Self::NoSuitableNode),
+            "FAILURE_CAUSE_NO_PROGRESS" => Some(Self::NoProgress),
+            "FAILURE_CAUSE_MISSING_VOLUME" => Some(Self::MissingVolume),
+            "FAILURE_CAUSE_NODE_DOWN" => Some(Self::NodeDown),
+            "FAILURE_CAUSE_DEPENDENCY_DOWN" => Some(Self::DependencyDown),
+            "FAILURE_CAUSE_ROLLED_BACK" => Some(Self::RolledBack),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ServicePhase {
+    Unspecified = 0,
+    Waiting = 1,
+    Pulling = 2,
+    Migrating = 3,
+    Starting = 4,
+    Stopping = 5,
+    AwaitingPromotion = 6,
+    RollingBack = 7,
+    Done = 8,
+    Unchanged = 9,
+    Removed = 10,
+    Failed = 11,
+    Skipped = 12,
+    RolledBack = 13,
+    Halted = 14,
+}
+impl ServicePhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SERVICE_PHASE_UNSPECIFIED",
+            Self::Waiting => "SERVICE_PHASE_WAITING",
+            Self::Pulling => "SERVICE_PHASE_PULLING",
+            Self::Migrating => "SERVICE_PHASE_MIGRATING",
+            Self::Starting => "SERVICE_PHASE_STARTING",
+            Self::Stopping => "SERVICE_PHASE_STOPPING",
+            Self::AwaitingPromotion => "SERVICE_PHASE_AWAITING_PROMOTION",
+            Self::RollingBack => "SERVICE_PHASE_ROLLING_BACK",
+            Self::Done => "SERVICE_PHASE_DONE",
+            Self::Unchanged => "SERVICE_PHASE_UNCHANGED",
+            Self::Removed => "SERVICE_PHASE_REMOVED",
+            Self::Failed => "SERVICE_PHASE_FAILED",
+            Self::Skipped => "SERVICE_PHASE_SKIPPED",
+            Self::RolledBack => "SERVICE_PHASE_ROLLED_BACK",
+            Self::Halted => "SERVICE_PHASE_HALTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SERVICE_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SERVICE_PHASE_WAITING" => Some(Self::Waiting),
+            "SERVICE_PHASE_PULLING" => Some(Self::Pulling),
+            "SERVICE_PHASE_MIGRATING" => Some(Self::Migrating),
+            "SERVICE_PHASE_STARTING" => Some(Self::Starting),
+            "SERVICE_PHASE_STOPPING" => Some(Self::Stopping),
+            "SERVICE_PHASE_AWAITING_PROMOTION" => Some(Self::AwaitingPromotion),
+            "SERVICE_PHASE_ROLLING_BACK" => Some(Self::RollingBack),
+            "SERVICE_PHASE_DONE" => Some(Self::Done),
+            "SERVICE_PHASE_UNCHANGED" => Some(Self::Unchanged),
+            "SERVICE_PHASE_REMOVED" => Some(Self::Removed),
+            "SERVICE_PHASE_FAILED" => Some(Self::Failed),
+            "SERVICE_PHASE_SKIPPED" => Some(Self::Skipped),
+            "SERVICE_PHASE_ROLLED_BACK" => Some(Self::RolledBack),
+            "SERVICE_PHASE_HALTED" => Some(Self::Halted),
             _ => None,
         }
     }
@@ -5827,6 +6225,20 @@ pub mod planned_change {
         #[prost(message, tag = "8")]
         RemoveNetwork(super::RemoveNetworkRequest),
     }
+}
+/// The first message has only the header, and each further one a step.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitReleaseRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ReleaseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub step: ::core::option::Option<ReleaseStep>,
+    /// absent for a kept service; without `new_images`
+    #[prost(message, optional, tag = "3")]
+    pub change: ::core::option::Option<PlannedChange>,
+    /// as the stack's files have them, for later rollbacks
+    #[prost(message, repeated, tag = "4")]
+    pub depends_on: ::prost::alloc::vec::Vec<StepWait>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckChangesResponse {
@@ -7620,6 +8032,56 @@ pub mod control_client {
             self.inner.unary(req, path, codec).await
         }
         /// The history of a stack.
+        pub async fn commit_release(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::CommitReleaseRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitReleaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/CommitRelease",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "CommitRelease"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        pub async fn get_release_progress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetReleaseProgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseProgress>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/GetReleaseProgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "GetReleaseProgress"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn begin_release(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginReleaseRequest>,
@@ -8504,6 +8966,17 @@ pub mod control_server {
             tonic::Status,
         >;
         /// The history of a stack.
+        async fn commit_release(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::CommitReleaseRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitReleaseResponse>,
+            tonic::Status,
+        >;
+        async fn get_release_progress(
+            &self,
+            request: tonic::Request<super::GetReleaseProgressRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReleaseProgress>, tonic::Status>;
         async fn begin_release(
             &self,
             request: tonic::Request<super::BeginReleaseRequest>,
@@ -10411,6 +10884,98 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveImageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/CommitRelease" => {
+                    #[allow(non_camel_case_types)]
+                    struct CommitReleaseSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::ClientStreamingService<super::CommitReleaseRequest>
+                    for CommitReleaseSvc<T> {
+                        type Response = super::CommitReleaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::CommitReleaseRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::commit_release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/GetReleaseProgress" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetReleaseProgressSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::GetReleaseProgressRequest>
+                    for GetReleaseProgressSvc<T> {
+                        type Response = super::ReleaseProgress;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReleaseProgressRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::get_release_progress(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetReleaseProgressSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,12 +1,14 @@
 //! Rules for the gates of a service: which containers have to pass them, and which tasks may start meanwhile.
 
 use super::Step;
-use super::service::existing;
 use super::version::IN_PROGRESS;
-use crate::{Promote, Refusal, Reply, State};
+use crate::{Refusal, ReleasePart, Reply, State};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use swarm_model::{HookState, Revision, Service, ServiceMode, SlotId, StoredSpec, Task};
+use swarm_model::{
+    HookState, NodeState, RELEASE_RUNS_LEVEL, Revision, Service, ServiceMode, SlotId, SlotResult, StoredSpec,
+    Task,
+};
 
 const AWAITS_PROMOTION: &str = "waiting for promotion of the canaries";
 
@@ -42,6 +44,18 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     }
 }
 
+/// Holds the start of a container, or lets it start. Call this after [`follow_spec`].
+pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part: ReleasePart) {
+    let container = service.container();
+    let has_not_run = before.gates.awaiting_hook.contains(&container) || !is_in_use(state, before, container);
+    service.gates.is_start_held = part.holds_start && has_not_run;
+    if service.gates.is_start_held {
+        service.gates.awaiting_hook.insert(container);
+    } else if part.skips_hook || (before.gates.is_start_held && service.has_run_steps()) {
+        service.gates.awaiting_hook.remove(&container);
+    }
+}
+
 /// True for the current container, the stable one of an unfinished rollout, and those that slots still run.
 fn is_in_use(state: &State, service: &Service, container: Revision) -> bool {
     let started = state.tasks_of(&service.id).filter(|task| task.is_live() && !task.is_held);
@@ -59,6 +73,7 @@ fn is_stable_server(service: &Service, task: &Task) -> bool {
 
 /// Ends the waits that a change has made pointless. Call this for every service that is about to be stored with a change.
 pub fn end_waits(before: &Service, service: &mut Service, is_new_rollout: bool) {
+    service.gates.is_start_held &= service.awaits_hook();
     let pending = service.awaits_hook().then(|| service.container());
     if let Some(hook) = &mut service.gates.hook
         && hook.state == HookState::Running
@@ -102,19 +117,37 @@ pub fn note_canaries_stable(step: &mut Step<'_>, before: &Service) -> Reply {
     Reply::Done
 }
 
-pub fn promote(step: &mut Step<'_>, promote: &Promote) -> Result<Reply, Refusal> {
-    let mut service = Service::clone(&*existing(step, promote.service)?);
-    if let Some(obstacle) = obstacle_to_promotion(&service, promote.version) {
-        return Err(Refusal::Invalid(format!(
-            "cannot promote service \"{}\": {obstacle}",
-            service.spec.name
-        )));
-    }
+pub fn promote(step: &mut Step<'_>, mut service: Service) {
     let container = service.container();
     service.gates.awaiting_promotion.remove(&container);
     set_canaries_stable(&mut service, None);
     step.state.put_service(service, &mut step.events);
-    Ok(Reply::Done)
+}
+
+pub fn check_promotion(state: &State, service: &Service, version: Revision) -> Result<(), Refusal> {
+    let is_down = state.feature_level() >= RELEASE_RUNS_LEVEL && !has_working_canaries(state, service);
+    let obstacle =
+        obstacle_to_promotion(service, version).or(is_down.then_some("its canaries are not running now"));
+    obstacle.map_or(Ok(()), |obstacle| Err(cannot_promote(service, obstacle)))
+}
+
+pub fn cannot_promote(service: &Service, obstacle: &str) -> Refusal {
+    Refusal::Invalid(format!("cannot promote service \"{}\": {obstacle}", service.spec.name))
+}
+
+/// A single slot keeps the stable version, and has no canary.
+fn has_working_canaries(state: &State, service: &Service) -> bool {
+    let is_up = |task: &Task| state.node(&task.node).is_some_and(|node| node.status.state != NodeState::Down);
+    let is_working = |task: &Task| (task.is_running() || task.status.is_periodic()) && is_up(task);
+    let slots: BTreeSet<SlotId> =
+        state.tasks_of(&service.id).filter(|task| task.is_live()).map(Task::slot_id).collect();
+    let has_completed = state
+        .recorded_slots(service.id)
+        .any(|slot| slot.runs_of(service.container()).result == Some(SlotResult::Completed));
+    let needs_none = canary_count(&service.spec) == 0 || (service.spec.mode.is_global() && slots.len() <= 1);
+    needs_none
+        || has_completed
+        || state.tasks_of(&service.id).any(|task| service.is_current_canary(task) && is_working(task))
 }
 
 fn obstacle_to_promotion(service: &Service, version: Revision) -> Option<&'static str> {

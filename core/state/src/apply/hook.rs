@@ -30,7 +30,9 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceHook) -> Result<Reply, Refu
             Some(start(step, &before, hook, job))
         }
         HookChange::Succeed => {
-            service.gates.awaiting_hook.remove(&before.container());
+            if !service.gates.is_start_held {
+                service.gates.awaiting_hook.remove(&before.container());
+            }
             before.current_hook().map(|hook| HookRun { state: HookState::Succeeded, ..hook.clone() })
         }
         HookChange::Fail { failure, node } => {

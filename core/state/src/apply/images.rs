@@ -48,6 +48,9 @@ pub fn remove(
         let (image, stack, number) = (reference.to_string(), stack.into(), release.number);
         return Err(Refusal::ImageOfRelease { image, stack, number });
     }
+    if step.state.stages().any(|stage| stage.images().any(|image| image == reference)) {
+        return Err(Refusal::InUse(format!("image {reference}")));
+    }
     step.state.tables.images.remove(reference).ok_or_else(|| not_found(reference))?;
     step.events.push(Event::ImagesChanged);
     Ok(Reply::Done)

@@ -69,7 +69,14 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     if let Some(reply) = entry.request.and_then(|request| state.tables.requests.recall(&request, verb)) {
         return Applied { reply, events: Vec::new() };
     }
-    let mut step = Step { state, index, wall_ms: entry.now_ms, deployer: None, events: Vec::new() };
+    let mut step = Step {
+        state,
+        index,
+        wall_ms: entry.now_ms,
+        deployer: None,
+        is_of_release: false,
+        events: Vec::new(),
+    };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
     releases::follow(&mut step, &entry.command, &reply);
@@ -93,6 +100,8 @@ struct Step<'a> {
     wall_ms: u64,
     /// The grants of the deployer that has sent the command.
     deployer: Option<Arc<Grants>>,
+    /// True if the leader takes a step of a release.
+    is_of_release: bool,
     events: Vec<Event>,
 }
 
@@ -173,7 +182,8 @@ impl Step<'_> {
             Command::RemoveImage { reference, if_revision } => images::remove(self, reference, *if_revision),
             Command::ChangeHistory(change) => releases::change_history(self, change),
             Command::AdvanceHook(advance) => hook::advance(self, advance),
-            Command::Promote(promote) => gates::promote(self, promote),
+            Command::Promote(promote) => releases::promote(self, promote),
+            Command::AdvanceRelease(advance) => releases::advance(self, advance),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::size;
 use crate::{JudgeVersion, Refusal, Reply, State, Verdict};
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{COMPLETION_LEVEL, RolloutCause, Service, TENANT_LEVEL, UpdatePhase};
+use swarm_model::{COMPLETION_LEVEL, RolloutCause, Service, ServiceUpdate, TENANT_LEVEL, UpdatePhase};
 
 pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply, Refusal> {
     let before = existing(step, judge.service)?;
@@ -74,7 +74,7 @@ fn complete(step: &Step<'_>, service: Service, failures: Failures) -> Service {
     };
     let (phase, message) = if update.phase.is_rollback() {
         // Operators still need to know what was wrong.
-        (UpdatePhase::RolledBack, format!("rollback completed: {}", update.message))
+        (UpdatePhase::RolledBack, format!("{}{}", ServiceUpdate::ROLLED_BACK, update.message))
     } else if has_failures {
         (UpdatePhase::Completed, "update completed, but some tasks have failed".into())
     } else {
@@ -83,7 +83,7 @@ fn complete(step: &Step<'_>, service: Service, failures: Failures) -> Service {
     end(step, service, phase, message, cause)
 }
 
-fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
+pub fn pause(step: &Step<'_>, before: &Service, reason: &str, cause: RolloutCause) -> Service {
     let is_rollback = before.update.as_ref().is_some_and(|update| update.phase.is_rollback());
     let (phase, operation) =
         if is_rollback { (UpdatePhase::RollbackPaused, "rollback") } else { (UpdatePhase::Paused, "update") };

@@ -2,8 +2,8 @@
 
 use super::port_modes::PortCheck;
 use super::{
-    Step, capacity, hook, images, job, name_owners, ownership, ports, quota, routes, secrets_and_configs,
-    slot, task,
+    Step, capacity, hook, images, job, name_owners, ownership, ports, quota, releases, routes,
+    secrets_and_configs, slot, task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::{needs_ingress, publishes_on_ingress};
@@ -66,7 +66,9 @@ pub fn create_with_files(
         private_aliases: BTreeSet::new(),
         gates: Gates::default(),
     };
-    if service.spec.hook_steps > 0 && !release.is_rollback {
+    releases::check_not_superseded(step.state, service.stack.as_deref(), *release)?;
+    service.gates.is_start_held = release.holds_start;
+    if release.holds_start || (service.spec.hook_steps > 0 && !release.is_rollback) {
         service.gates.awaiting_hook.insert(service.container());
     }
     routes::check_service(step.state, &service)?;
@@ -81,6 +83,7 @@ pub fn create_with_files(
 pub fn remove(step: &mut Step<'_>, id: ServiceId) -> Result<Reply, Refusal> {
     let service = existing(step, id)?;
     hook::check_removable(step.state, &service)?;
+    releases::note_removal(step, &service);
     hook::remove_jobs(step, &service);
     remove_record(step, id);
     Ok(Reply::Done)

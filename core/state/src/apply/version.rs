@@ -3,9 +3,10 @@
 use super::gates::{self, Intent};
 use super::service::{check_spec, choose_ports, existing};
 use super::{
-    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, routes, secrets_and_configs, slot,
+    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, releases, routes,
+    secrets_and_configs, slot,
 };
-use crate::{Event, NameChange, Refusal, Reply, ServiceChange, UpdateService};
+use crate::{Event, NameChange, Refusal, ReleasePart, Reply, ServiceChange, UpdateService};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,6 +20,7 @@ pub const IN_PROGRESS: &str = "update in progress";
 pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refusal> {
     let before = existing(step, update.service)?;
     hook::check_changeable(step.state, &before)?;
+    releases::check_not_superseded(step.state, before.stack.as_deref(), update.release)?;
     if let Some(expected) = update.if_revision.filter(|expected| !before.is_unchanged_since(*expected)) {
         let name = before.spec.name.clone();
         return Err(Refusal::ServiceChanged { name, expected, found: before.revision });
@@ -81,6 +83,8 @@ fn change_to(
         service.update.clone_from(&before.update);
     }
     gates::follow_spec(step.state, before, &mut service, intent_of(update));
+    let holds_start = update.release.holds_start || stays_held(before, &service.spec, update)?;
+    gates::follow_hold(step.state, before, &mut service, ReleasePart { holds_start, ..update.release });
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
@@ -91,6 +95,18 @@ fn change_to(
     }
     put(step, before, service);
     Ok(())
+}
+
+/// Only a deploy knows what must happen before a held service starts.
+fn stays_held(before: &Service, spec: &StoredSpec, update: &UpdateService) -> Result<bool, Refusal> {
+    let stays = before.gates.is_start_held && !update.is_redeploy;
+    if stays && !only_scales(&before.spec, spec) && *before.spec != *spec {
+        return Err(Refusal::Invalid(format!(
+            "a release has prepared service \"{}\", and has not started it; deploy the stack, or roll it back",
+            spec.name
+        )));
+    }
+    Ok(stays)
 }
 
 fn intent_of(update: &UpdateService) -> Intent {
@@ -231,6 +247,7 @@ pub fn roll_back(
 /// Stores a changed service.
 pub fn put(step: &mut Step<'_>, before: &Service, mut service: Service) {
     let id = service.id;
+    releases::note_change(step, before, &service);
     job::follow_spec(step, Some(before), &mut service);
     if service.version != before.version || service.spec.mode != before.spec.mode {
         rebalance::cancel_all(step, id);
@@ -288,6 +305,8 @@ pub fn update_services_using(
         let spec = Arc::new(StoredSpec { files, ..(*before.spec).clone() });
         let mut service = with_spec(step, &before, spec, &[])?;
         gates::follow_spec(step.state, &before, &mut service, Intent::Change);
+        let part = ReleasePart { holds_start: before.gates.is_start_held, ..ReleasePart::default() };
+        gates::follow_hold(step.state, &before, &mut service, part);
         put(step, &before, service);
     }
     Ok(())

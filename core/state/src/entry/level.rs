@@ -10,8 +10,9 @@ use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL, GROWTH_LEVEL,
     HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
-    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL,
-    SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL,
+    ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
+    highest_level,
 };
 
 impl Command {
@@ -83,9 +84,7 @@ impl Command {
             | Self::RenewCertificate { .. }
             | Self::SetAcmeAccount(_) => ROUTES_LEVEL,
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
-            Self::ChangeHistory(history) if matches!(&history.change, HistoryChange::Begin(new) if !new.orphans.is_empty()) => {
-                ORPHANS_LEVEL
-            }
+            Self::AdvanceRelease(_) => RELEASE_RUNS_LEVEL,
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
         }
     }
@@ -105,10 +104,9 @@ impl Command {
                 (create.grants.iter().any(|grants| !grants.hosts.is_empty()), ROUTES_LEVEL),
             ]),
             Self::SetReadiness(set) => highest_level(&[(!set.ipv6_disabled.is_empty(), IPV6_DISABLED_LEVEL)]),
-            Self::CreateService(create) => {
-                create.spec.level().max(highest_level(&[(!create.release.is_none(), RELEASES_LEVEL)]))
-            }
+            Self::CreateService(create) => create.spec.level().max(create.release.level()),
             Self::UpdateService(update) => update.level(),
+            Self::ChangeHistory(history) => history.change.level(),
             Self::ReportTasks(report) => {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
@@ -163,8 +161,17 @@ impl UpdateService {
             ServiceChange::To(spec) => spec.level(),
             ServiceChange::Back => LOWEST_LEVEL,
         };
-        let options_level =
-            highest_level(&[(self.is_redeploy, SLOTS_LEVEL), (!self.release.is_none(), RELEASES_LEVEL)]);
+        let options_level = highest_level(&[(self.is_redeploy, SLOTS_LEVEL)]).max(self.release.level());
         spec_level.max(options_level)
+    }
+}
+
+impl HistoryChange {
+    fn level(&self) -> u32 {
+        match self {
+            Self::Begin(new) => highest_level(&[(!new.orphans.is_empty(), ORPHANS_LEVEL)]),
+            Self::Fail { .. } | Self::Remove { .. } => LOWEST_LEVEL,
+            Self::Stage(_) | Self::Commit(_) => RELEASE_RUNS_LEVEL,
+        }
     }
 }

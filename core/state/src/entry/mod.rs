@@ -28,7 +28,7 @@ use core::net::IpAddr;
 use gates::{AdvanceHook, Promote};
 use ipnet::{IpNet, Ipv4Net};
 use jobs::ChangeRun;
-use releases::ChangeHistory;
+use releases::{AdvanceRelease, ChangeHistory};
 use root::RotateRoot;
 use secrets_and_configs::{CreateFile, UpdateFile};
 use serde::{Deserialize, Serialize};
@@ -249,6 +249,8 @@ pub enum Command {
     AdvanceHook(AdvanceHook),
     /// → `Done`.
     Promote(Promote),
+    /// From the leader, since `RELEASE_RUNS_LEVEL`. → The reply to the command of a step, otherwise `Done`.
+    AdvanceRelease(Box<AdvanceRelease>),
 }
 
 impl Command {

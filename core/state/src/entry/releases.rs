@@ -1,9 +1,14 @@
 //! The commands of a stack's history. The rules are in `apply/releases/`.
 
+use super::Command;
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::DnsName;
+use swarm_model::{
+    DnsName, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, ReleaseResult, ReleaseStep, ReleaseWait, RequestId,
+    Revision, SecretOrConfigId, ServiceId, StepState, StepWait, UserId, highest_level,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeHistory {
@@ -19,6 +24,81 @@ pub enum HistoryChange {
     Fail { number: u32, reason: String },
     /// → `Done`.
     Remove { number: u32 },
+    /// Stores steps that do not fit into the entry of their commit. → `Done`. This and `Commit` exist since `RELEASE_RUNS_LEVEL`.
+    Stage(StageSteps),
+    /// → `Release`, which is the open one if it does the same; `Done` if there is nothing to change and nothing to wait for.
+    Commit(Box<CommitRelease>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageSteps {
+    pub stage: RequestId,
+    /// The number of steps that the stage must have so far.
+    pub after: usize,
+    pub steps: Vec<StagedStep>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedStep {
+    pub step: ReleaseStep,
+    /// `None` for a kept service.
+    pub command: Option<Command>,
+    /// As the stack's files have them.
+    pub depends_on: Vec<StepWait>,
+}
+
+/// The fields without a comment are those of [`swarm_model::ReleaseRun`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitRelease {
+    /// With empty `changed` and `kept`.
+    pub release: NewRelease,
+    pub last_steps: StageSteps,
+    pub basis: PlanBasis,
+    pub request: RequestId,
+    pub user: Option<UserId>,
+    pub requested_ms: u64,
+}
+
+/// The state for which a release was planned.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanBasis {
+    /// The number of the stack's latest release when the client's command began.
+    pub known_release: u32,
+    /// All services of the stack, except derived jobs.
+    pub services: Vec<(ServiceId, Revision)>,
+    pub files: Vec<(SecretOrConfigId, Revision)>,
+}
+
+/// The leader's next step for the open release of a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceRelease {
+    pub stack: String,
+    pub number: u32,
+    /// The revision of the state from which the leader has decided.
+    pub seen: Revision,
+    pub change: RunStep,
+}
+
+/// Steps are named by their position.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunStep {
+    Take {
+        step: usize,
+        command: Box<Command>,
+    },
+    Mark {
+        step: usize,
+        from: StepState,
+        to: StepState,
+    },
+    /// Halts the step, because the service `failed` has. Unless `is_allowed`, its service keeps its version.
+    RollBack {
+        step: usize,
+        failed: String,
+        is_allowed: bool,
+    },
+    Wait(Option<ReleaseWait>),
+    End(ReleaseResult),
 }
 
 /// The fields without a comment are those of [`swarm_model::Release`].
@@ -46,9 +126,22 @@ pub struct ReleasePart {
     pub number: Option<u32>,
     /// The spec has run before, so it has no hook and no canaries to pass.
     pub is_rollback: bool,
+    /// See [`swarm_model::Gates::is_start_held`]. This field and the next exist since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub holds_start: bool,
+    /// The new container starts without its hook.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub skips_hook: bool,
 }
 
 impl ReleasePart {
+    pub(super) fn level(&self) -> u32 {
+        highest_level(&[
+            (!self.is_none(), RELEASES_LEVEL),
+            (self.holds_start || self.skips_hook, RELEASE_RUNS_LEVEL),
+        ])
+    }
+
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }

@@ -1,7 +1,7 @@
 //! Decides which images must stay, and which are spare: an upload that needs their room removes them.
 
-use crate::State;
 use crate::limits::IMAGE_CLAIM_MS;
+use crate::{Stage, State};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{ClusterImage, IMAGE_TURNOVER_LEVEL, ImageRef, Revision, Service, StackHistory};
@@ -36,6 +36,7 @@ impl State {
         }
         let mut needed: BTreeSet<_> =
             self.services().flat_map(|service| self.needed_images(service)).collect();
+        needed.extend(self.stages().flat_map(Stage::images));
         let mut last_released_ms = BTreeMap::new();
         for history in self.histories() {
             let is_foreign = of_stack.is_some_and(|own| *own != *history.stack);

@@ -1,7 +1,7 @@
 //! Looks up the images that the managers store, their users, and the room for more.
 
 use crate::limits::{ADMIN_RESERVE_DIVISOR, STACK_QUOTA_DIVISOR};
-use crate::{Refusal, State};
+use crate::{Refusal, Stage, State};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{Blob, ClusterImage, Digest, ImageRef, ImageSettings, NodeId, Purpose, Service};
@@ -80,6 +80,9 @@ impl State {
             for reference in release.images() {
                 users.entry(reference).or_default();
             }
+        }
+        for reference in self.stages().flat_map(Stage::images) {
+            users.entry(reference).or_default();
         }
         users
     }

@@ -67,7 +67,8 @@ impl State {
             let for_rollback = service.previous.iter().chain(&service.last_changed).map(|kept| &kept.spec);
             service.earlier.values().chain(for_rollback).chain([&service.spec])
         });
-        let uses = specs.flat_map(|spec| spec.files.iter()).filter(|used| used.file == *file);
+        let stable = self.stages().flat_map(|stage| stage.stable.values()).map(|stable| &stable.spec);
+        let uses = specs.chain(stable).flat_map(|spec| spec.files.iter()).filter(|used| used.file == *file);
         uses.map(|used| used.version).collect()
     }
 

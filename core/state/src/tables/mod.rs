@@ -7,6 +7,7 @@ use crate::indices::Indices;
 use crate::pool::{Cursors, Leases};
 use crate::requests::Requests;
 use crate::size;
+use crate::stage::Stage;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -86,6 +87,9 @@ pub struct Tables {
     /// Since `RELEASES_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub histories: BTreeMap<Arc<str>, Arc<StackHistory>>,
+    /// Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub stages: BTreeMap<RequestId, Arc<Stage>>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

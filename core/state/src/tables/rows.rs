@@ -1,6 +1,7 @@
 //! Stores a table as a list of its rows. The key is part of the row, so it is not stored twice.
 
 use super::{EndpointRow, GlobalVolume, VolumeKey};
+use crate::stage::Stage;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -74,6 +75,13 @@ impl Row for StackHistory {
         Arc::clone(&self.stack)
     }
 }
+impl Row for Stage {
+    type Key = RequestId;
+    fn key(&self) -> RequestId {
+        self.id
+    }
+}
+
 impl Row for Task {
     type Key = TaskId;
     fn key(&self) -> TaskId {

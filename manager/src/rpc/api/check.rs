@@ -1,32 +1,18 @@
 //! Validates a sequence of changes by applying them to a copy of the state.
-//!
-//! The requests become commands in the same functions as real ones, and the same `apply` validates them. So a check cannot accept
-//! what the real request would reject, unless the cluster changes in between.
 
+use super::cluster_images;
 use super::service_warnings::cluster_warnings;
+use super::state_copy::{DEADLINE, StateCopy, limit_for};
 use super::volume::VolumeSearch;
-use super::{cluster_images, network, secrets_and_configs, service};
 use crate::access::Authorized;
 use crate::audit::{AuditObject, AuditSummary};
 use crate::rpc::ManagerContext;
-use crate::rpc::failure::refusal;
-use std::time::Duration;
 use swarm_deployer::StackScope;
-use swarm_model::HostRoutes;
-use swarm_os::now_ms;
-use swarm_proto::required;
-use swarm_proto::v1::{self, planned_change::Request};
-use swarm_state::{Command, Entry, Reply, ServiceChange, State, apply};
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use swarm_proto::v1;
+use swarm_state::Command;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
-/// Each check holds a copy of the state's indices, so only a few run at once, and none for long.
-static RUNNING_CHECKS: Semaphore = Semaphore::const_new(4);
-/// Deployers have their own limit, so that they cannot hold up an admin.
-static RUNNING_DEPLOYER_CHECKS: Semaphore = Semaphore::const_new(4);
-const DEADLINE: Duration = Duration::from_secs(100);
 /// Large enough for a plan that replaces every service, secret, config and network of a cluster.
 const MAX_CHANGES: usize = 50_000;
 
@@ -49,7 +35,7 @@ pub async fn check_changes(
                 )));
             }
             let what = change.audit_summary();
-            let result = copy.check(ctx, change).await;
+            let result = check_one(&mut copy, ctx, change).await;
             if result.code != i32::from(Code::Ok) {
                 object.reject(&what, &result.error);
             }
@@ -66,123 +52,38 @@ pub async fn check_changes(
 /// Fails if the command would be rejected now.
 pub async fn check_command(ctx: &ManagerContext, scope: &StackScope, command: Command) -> Result<(), Status> {
     let _running = limit_for(scope).acquire().await;
-    StateCopy::new(ctx, scope).await?.apply(command)
+    StateCopy::new(ctx, scope).await?.apply(command).map(drop)
 }
 
-fn limit_for(scope: &StackScope) -> &'static Semaphore {
-    if scope.grants().is_some() { &RUNNING_DEPLOYER_CHECKS } else { &RUNNING_CHECKS }
+async fn check_one(
+    copy: &mut StateCopy,
+    ctx: &ManagerContext,
+    change: v1::PlannedChange,
+) -> v1::ChangeResult {
+    try_change(copy, ctx, change).await.unwrap_or_else(|status| v1::ChangeResult {
+        code: status.code().into(),
+        error: status.message().to_owned(),
+        ..Default::default()
+    })
 }
 
-struct StateCopy {
-    state: State,
-    scope: StackScope,
-    routes: HostRoutes,
-}
-
-impl StateCopy {
-    async fn new(ctx: &ManagerContext, scope: &StackScope) -> Result<Self, Status> {
-        let snapshot = ctx.replica.read(State::snapshot);
-        let copied = spawn_blocking(|| State::from_snapshot(snapshot)).await;
-        let state =
-            copied.ok().and_then(Result::ok).ok_or_else(|| Status::internal("cannot copy the state"))?;
-        Ok(Self { state, scope: scope.clone(), routes: (ctx.host_routes)() })
-    }
-
-    async fn check(&mut self, ctx: &ManagerContext, change: v1::PlannedChange) -> v1::ChangeResult {
-        self.try_change(ctx, change).await.unwrap_or_else(|status| v1::ChangeResult {
-            code: status.code().into(),
-            error: status.message().to_owned(),
-            ..Default::default()
-        })
-    }
-
-    async fn try_change(
-        &mut self,
-        ctx: &ManagerContext,
-        mut change: v1::PlannedChange,
-    ) -> Result<v1::ChangeResult, Status> {
-        for planned in std::mem::take(&mut change.new_images) {
-            let image = cluster_images::placeholder(planned)?;
-            if self.scope.image(&self.state, &image.reference).is_err() {
-                self.apply(Command::AddImage(Box::new(image)))?;
-                tokio::task::yield_now().await;
-            }
-        }
-        let (command, mut result) = self.to_command(change)?;
-        let search = VolumeSearch::for_command(&self.state, &self.scope, &command);
-        self.apply(command)?;
-        if let Some(search) = search {
-            result.warnings.extend(search.run(ctx).await?.warnings);
-        }
-        Ok(result)
-    }
-
-    fn to_command(&self, change: v1::PlannedChange) -> Result<(Command, v1::ChangeResult), Status> {
-        let (state, scope) = (&self.state, &self.scope);
-        let mut result = v1::ChangeResult::default();
-        let command = match required("request", change.request)? {
-            Request::CreateNetwork(params) => {
-                let create = network::create_command(state, &self.routes, params)?;
-                result.warnings = self.routes.warnings(create.spec.given_subnets()).collect();
-                Command::CreateNetwork(create)
-            }
-            Request::CreateFile(params) => {
-                let id =
-                    change.file_id.parse().map_err(|_| Status::invalid_argument("file_id must be an ID"))?;
-                result.has_new_data = true;
-                Command::CreateFile(secrets_and_configs::create_command(state, scope, id, params)?)
-            }
-            Request::UpdateFile(params) => {
-                let before = secrets_and_configs::find(state, scope, params.kind, &params.reference)?;
-                let update = secrets_and_configs::update_command(state, scope, &before, params)?;
-                result.has_new_data = update.data.as_ref().is_some_and(|data| *data != before.data);
-                Command::UpdateFile(update)
-            }
-            Request::CreateService(params) => {
-                let (create, warnings) = service::create_command(state, scope, &params)?;
-                result.warnings = warnings;
-                // The data of a service is its registry login.
-                result.has_new_data = create.spec.login.is_some();
-                Command::CreateService(Box::new(create))
-            }
-            Request::UpdateService(params) => {
-                let before = service::find(state, scope, &params.reference)?;
-                let (update, warnings) = service::update_command(state, scope, &before, &params)?;
-                result.warnings = warnings;
-                result.has_new_data = matches!(&update.change,
-                    ServiceChange::To(spec) if spec.login.is_some() && spec.login != before.spec.login);
-                Command::UpdateService(Box::new(update))
-            }
-            Request::RemoveService(params) => {
-                let service = service::find(state, scope, &params.reference)?.id;
-                Command::RemoveService { service }
-            }
-            Request::RemoveFile(params) => {
-                let file = secrets_and_configs::find(state, scope, params.kind, &params.reference)?.id;
-                Command::RemoveFile { file }
-            }
-            Request::RemoveNetwork(params) => {
-                let network = network::find_removable(state, scope, &params, &AuditObject::default())?;
-                Command::RemoveNetwork { network }
-            }
-        };
-        Ok((command, result))
-    }
-
-    fn apply(&mut self, command: Command) -> Result<(), Status> {
-        let needed = command.level();
-        let level = self.state.cluster().map_or(0, |cluster| cluster.feature_level);
-        if needed > level {
-            return Err(Status::failed_precondition(format!(
-                "this request requires feature level {needed}, but the cluster is at level {level}; upgrade all managers first"
-            )));
-        }
-        self.state.check_text(&command).map_err(|e| refusal(&e))?;
-        let command = self.scope.admit(&self.state, command).map_err(|e| refusal(&e))?;
-        let (index, entry) = (self.state.revision() + 1, Entry { request: None, now_ms: now_ms(), command });
-        match apply(&mut self.state, index, &entry).reply {
-            Reply::Refused(reason) => Err(refusal(&self.scope.redact(&self.state, reason))),
-            _ => Ok(()),
+async fn try_change(
+    copy: &mut StateCopy,
+    ctx: &ManagerContext,
+    mut change: v1::PlannedChange,
+) -> Result<v1::ChangeResult, Status> {
+    for planned in std::mem::take(&mut change.new_images) {
+        let image = cluster_images::placeholder(planned)?;
+        if copy.scope.image(&copy.state, &image.reference).is_err() {
+            copy.apply(Command::AddImage(Box::new(image)))?;
+            tokio::task::yield_now().await;
         }
     }
+    let (command, mut result) = copy.to_command(change)?;
+    let search = VolumeSearch::for_command(&copy.state, &copy.scope, &command);
+    copy.apply(command)?;
+    if let Some(search) = search {
+        result.warnings.extend(search.run(ctx).await?.warnings);
+    }
+    Ok(result)
 }

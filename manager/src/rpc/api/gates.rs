@@ -36,6 +36,7 @@ pub fn to_message(state: &State, service: &Service, has_details: bool) -> Option
     let hook = service.gates.hook.as_ref();
     Some(v1::Gates {
         awaits_hook: service.awaits_hook(),
+        is_start_held: service.gates.is_start_held,
         hook: hook.and_then(|hook| hook_message(hook, service.current_hook().is_some(), has_details)),
         awaits_promotion: service.awaits_promotion(),
         promotable_since_ms: service.promotable_since_ms().unwrap_or_default(),

@@ -24,7 +24,7 @@ enum ReleasedObject {
     File(v1::ReleasedFile),
     Network(Box<v1::ReleasedNetwork>),
     /// The document is parsed after the lock on the state is released, so that parsing does not delay writes.
-    Service(ReleasedService),
+    Service(ReleasedService, Vec<v1::StepWait>),
 }
 
 pub fn get(
@@ -49,7 +49,9 @@ pub fn get(
         budget.spend(match object {
             ReleasedObject::File(file) => push(&mut page.files, file),
             ReleasedObject::Network(network) => push(&mut page.networks, *network),
-            ReleasedObject::Service(service) => push(&mut page.services, service_message(&service, view)),
+            ReleasedObject::Service(service, depends_on) => {
+                push(&mut page.services, service_message(&service, depends_on, view))
+            }
         });
     }
     Ok(page)
@@ -83,7 +85,9 @@ fn select(
         objects.insert(format!("{NETWORK_KEY}{id}"), ReleasedObject::Network(Box::new(network)));
     }
     for (name, service) in &release.services {
-        objects.insert(format!("{SERVICE_KEY}{name}"), ReleasedObject::Service(service.clone()));
+        let depends_on =
+            release.dependencies.get(name.as_str()).into_iter().flatten().map(Into::into).collect();
+        objects.insert(format!("{SERVICE_KEY}{name}"), ReleasedObject::Service(service.clone(), depends_on));
     }
     Ok((to_message(state, &request.stack, release), objects))
 }
@@ -102,11 +106,16 @@ fn file_message(state: &State, scope: &StackScope, file: &ReleasedFile) -> v1::R
     }
 }
 
-fn service_message(service: &ReleasedService, view: SpecView) -> v1::ReleasedService {
+fn service_message(
+    service: &ReleasedService,
+    depends_on: Vec<v1::StepWait>,
+    view: SpecView,
+) -> v1::ReleasedService {
     v1::ReleasedService {
         name: service.spec.name.to_string(),
         document: view.document(&service.spec),
         is_redacted: view != SpecView::Whole,
+        depends_on,
         awaits_hook: service.awaits_hook,
     }
 }

@@ -3,28 +3,22 @@
 use crate::access::{Authorized, Caller};
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
-use swarm_model::{DnsName, ORPHANS_LEVEL, Release, ReleaseResult};
+use swarm_model::{DnsName, ORPHANS_LEVEL, Release, ReleaseResult, ReleaseRun, ReleaseWait};
 use swarm_proto::{parse_all, required, v1};
 use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State};
 use tonic::Status;
 
-/// `audit_name` stands for a caller that is not a user. The manager that has authenticated the caller names it, also if another one leads.
 pub async fn begin(
     ctx: &ManagerContext,
     permit: Authorized<v1::BeginReleaseRequest>,
     audit_name: &str,
 ) -> Result<v1::BeginReleaseResponse, Status> {
-    let user = match permit.caller() {
-        Caller::User(caller) => {
-            ctx.replica.read(|state| state.user(&caller.user).map(|user| user.name.clone()))
-        }
-        _ => None,
-    };
+    let user = user_name(ctx, permit.caller(), audit_name);
     let (permit, params) = permit.split();
     let names = |field: &str, given: &[String]| parse_all::<DnsName>(field, given, "the name of a service");
     let records_orphans = ctx.replica.read(State::feature_level) >= ORPHANS_LEVEL;
     let release = NewRelease {
-        user: user.unwrap_or_else(|| audit_name.to_owned()),
+        user,
         message: params.message,
         restores: Some(params.restores).filter(|number| *number != 0),
         changes: params.changes,
@@ -42,6 +36,12 @@ pub async fn begin(
         Reply::Release(number) => Ok(v1::BeginReleaseResponse { number }),
         other => Err(unexpected(&other)),
     }
+}
+
+/// `audit_name` stands for a caller that is not a user. The manager that has authenticated the caller names it, also if another one leads.
+pub fn user_name(ctx: &ManagerContext, caller: &Caller, audit_name: &str) -> String {
+    let name = caller.user().and_then(|id| ctx.replica.read(|state| Some(state.user(&id)?.name.clone())));
+    name.unwrap_or_else(|| audit_name.to_owned())
 }
 
 pub async fn fail(
@@ -107,7 +107,18 @@ pub fn to_message(state: &State, stack: &str, release: &Release) -> v1::Release 
         Some(ReleaseResult::Failed(error)) => (v1::ReleaseState::Failed, error.as_str()),
         Some(ReleaseResult::Superseded) => (v1::ReleaseState::Superseded, ""),
     };
+    let run = release.run.as_ref();
+    let failure = run.and_then(ReleaseRun::failure).filter(|_| progress == v1::ReleaseState::Failed);
+    let culprit = failure.map(|(step, _)| &step.name).or_else(|| run?.overtaken_at.as_ref());
+    // The leader needs a moment to notice that scheduling has resumed.
+    let is_current =
+        |wait: &ReleaseWait| *wait != ReleaseWait::SchedulingPaused || state.is_scheduling_paused();
+    let wait = run.and_then(|run| run.wait).filter(|wait| release.result.is_none() && is_current(wait));
     v1::Release {
+        committed: run.map_or(0, |run| run.committed),
+        wait: wait.map(v1::ReleaseWait::from).unwrap_or_default().into(),
+        cause: failure.map(|(_, failure)| v1::FailureCause::from(failure.cause)).unwrap_or_default().into(),
+        culprit: culprit.cloned().unwrap_or_default(),
         number: release.number,
         started_ms: release.started_ms,
         user: release.user.clone(),

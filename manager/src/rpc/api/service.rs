@@ -23,7 +23,7 @@ use swarm_model::{
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, inherit_login, is_built_in_network,
-    is_same_container, read_service, with_host_ips,
+    read_service, same_container_versions, with_host_ips,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -199,11 +199,7 @@ pub fn update_command(
     warnings.extend(records.read(|state| unenforced_in_service(state, &before.id, &spec)));
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, before.id, &spec)));
-    let same_container = before
-        .versions()
-        .filter(|(_, known)| is_same_container(known, &spec))
-        .map(|(version, _)| version)
-        .collect();
+    let same_container = same_container_versions(before, &spec);
     let update = UpdateService {
         service: before.id,
         change: ServiceChange::To(Box::new(spec)),

@@ -8,7 +8,8 @@ use tonic::Status;
 
 pub fn release_part(part: Option<&v1::ReleasePart>) -> ReleasePart {
     let number = part.map(|part| part.number).filter(|number| *number > 0);
-    ReleasePart { number, is_rollback: part.is_some_and(|part| part.is_rollback) }
+    let v1::ReleasePart { is_rollback, skips_hook, .. } = part.copied().unwrap_or_default();
+    ReleasePart { number, is_rollback, holds_start: false, skips_hook }
 }
 
 /// Rejects the labels while a manager would ignore them. Those that an older release has stored only stay without effect, because their

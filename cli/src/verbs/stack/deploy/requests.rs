@@ -43,7 +43,7 @@ impl<'d> Requests<'d> {
             logins,
             new_services: creations.map(|step| step.name.clone()).collect(),
             kept_services: kept.map(|step| step.name.clone()).collect(),
-            release: v1::ReleasePart { number: 0, is_rollback: plan.restores.is_some() },
+            release: v1::ReleasePart { number: 0, is_rollback: plan.restores.is_some(), skips_hook: false },
         }
     }
 

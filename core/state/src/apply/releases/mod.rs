@@ -1,24 +1,45 @@
-//! Rules for the history of a stack. A deploy begins a release and tags its changes; the result follows from the state of the services.
+//! Rules for the history of a stack.
+//!
+//! A release is committed whole (`commit`), and the leader takes its steps and gives its result (`advance`). An older client instead
+//! begins a release and tags its own changes, and the result follows from the state of the services (`result`).
 
+mod advance;
+mod commit;
+mod interference;
+mod promotion;
 mod record;
 mod result;
 mod trim;
 
+pub use advance::advance;
+pub use interference::{check_not_superseded, note_change, note_removal};
+pub use promotion::promote;
+
 use super::Step;
 use crate::limits::MAX_SERVICES;
-use crate::{ChangeHistory, Command, Event, HistoryChange, NewRelease, Refusal, Reply, State, size};
+use crate::{ChangeHistory, Command, Event, HistoryChange, NewRelease, Refusal, Reply, RunStep, State, size};
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    ImageRef, MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, Release, ReleaseResult, ServiceId, StackHistory,
+    ImageRef, MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, Release, ReleaseResult, ReleaseRun, ServiceId,
+    StackHistory,
 };
 
 pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal> {
+    let reply = change(step, command)?;
+    step.events.push(Event::ReleasesChanged);
+    Ok(reply)
+}
+
+fn change(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal> {
     let stack = command.stack.as_str();
     let stored = step.state.history(stack).cloned();
     match &command.change {
         HistoryChange::Begin(new) => return begin(step, stack, new),
+        HistoryChange::Stage(steps) => return commit::stage(step, stack, steps),
+        HistoryChange::Commit(release) => return commit::commit(step, stack, release),
         HistoryChange::Fail { number, reason } => {
             // The release may have been removed while its deploy ran.
             let Some(mut history) = stored else { return Ok(Reply::Done) };
@@ -31,6 +52,11 @@ pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Re
             let found = stored.filter(|history| history.release(*number).is_some());
             let mut history =
                 found.ok_or_else(|| Refusal::ReleaseNotFound { stack: stack.into(), number: *number })?;
+            if history.running().is_some_and(|(open, _)| open.number == *number) {
+                return Err(Refusal::Invalid(format!(
+                    "release {number} has no result yet; wait for it, or roll the stack back"
+                )));
+            }
             history.releases.retain(|release| release.number != *number);
             store(step.state, history);
         }
@@ -40,21 +66,7 @@ pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Re
 }
 
 fn begin(step: &mut Step<'_>, stack: &str, new: &NewRelease) -> Result<Reply, Refusal> {
-    if stack.is_empty() {
-        return Err(Refusal::Invalid("a release needs the name of its stack".into()));
-    }
-    size::check_text("the name of the stack", stack, MAX_STACK_NAME)?;
-    size::check_text("the message", &new.message, MAX_RELEASE_MESSAGE_BYTES)?;
-    if new.changed.len() + new.kept.len() > MAX_SERVICES {
-        return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
-    }
-    let mut history = step.state.history(stack).cloned().unwrap_or_else(|| StackHistory {
-        stack: stack.into(),
-        last_number: 0,
-        releases: Vec::new(),
-        files: Vec::new(),
-        bytes: 0,
-    });
+    let mut history = history_for(step.state, stack, new)?;
     for release in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         result::give_way(step.state, Arc::make_mut(release), new);
     }
@@ -64,8 +76,43 @@ fn begin(step: &mut Step<'_>, stack: &str, new: &NewRelease) -> Result<Reply, Re
     Ok(Reply::Release(number))
 }
 
+/// Checks a new release, and returns a copy of the history that gets it.
+fn history_for(state: &State, stack: &str, new: &NewRelease) -> Result<StackHistory, Refusal> {
+    if stack.is_empty() {
+        return Err(Refusal::Invalid("a release needs the name of its stack".into()));
+    }
+    size::check_text("the name of the stack", stack, MAX_STACK_NAME)?;
+    size::check_text("the message", &new.message, MAX_RELEASE_MESSAGE_BYTES)?;
+    if new.changed.len() + new.kept.len() > MAX_SERVICES {
+        return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
+    }
+    Ok(state.history(stack).cloned().unwrap_or_else(|| StackHistory {
+        stack: stack.into(),
+        last_number: 0,
+        releases: Vec::new(),
+        files: Vec::new(),
+        bytes: 0,
+    }))
+}
+
+/// The run and the result of the stack's open release, for a change.
+fn open_run<'s>(
+    step: &'s mut Step<'_>,
+    stack: &str,
+) -> Option<(&'s mut ReleaseRun, &'s mut Option<ReleaseResult>)> {
+    let history = step.state.tables.histories.get_mut(stack).filter(|history| history.running().is_some())?;
+    let Release { run, result, .. } = Arc::make_mut(Arc::make_mut(history).releases.last_mut()?);
+    step.events.push(Event::ReleasesChanged);
+    Some((run.as_mut()?, result))
+}
+
 /// Updates the histories that an applied command concerns.
 pub fn follow(step: &mut Step<'_>, command: &Command, reply: &Reply) {
+    follow_histories(step, command, reply);
+    commit::drop_unused_stages(step);
+}
+
+fn follow_histories(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     if step.state.tables.histories.is_empty() {
         return;
     }
@@ -112,6 +159,9 @@ fn store(state: &mut State, mut history: StackHistory) {
 fn release_of(command: &Command) -> Option<u32> {
     match command {
         Command::Confined(confined) => release_of(&confined.command),
+        Command::AdvanceRelease(advance) => {
+            matches!(advance.change, RunStep::Take { .. }).then_some(advance.number)
+        }
         Command::CreateService(create) => create.release.number,
         Command::UpdateService(update) => update.release.number,
         _ => None,

@@ -30,6 +30,8 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
         result: None,
         awaited: BTreeMap::new(),
         is_too_large: false,
+        run: None,
+        dependencies: BTreeMap::new(),
     };
     for service in step.state.services().filter(|service| service.stack.as_ref() == Some(&history.stack)) {
         let name = &service.spec.name;

@@ -1,12 +1,12 @@
 //! Derives the result of a release from the state of its services.
 
 use super::record::plain_line;
+use crate::spec_edits::unforced;
 use crate::{NewRelease, State};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use serde_json::Value;
 use swarm_model::{
     AwaitedService, DnsName, PRE_START_LABEL, Release, ReleaseResult, ReleasedService, Service, ServiceMode,
     SlotResult, StoredSpec,
@@ -16,7 +16,10 @@ use swarm_model::{
 pub fn give_way(state: &State, release: &mut Release, next: &NewRelease) {
     let is_replaced = |name: &DnsName| next.changed.contains(name) || next.removed.contains(name);
     let mut replaced = release.awaited.iter().filter(|(name, _)| is_replaced(name));
-    if replaced.all(|(_, awaited)| was_stable(awaited)) && state.awaits_promotion(release) {
+    if release.run.is_none()
+        && replaced.all(|(_, awaited)| was_stable(awaited))
+        && state.awaits_promotion(release)
+    {
         release.awaited.retain(|name, _| !is_replaced(name));
     } else {
         release.end(ReleaseResult::Superseded);
@@ -31,7 +34,7 @@ pub fn review(state: &State, release: &mut Arc<Release>) {
             released.awaits_hook = false;
         }
     }
-    if release.result.is_none() {
+    if release.result.is_none() && release.run.is_none() {
         let release = Arc::make_mut(release);
         if let Some(result) = judge(state, release) {
             release.end(result);
@@ -113,11 +116,4 @@ fn is_restart(asked: &StoredSpec, current: &StoredSpec) -> bool {
     asked.has_same_attachments(current)
         && asked.labels.get(PRE_START_LABEL) == current.labels.get(PRE_START_LABEL)
         && unforced(&asked.template).is_some_and(|asked| Some(asked) == unforced(&current.template))
-}
-
-/// This does not use `swarm_spec`, because the result must be the same in every version of swarmd.
-fn unforced(template: &str) -> Option<Value> {
-    let mut template: Value = serde_json::from_str(template).ok()?;
-    template.as_object_mut()?.remove("ForceUpdate");
-    Some(template)
 }

@@ -120,7 +120,9 @@ pub fn drop_removed_stacks(state: &mut State) {
     let owners = services.chain(networks).chain(state.files().map(|file| &file.stack));
     let stacks: BTreeSet<Arc<str>> = owners.flatten().cloned().collect();
     state.tables.histories.retain(|stack, history| {
-        stacks.contains(stack) || history.releases.last().is_some_and(|latest| may_continue(latest, stack))
+        stacks.contains(stack)
+            || history.running().is_some()
+            || history.releases.last().is_some_and(|latest| may_continue(latest, stack))
     });
 }
 

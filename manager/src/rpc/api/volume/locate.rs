@@ -47,6 +47,18 @@ impl VolumeSearch {
             .map(Arc::from)
     }
 
+    /// Returns the records that are missing, and warnings.
+    pub async fn imports(&self, ctx: &ManagerContext) -> Result<(Vec<NoteImport>, Vec<String>), Status> {
+        let Locations { nodes, warnings, .. } = self.run(ctx).await?;
+        Ok((
+            nodes
+                .into_iter()
+                .map(|(name, node)| NoteImport { stack: self.owner(&name), name, node })
+                .collect(),
+            warnings,
+        ))
+    }
+
     /// Asks all nodes at once. Changes nothing.
     pub async fn run(&self, ctx: &ManagerContext) -> Result<Locations, Status> {
         let nodes: Vec<NodeId> = ctx
@@ -94,13 +106,20 @@ pub async fn record_existing(
         None => VolumeSearch::for_command(state, scope, command),
     });
     let Some(search) = search else { return Ok(Vec::new()) };
-    let Locations { nodes, mut warnings, .. } = search.run(ctx).await?;
-    if !nodes.is_empty() {
+    let (imports, mut warnings) = search.imports(ctx).await?;
+    if !imports.is_empty() {
         // The records are written with this manager's permissions, and a rejected command must not leave any behind.
         check_command(ctx, scope, command.clone()).await?;
     }
-    for (name, node) in nodes {
-        let import = NoteImport { name: name.clone(), node, stack: search.owner(&name) };
+    warnings.extend(record_imports(ctx, imports).await?);
+    Ok(warnings)
+}
+
+/// Returns warnings.
+pub async fn record_imports(ctx: &ManagerContext, imports: Vec<NoteImport>) -> Result<Vec<String>, Status> {
+    let mut warnings = Vec::new();
+    for import in imports {
+        let name = import.name.clone();
         match ctx.propose_own(Command::NoteImport(import)).await {
             Ok(_) => {}
             Err(ProposeFailed::Refused(reason)) => {

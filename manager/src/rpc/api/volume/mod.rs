@@ -10,4 +10,4 @@ mod locations;
 pub use adopt::adopt;
 pub use forget::forget;
 pub use list::list;
-pub use locate::{VolumeSearch, record_existing};
+pub use locate::{VolumeSearch, record_existing, record_imports};

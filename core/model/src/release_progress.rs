@@ -1,0 +1,37 @@
+//! The progress of a release as users see it. It is derived on request, and never stored.
+
+use crate::FailureCause;
+use alloc::string::String;
+
+/// One service, or a network, secret or config that was rejected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceProgress {
+    pub name: String,
+    pub phase: ServicePhase,
+    /// How far it is, or why it waits or has failed. Safe for viewers.
+    pub text: String,
+    /// See [`crate::TaskStatus::details`].
+    pub details: String,
+    /// Set if the service has failed the release, also while it rolls back.
+    pub cause: Option<FailureCause>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServicePhase {
+    Waiting,
+    Pulling,
+    Migrating,
+    Starting,
+    Stopping,
+    AwaitingPromotion,
+    RollingBack,
+    Done,
+    Unchanged,
+    Removed,
+    Failed,
+    Skipped,
+    /// Another service has failed, and this one has returned to its previous version.
+    RolledBack,
+    /// Another service has failed, and this one's update goes no further.
+    Halted,
+}

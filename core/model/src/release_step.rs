@@ -1,0 +1,243 @@
+//! The steps of a release, and how far each has got. `swarm_release` decides which one is next.
+
+use crate::{RequestId, Revision, UserId};
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// The part of a release that the leader carries out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseRun {
+    /// The client's request, which it may repeat.
+    pub request: RequestId,
+    /// Names the commands of the steps. They are kept until the release has its result.
+    pub stage: RequestId,
+    /// The steps are taken with this user's rights. `None` for an operator on a manager's host.
+    pub user: Option<UserId>,
+    /// When the client's command began, which was before its builds.
+    pub requested_ms: u64,
+    /// The revision of the commit.
+    pub committed: Revision,
+    /// The revision at which something else last changed one of its services. The leader's earlier decisions are void.
+    pub disturbed: Revision,
+    pub steps: Vec<ReleaseStep>,
+    pub wait: Option<ReleaseWait>,
+    /// The service whose change by another command has superseded the release.
+    pub overtaken_at: Option<String>,
+}
+
+/// Why a release cannot continue without an operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReleaseWait {
+    Promotion,
+    SchedulingPaused,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseStep {
+    /// The object's name in the cluster.
+    pub name: String,
+    pub kind: StepKind,
+    /// The step also waits for all networks, secrets and configs, and for the previous step of its service.
+    pub after: Vec<StepWait>,
+    /// The services of a group share a hook's image. They fail, are promoted and roll back together.
+    pub group: Option<u32>,
+    pub rollback: GroupRollback,
+    /// Set if the service is new, or begins to write to some storage.
+    pub takeover: Option<Takeover>,
+    pub state: StepState,
+    pub undo: Undo,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepKind {
+    /// Creates or updates a network, a secret or a config.
+    Provide,
+    /// Creates or updates a service.
+    Deploy,
+    /// As `Deploy`, but only pulls the image and runs the hook. A later step lets the tasks start.
+    Prepare,
+    /// The service has its spec already.
+    Keep,
+    /// Removes a service that is in the way of a later step.
+    Remove,
+    /// Removes a service once all other steps have succeeded.
+    Prune,
+}
+
+/// Refers to the last step of `service` before the waiting one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepWait {
+    pub service: String,
+    pub until: Until,
+    /// The waiting step is skipped if the service fails.
+    pub is_required: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Until {
+    /// Its hook has succeeded.
+    Migrated,
+    /// A task of its current version runs.
+    Started,
+    /// It has finished, or its canaries are stable.
+    Converged,
+    /// It has passed its hook and its canaries.
+    Promoted,
+    /// The rollout has succeeded, the job has completed or the service is removed, and the old tasks have exited.
+    Finished,
+}
+
+/// Says whether a service rolls back when a member of its group fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GroupRollback {
+    /// It has `failure_action: rollback`, and so takes the group back.
+    Asks,
+    Follows,
+    /// It has data, or is a job that would run again.
+    Never,
+}
+
+/// The containers of the stack's removed services must exit before the step, and so must the old ones of `predecessors`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    pub predecessors: Vec<String>,
+    /// A container on another node may reach the storage, so the step fails if a node cannot confirm an exit.
+    pub may_be_shared: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepState {
+    Pending,
+    /// It was rejected ahead of its turn, and is tried again after the steps before it.
+    Postponed,
+    /// The change is stored, and has yet to prove itself.
+    Running,
+    Done,
+    Failed(StepFailure),
+    /// It was not taken, because this object has failed.
+    Skipped(String),
+    /// Its rollout was paused or rolled back, because this service has failed.
+    Halted(String),
+    /// The service does not count for the result.
+    Unchanged,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Undo {
+    /// The step has not been taken, or there is no version to return to.
+    Impossible,
+    Possible,
+    /// The service has been rolled back, by whomever.
+    Done,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepFailure {
+    pub cause: FailureCause,
+    /// Safe for viewers.
+    pub error: String,
+    /// See [`crate::TaskStatus::details`].
+    pub details: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureCause {
+    /// The cluster or the user's rights have changed since the commit.
+    Rejected,
+    HookFailed,
+    TaskFailed,
+    /// The rollout has completed, because the service tolerates the failed tasks.
+    SomeTasksFailed,
+    /// The containers exit with 0, and restart.
+    KeepsExiting,
+    NoSuitableNode,
+    NoProgress,
+    MissingVolume,
+    /// A node cannot confirm that a container has exited.
+    NodeDown,
+    /// The release has left the service unchanged, and another one needs it.
+    DependencyDown,
+    /// An operator has rolled the service back.
+    RolledBack,
+}
+
+impl ReleaseStep {
+    pub fn new(name: String, kind: StepKind) -> Self {
+        Self {
+            name,
+            kind,
+            after: Vec::new(),
+            group: None,
+            rollback: GroupRollback::Never,
+            takeover: None,
+            state: if kind == StepKind::Keep { StepState::Unchanged } else { StepState::Pending },
+            undo: Undo::Impossible,
+        }
+    }
+
+    pub fn is_of_service(&self, name: &str) -> bool {
+        self.kind != StepKind::Provide && self.name == name
+    }
+
+    pub fn is_removal(&self) -> bool {
+        matches!(self.kind, StepKind::Remove | StepKind::Prune)
+    }
+
+    pub fn is_pending(&self) -> bool {
+        matches!(self.state, StepState::Pending | StepState::Postponed)
+    }
+
+    pub fn failure(&self) -> Option<&StepFailure> {
+        match &self.state {
+            StepState::Failed(failure) => Some(failure),
+            _ => None,
+        }
+    }
+
+    /// Records that the change of a step is stored. From then on, it alone stands for its service.
+    pub fn note_taken(steps: &mut [Self], index: usize, undo: Undo) {
+        let Some((earlier, [step, ..])) = steps.split_at_mut_checked(index) else { return };
+        if step.kind == StepKind::Provide {
+            step.state = StepState::Done;
+            return;
+        }
+        step.state = StepState::Running;
+        step.undo = undo;
+        for previous in earlier.iter_mut().filter(|previous| previous.is_of_service(&step.name)) {
+            previous.state = StepState::Done;
+            previous.undo = Undo::Impossible;
+        }
+    }
+
+    /// Makes a release wait for a service that it keeps, because an earlier change of it has no result yet.
+    pub fn adopt(steps: &mut [Self], name: &str, undo: Undo) {
+        let first = steps.iter_mut().find(|step| step.is_of_service(name));
+        if let Some(step) = first.filter(|step| step.kind == StepKind::Keep) {
+            step.state = StepState::Running;
+            step.undo = undo;
+        }
+    }
+
+    /// Records that a service has been rolled back since its last step.
+    pub fn note_undone(steps: &mut [Self], name: &str) {
+        let is_taken = |step: &Self| {
+            !step.is_pending() && !matches!(step.state, StepState::Skipped(_) | StepState::Unchanged)
+        };
+        if let Some(step) = steps.iter_mut().rfind(|step| step.is_of_service(name) && is_taken(step)) {
+            step.undo = Undo::Done;
+        }
+    }
+}
+
+impl ReleaseRun {
+    /// The first step that has failed.
+    pub fn failure(&self) -> Option<(&ReleaseStep, &StepFailure)> {
+        self.steps.iter().find_map(|step| Some((step, step.failure()?)))
+    }
+
+    /// True if the release changes the service, or waits for it.
+    pub fn involves(&self, service: &str) -> bool {
+        self.steps.iter().any(|step| step.is_of_service(service) && step.state != StepState::Unchanged)
+    }
+}

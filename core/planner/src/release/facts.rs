@@ -1,0 +1,96 @@
+//! Reads the facts for a release from the replicated state.
+
+use crate::counts::{count_wanted, finished_slots};
+use crate::obstacle::WaitCause;
+use crate::runs::next_run_ms;
+use crate::waiting::waiting;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{HookRun, NodeState, ReleaseRun, Service, SlotResult, StepKind, StepState, Task};
+use swarm_release::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
+use swarm_services::TaskTemplate;
+use swarm_state::State;
+
+pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) -> StackFacts {
+    let mut facts =
+        StackFacts { is_scheduling_paused: state.is_scheduling_paused(), ..StackFacts::default() };
+    for step in run.steps.iter().filter(|step| step.kind != StepKind::Provide) {
+        let predecessors = step.takeover.iter().flat_map(|takeover| &takeover.predecessors);
+        for name in predecessors.chain([&step.name]) {
+            let Some(service) = state.service_of_stack(stack, name) else { continue };
+            let known =
+                facts.services.entry(name.clone()).or_insert_with(|| service_facts(state, service, now_ms));
+            // These two cost a pass of the scheduler and the parsing of a spec.
+            if step.state == StepState::Running && *name == step.name {
+                known.obstacle = obstacle(state, service, now_ms);
+                known.max_attempts = TaskTemplate::parse(&service.spec.template)
+                    .unwrap_or_default()
+                    .restart_policy
+                    .max_attempts;
+            }
+        }
+    }
+    let stopping = state.tasks().filter(|task| task.is_stopping() && task.stack.as_deref() == Some(stack));
+    for task in stopping.filter(|task| state.service(&task.service).is_none()) {
+        facts.leftovers.entry(task.service_name.to_string()).or_default().push(task_facts(state, task));
+    }
+    facts
+}
+
+fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts {
+    let mut tasks: Vec<&Task> = state.tasks_of(&service.id).collect();
+    tasks.sort_by_key(|task| task.revision);
+    ServiceFacts {
+        is_job: service.spec.mode.is_job(),
+        is_scheduled: service.is_scheduled(),
+        next_run_ms: next_run_ms(service).unwrap_or_default(),
+        is_good: service.is_good,
+        update: service.update.clone(),
+        wanted: count_wanted(state, service, now_ms),
+        completed: finished_slots(state, service, SlotResult::Completed).len(),
+        given_up: finished_slots(state, service, SlotResult::GaveUp).len(),
+        awaits_hook: service.awaits_hook(),
+        awaits_start: service.awaits_start(),
+        hook: service.gates.hook.as_ref().map(|hook| hook_facts(service, hook)),
+        is_step_running: state.step_tasks(service).any(|task| is_reachable(state, task)),
+        awaits_promotion: service.awaits_promotion(),
+        is_promotable: service.promotable_since_ms().is_some(),
+        tasks: tasks.into_iter().map(|task| task_facts(state, task)).collect(),
+        ..ServiceFacts::default()
+    }
+}
+
+fn hook_facts(service: &Service, hook: &HookRun) -> HookFacts {
+    HookFacts {
+        is_current: service.current_hook().is_some(),
+        state: hook.state.clone(),
+        begun: hook.jobs.len(),
+        steps: hook.steps,
+    }
+}
+
+fn task_facts(state: &State, task: &Task) -> TaskFacts {
+    TaskFacts {
+        hostname: state.hostname(task.node),
+        is_reachable: is_reachable(state, task),
+        is_current: state.service(&task.service).is_some_and(|service| service.version == task.version),
+        slot: task.slot,
+        wanted: task.wanted,
+        is_held: task.is_held,
+        status: task.status.clone(),
+    }
+}
+
+fn is_reachable(state: &State, task: &Task) -> bool {
+    let node = state
+        .node(&task.node)
+        .filter(|node| matches!(node.status.state, NodeState::Ready | NodeState::Unknown));
+    node.and_then(|node| node.engine.as_ref()).is_some_and(|engine| !engine.is_away)
+}
+
+fn obstacle(state: &State, service: &Service, now_ms: u64) -> Option<String> {
+    waiting(state, service, now_ms)
+        .into_iter()
+        .find(|waiting| waiting.cause != WaitCause::Gate)
+        .map(|waiting| waiting.reason)
+}

@@ -1,0 +1,110 @@
+//! The facts from which a release is decided. Both the replicated state and the API of every released manager provide them.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{HookState, ServiceUpdate, TaskState, TaskStatus};
+
+#[derive(Debug, Clone, Default)]
+pub struct StackFacts {
+    /// By name.
+    pub services: BTreeMap<String, ServiceFacts>,
+    /// The tasks of the stack's removed services that have not exited, by the service's name.
+    pub leftovers: BTreeMap<String, Vec<TaskFacts>>,
+    pub is_scheduling_paused: bool,
+}
+
+/// The fields without a comment are those of [`swarm_model::Service`].
+#[derive(Debug, Clone, Default)]
+pub struct ServiceFacts {
+    pub is_job: bool,
+    pub is_scheduled: bool,
+    /// 0 unless a schedule has a next run.
+    pub next_run_ms: u64,
+    pub is_good: bool,
+    pub update: Option<ServiceUpdate>,
+    /// The number of tasks or completions that it should have.
+    pub wanted: usize,
+    /// The slots that have completed.
+    pub completed: usize,
+    /// The slots whose restart policy allows no further attempt.
+    pub given_up: usize,
+    /// From the restart policy; 0 for no limit.
+    pub max_attempts: u64,
+    pub awaits_hook: bool,
+    /// Its start is held, and it has no step left to run.
+    pub awaits_start: bool,
+    /// The last one that has begun.
+    pub hook: Option<HookFacts>,
+    /// A step of this hook or of an earlier one has not exited.
+    pub is_step_running: bool,
+    pub awaits_promotion: bool,
+    /// Its canaries are stable.
+    pub is_promotable: bool,
+    /// Why the scheduler cannot place or start a task.
+    pub obstacle: Option<String>,
+    /// Those with a node, the most recently changed one last.
+    pub tasks: Vec<TaskFacts>,
+}
+
+#[derive(Debug, Clone)]
+pub struct HookFacts {
+    /// It belongs to the current version.
+    pub is_current: bool,
+    pub state: HookState,
+    /// The number of steps that have begun.
+    pub begun: usize,
+    pub steps: u32,
+}
+
+/// The fields without a comment are those of [`swarm_model::Task`].
+#[derive(Debug, Clone, Default)]
+pub struct TaskFacts {
+    pub hostname: String,
+    /// False while its node or the node's engine is down.
+    pub is_reachable: bool,
+    /// It has the service's current version.
+    pub is_current: bool,
+    pub slot: u32,
+    pub wanted: bool,
+    pub is_held: bool,
+    pub status: TaskStatus,
+}
+
+impl ServiceFacts {
+    pub(crate) fn current(&self) -> impl DoubleEndedIterator<Item = &TaskFacts> {
+        self.tasks.iter().filter(|task| task.wanted && task.is_current)
+    }
+
+    pub(crate) fn running(&self) -> usize {
+        self.current().filter(|task| task.is_running()).count()
+    }
+
+    pub(crate) fn is_in_update(&self) -> bool {
+        self.update.as_ref().is_some_and(|update| update.phase.is_open())
+    }
+
+    /// True if it can serve those that depend on it, in whichever version.
+    pub(crate) fn is_up(&self) -> bool {
+        if self.is_job {
+            return self.is_scheduled || self.completed >= self.wanted;
+        }
+        let is_working = |task: &TaskFacts| task.wanted && (task.is_running() || task.is_between_runs());
+        self.wanted == 0 || self.completed > 0 || self.tasks.iter().any(is_working)
+    }
+}
+
+impl TaskFacts {
+    pub(crate) fn is_running(&self) -> bool {
+        self.status.state == TaskState::Running
+    }
+
+    /// True if it has a container, or may get one.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.status.state.is_final()
+    }
+
+    pub(crate) fn is_between_runs(&self) -> bool {
+        self.status.state == TaskState::Starting && self.status.is_periodic()
+    }
+}

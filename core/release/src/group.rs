@@ -1,0 +1,84 @@
+//! Decides which services stop or roll back with one that has failed.
+
+use crate::ServiceFacts;
+use swarm_model::{FailureCause, GroupRollback, ReleaseStep, StepKind, StepState, Undo, UpdatePhase};
+
+/// Each names the service that has failed.
+pub enum Consequence<'r> {
+    Halt(&'r str),
+    RollBack(&'r str),
+}
+
+fn members<'r>(
+    steps: &'r [ReleaseStep],
+    step: &ReleaseStep,
+) -> impl Iterator<Item = &'r ReleaseStep> + use<'r> {
+    let group = step.group;
+    steps.iter().filter(move |other| group.is_some() && other.group == group)
+}
+
+/// A failure counts for the group unless the service tolerates it, or the release has no part in it.
+pub fn failed_member<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r ReleaseStep> {
+    members(steps, step).find(|member| member.failure().is_some_and(|failure| spreads(member, failure.cause)))
+}
+
+fn spreads(member: &ReleaseStep, cause: FailureCause) -> bool {
+    cause != FailureCause::SomeTasksFailed
+        && (member.kind != StepKind::Keep || member.undo != Undo::Impossible)
+}
+
+pub fn consequence<'r>(
+    steps: &'r [ReleaseStep],
+    step: &ReleaseStep,
+    service: &ServiceFacts,
+) -> Option<Consequence<'r>> {
+    let can_undo = step.undo == Undo::Possible;
+    // No task has run the prepared version, so even a service with data returns.
+    if let Some(failed) = abandoned_for(steps, step) {
+        return Some(if can_undo && service.awaits_hook {
+            Consequence::RollBack(failed)
+        } else {
+            Consequence::Halt(failed)
+        });
+    }
+    let failed = &failed_member(steps, step)?.name;
+    if can_undo && members(steps, step).any(takes_group_back) && follows(step, service) {
+        return Some(Consequence::RollBack(failed));
+    }
+    let is_updating = service.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Updating);
+    let is_rolling_out =
+        step.state == StepState::Running && matches!(step.kind, StepKind::Deploy | StepKind::Keep);
+    // A service without a version to return to has no old tasks that a pause would keep.
+    (is_rolling_out && is_updating && can_undo).then_some(Consequence::Halt(failed))
+}
+
+/// Set if the step has prepared a service that no later step will start.
+fn abandoned_for<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r str> {
+    if step.kind != StepKind::Prepare || step.state != StepState::Running {
+        return None;
+    }
+    let last = steps.iter().rfind(|other| other.is_of_service(&step.name))?;
+    match &last.state {
+        StepState::Skipped(failed) => Some(failed),
+        StepState::Failed(_) => Some(&last.name),
+        _ => None,
+    }
+}
+
+fn takes_group_back(member: &ReleaseStep) -> bool {
+    let has_asked = member.rollback == GroupRollback::Asks
+        && (member.undo != Undo::Impossible || member.failure().is_some());
+    has_asked || (member.undo == Undo::Done && member.failure().is_some())
+}
+
+fn follows(step: &ReleaseStep, service: &ServiceFacts) -> bool {
+    // The planner rolls back after a failed hook, and records that cause.
+    let is_left_to_planner = step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
+    let has_data = service.tasks.iter().any(|task| !task.status.data.anonymous_volumes.is_empty());
+    match step.rollback {
+        _ if step.kind == StepKind::Prepare => false,
+        GroupRollback::Asks => !is_left_to_planner,
+        GroupRollback::Follows => !has_data,
+        GroupRollback::Never => false,
+    }
+}

@@ -1,0 +1,57 @@
+//! Measures how long a step has waited without progress. The times are not replicated, so a new leader begins them again.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+
+/// A rollout gets the same time.
+pub const STALL_MS: u64 = 10 * 60_000;
+/// Bounds the memory for a message that never repeats.
+const MAX_SEEN: usize = 4_096;
+
+/// The timers of one release.
+#[derive(Debug, Clone, Default)]
+pub struct Patience {
+    now_ms: u64,
+    began_ms: Option<u64>,
+    /// By the position of the step.
+    stalls: BTreeMap<usize, Stall>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Stall {
+    total_ms: u64,
+    /// `None` while the timer is stopped.
+    last_ms: Option<u64>,
+    seen: BTreeSet<String>,
+}
+
+impl Patience {
+    pub(crate) fn advance(&mut self, steady_ms: u64) {
+        self.now_ms = steady_ms;
+        self.began_ms.get_or_insert(steady_ms);
+    }
+
+    pub(crate) fn age_ms(&self) -> u64 {
+        self.now_ms.saturating_sub(self.began_ms.unwrap_or(self.now_ms))
+    }
+
+    /// Only a situation that the step has never been in counts as progress, so a task that keeps restarting makes none.
+    pub(crate) fn stalled_ms(&mut self, step: usize, situation: &str) -> u64 {
+        let stall = self.stalls.entry(step).or_default();
+        let last_ms = stall.last_ms.replace(self.now_ms).unwrap_or(self.now_ms);
+        stall.total_ms += self.now_ms.saturating_sub(last_ms);
+        if stall.seen.len() < MAX_SEEN && stall.seen.insert(situation.into()) {
+            stall.total_ms = 0;
+        }
+        stall.total_ms
+    }
+
+    /// Stops the step's timer during a wait that has its own end.
+    pub(crate) fn suspend(&mut self, step: usize) {
+        self.stalls.entry(step).or_default().last_ms = None;
+    }
+
+    pub(crate) fn reset(&mut self, step: usize) {
+        self.stalls.remove(&step);
+    }
+}

@@ -1,0 +1,94 @@
+//! Describes the progress of a release, with one entry for each service.
+
+use crate::health::{Health, counts};
+use crate::takeover::unconfirmed;
+use crate::turn::{Standing, Turn, standings};
+use crate::{ServiceFacts, StackFacts};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{ReleaseStep, ServicePhase, ServiceProgress, StepFailure, StepKind, StepState, Undo};
+
+/// In the order of the steps.
+pub fn progress(steps: &[ReleaseStep], facts: &StackFacts) -> Vec<ServiceProgress> {
+    let all = standings(steps, facts);
+    let mut shown: Vec<&Standing<'_>> = Vec::new();
+    for standing in all
+        .iter()
+        .filter(|standing| standing.step.kind != StepKind::Provide || standing.step.failure().is_some())
+    {
+        match shown.iter_mut().find(|earlier| earlier.step.is_of_service(&standing.step.name)) {
+            Some(earlier) if gives_way(earlier, standing) => *earlier = standing,
+            Some(_) => {}
+            None => shown.push(standing),
+        }
+    }
+    shown.into_iter().map(|standing| describe(standing, facts)).collect()
+}
+
+fn gives_way(earlier: &Standing<'_>, later: &Standing<'_>) -> bool {
+    let is_over = earlier.step.state == StepState::Done || matches!(earlier.health, Some(Health::Prepared));
+    later.step.failure().is_some() || (is_over && later.step.kind != StepKind::Keep)
+}
+
+fn describe(standing: &Standing<'_>, facts: &StackFacts) -> ServiceProgress {
+    let step = standing.step;
+    let line = |phase, text| ServiceProgress {
+        name: step.name.clone(),
+        phase,
+        text,
+        details: String::new(),
+        cause: None,
+    };
+    let counts = standing.service.map(counts).unwrap_or_default();
+    let is_rolling_back = step.undo == Undo::Done && standing.service.is_some_and(ServiceFacts::is_in_update);
+    let or_rolling_back = |phase| if is_rolling_back { ServicePhase::RollingBack } else { phase };
+    match (&step.state, &standing.health) {
+        (StepState::Failed(StepFailure { cause, error, details }), _) => ServiceProgress {
+            details: details.clone(),
+            cause: Some(*cause),
+            ..line(or_rolling_back(ServicePhase::Failed), error.clone())
+        },
+        (StepState::Pending | StepState::Postponed, _) => {
+            line(ServicePhase::Waiting, why_waiting(&standing.turn))
+        }
+        (StepState::Skipped(failed), _) => {
+            let verb = if step.is_removal() { "removed" } else { "changed" };
+            line(ServicePhase::Skipped, format!("not {verb}, because {failed} failed"))
+        }
+        (StepState::Halted(failed), _) => {
+            let phase = if step.undo == Undo::Done { ServicePhase::RolledBack } else { ServicePhase::Halted };
+            line(or_rolling_back(phase), format!("because {failed} failed"))
+        }
+        (StepState::Unchanged, _) => {
+            line(ServicePhase::Unchanged, standing.service.map(unchanged).unwrap_or_default())
+        }
+        (_, Some(Health::Working(work))) => {
+            ServiceProgress { details: work.details.clone(), ..line(work.phase, work.text.clone()) }
+        }
+        (_, Some(Health::Promotable)) => line(ServicePhase::AwaitingPromotion, counts),
+        _ if step.is_removal() => line(ServicePhase::Removed, left_on_down_nodes(step, facts)),
+        // The leader has yet to record a result.
+        (StepState::Running, _) => line(ServicePhase::Starting, counts),
+        (StepState::Done, _) => line(ServicePhase::Done, counts),
+    }
+}
+
+fn why_waiting(turn: &Turn) -> String {
+    match turn {
+        Turn::AfterStep(reason) | Turn::AfterExit(reason) | Turn::AfterRecovery(_, reason) => reason.clone(),
+        Turn::Now | Turn::Unsafe(_) | Turn::Never(_) => String::new(),
+    }
+}
+
+/// Leaves out the last rollout, which was not this release's.
+fn unchanged(service: &ServiceFacts) -> String {
+    counts(&ServiceFacts { update: None, ..service.clone() })
+}
+
+fn left_on_down_nodes(step: &ReleaseStep, facts: &StackFacts) -> String {
+    let tasks = Vec::from_iter(
+        facts.leftovers.get(&step.name).into_iter().flatten().filter(|task| !task.is_reachable),
+    );
+    if tasks.is_empty() { String::new() } else { unconfirmed(&tasks) }
+}

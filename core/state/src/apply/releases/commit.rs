@@ -1,0 +1,189 @@
+//! Stages the steps of a release, and commits them. Staged steps have no effect, and expire without a commit.
+
+use super::{history_for, record, store, trim};
+use crate::apply::{Step, images, secrets_and_configs};
+use crate::limits::{
+    ADMIN_RESERVE_DIVISOR, MAX_RELEASE_STEPS, MAX_STAGED_BYTES, STACK_QUOTA_DIVISOR, STAGE_MS,
+};
+use crate::{CommitRelease, Refusal, Reply, Stage, StageSteps, StagedStep, State};
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use swarm_model::{
+    EarlierVersion, ReleaseResult, ReleaseRun, ReleaseStep, Service, ServiceMode, StackHistory, StepKind,
+    StepState, StoredSpec, Undo,
+};
+
+pub fn stage(step: &mut Step<'_>, stack: &str, steps: &StageSteps) -> Result<Reply, Refusal> {
+    let stage = extended(step, stack, steps)?;
+    step.state.tables.stages.insert(stage.id, Arc::new(stage));
+    Ok(Reply::Done)
+}
+
+fn extended(step: &Step<'_>, stack: &str, added: &StageSteps) -> Result<Stage, Refusal> {
+    let staged_ms = Some(step.state.tables.clock.ms);
+    let empty = Stage {
+        id: added.stage,
+        stack: stack.into(),
+        staged_ms,
+        steps: Vec::new(),
+        bytes: 0,
+        stable: BTreeMap::new(),
+    };
+    let mut stage = step.state.stage(&added.stage).cloned().unwrap_or(empty);
+    if *stage.stack != *stack || stage.staged_ms.is_none() || stage.steps.len() != added.after {
+        return Err(Refusal::PlanOutdated(stack.into()));
+    }
+    added
+        .steps
+        .iter()
+        .filter_map(StagedStep::spec)
+        .try_for_each(|spec| images::check_recorded(step.state, spec))?;
+    stage.staged_ms = staged_ms;
+    stage.bytes += added.steps.iter().map(StagedStep::bytes).sum::<usize>();
+    stage.steps.extend(added.steps.iter().cloned().map(Arc::new));
+    check_room(step, &stage)?;
+    Ok(stage)
+}
+
+/// The stack's open release does not count, because it must not keep a rollback from superseding it.
+fn check_room(step: &Step<'_>, stage: &Stage) -> Result<(), Refusal> {
+    if stage.steps.len() > MAX_RELEASE_STEPS {
+        return Err(Refusal::TooMany { what: "changes".into(), limit: MAX_RELEASE_STEPS });
+    }
+    let others = step.state.stages().filter(|other| other.id != stage.id);
+    let (own, foreign): (Vec<_>, Vec<_>) = others.partition(|other| other.stack == stage.stack);
+    let own = stage.bytes
+        + own.iter().filter(|other| other.staged_ms.is_some()).map(|other| other.bytes).sum::<usize>();
+    let total = own + foreign.iter().map(|other| other.bytes).sum::<usize>();
+    let mut limits = Vec::from([(total, MAX_STAGED_BYTES)]);
+    if step.deployer.is_some() {
+        limits.push((own, MAX_STAGED_BYTES / STACK_QUOTA_DIVISOR));
+        limits.push((total, MAX_STAGED_BYTES - MAX_STAGED_BYTES / ADMIN_RESERVE_DIVISOR));
+    }
+    match limits.into_iter().find(|(bytes, limit)| bytes > limit) {
+        Some((_, limit)) => Err(Refusal::Limit { what: "bytes of open releases".into(), limit }),
+        None => Ok(()),
+    }
+}
+
+pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Result<Reply, Refusal> {
+    if let Some(number) = step.state.committed_by(stack, commit.request) {
+        return Ok(Reply::Release(number));
+    }
+    let mut history = history_for(step.state, stack, &commit.release)?;
+    step.state.check_basis(stack, &commit.basis, commit.requested_ms)?;
+    let mut stage = Stage { staged_ms: None, ..extended(step, stack, &commit.last_steps)? };
+    if let Some(number) = repeated(step.state, &history, &stage, commit) {
+        return Ok(Reply::Release(number));
+    }
+    let run = new_run(step, &mut stage, commit);
+    let has_succeeded =
+        history.releases.last().is_none_or(|latest| latest.result == Some(ReleaseResult::Succeeded));
+    if has_succeeded && run.steps.iter().all(|step| step.state == StepState::Unchanged) {
+        return Ok(Reply::Done);
+    }
+    for open in history.releases.iter_mut().filter(|release| release.result.is_none()) {
+        Arc::make_mut(open).end(ReleaseResult::Superseded);
+    }
+    let number = record::add_release(step, &mut history, &commit.release);
+    if let Some(release) = history.releases.last_mut().map(Arc::make_mut) {
+        let dependent = stage.steps.iter().filter(|staged| !staged.depends_on.is_empty());
+        release.dependencies =
+            dependent.map(|staged| (staged.step.name.clone(), staged.depends_on.clone())).collect();
+        release.run = Some(run);
+    }
+    step.state.tables.stages.insert(stage.id, Arc::new(stage));
+    trim::make_room_for_stack(step.state, stack);
+    store(step.state, history);
+    Ok(Reply::Release(number))
+}
+
+/// The number of the open release, if the new one only asks for its remainder.
+fn repeated(state: &State, history: &StackHistory, stage: &Stage, commit: &CommitRelease) -> Option<u32> {
+    let (open, run) = history.running()?;
+    let pending = state.stage(&run.stage)?.steps.iter().zip(&run.steps).filter(|(_, step)| step.is_pending());
+    let is_same = open.restores == commit.release.restores
+        && run.steps.iter().all(|step| step.failure().is_none() && step.undo != Undo::Done)
+        && stage.steps.iter().all(|staged| staged.step.kind != StepKind::Provide)
+        && outcome(pending.map(|(staged, _)| staged)) == outcome(stage.steps.iter());
+    is_same.then_some(open.number)
+}
+
+/// The last spec that the steps give each object; `None` for one that they remove.
+fn outcome<'s>(
+    steps: impl Iterator<Item = &'s Arc<StagedStep>>,
+) -> BTreeMap<&'s str, Option<&'s StoredSpec>> {
+    steps
+        .filter(|staged| staged.command.is_some())
+        .map(|staged| (staged.step.name.as_str(), staged.spec()))
+        .collect()
+}
+
+fn new_run(step: &Step<'_>, stage: &mut Stage, commit: &CommitRelease) -> ReleaseRun {
+    let mut steps: Vec<ReleaseStep> = stage.steps.iter().map(|staged| staged.step.clone()).collect();
+    let kept = stage.steps.iter().filter(|staged| staged.step.kind == StepKind::Keep);
+    let kept = kept.filter_map(|staged| step.state.service_of_stack(&stage.stack, &staged.step.name));
+    for service in kept.filter(|service| is_unproven(service)) {
+        let name = service.spec.name.as_str();
+        let stable = stable_version(service).filter(|_| !service.is_good);
+        ReleaseStep::adopt(
+            &mut steps,
+            name,
+            if stable.is_some() { Undo::Possible } else { Undo::Impossible },
+        );
+        stage.stable.extend(stable.map(|stable| (name.into(), stable)));
+    }
+    ReleaseRun {
+        request: commit.request,
+        stage: stage.id,
+        user: commit.user,
+        requested_ms: commit.requested_ms,
+        committed: step.index,
+        disturbed: step.index,
+        steps,
+        wait: None,
+        overtaken_at: None,
+    }
+}
+
+/// True if the service's last change has no result yet. A release that ignored it could succeed with a spec that never runs.
+fn is_unproven(service: &Service) -> bool {
+    let has_no_tasks = matches!(
+        service.spec.mode,
+        ServiceMode::Replicated { replicas: 0 } | ServiceMode::ReplicatedJob { completions: 0, .. }
+    );
+    service.is_in_update() || !(service.is_good || has_no_tasks)
+}
+
+/// The version to which a release can return the service.
+pub fn stable_version(service: &Service) -> Option<EarlierVersion> {
+    let is_rollback = service.update.as_ref().is_some_and(|update| update.phase.is_rollback());
+    if service.is_good {
+        return Some(EarlierVersion { version: service.version, spec: Arc::clone(&service.spec) });
+    }
+    let stable = service
+        .stable_version()
+        .filter(|version| !is_rollback && service.gates.has_passed(service.container_of(*version)));
+    stable.and(service.previous.clone())
+}
+
+/// Drops the stages of releases that have ended, and those that were abandoned before their commit.
+pub fn drop_unused_stages(step: &mut Step<'_>) {
+    let unused: Vec<_> =
+        step.state.stages().filter(|stage| !is_in_use(step.state, stage)).map(|stage| stage.id).collect();
+    for id in unused {
+        step.state.tables.stages.remove(&id);
+        secrets_and_configs::forget_unused_versions(step);
+    }
+}
+
+fn is_in_use(state: &State, stage: &Stage) -> bool {
+    match stage.staged_ms {
+        Some(staged_ms) => state.tables.clock.ms.saturating_sub(staged_ms) < STAGE_MS,
+        None => state
+            .history(&stage.stack)
+            .and_then(StackHistory::running)
+            .is_some_and(|(_, run)| run.stage == stage.id),
+    }
+}

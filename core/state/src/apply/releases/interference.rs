@@ -1,0 +1,88 @@
+//! Rules for other commands that change a service while a release involves it.
+//!
+//! Scaling, restarts and new secret data go along with the release. A rollback of its change fails it. Any other change is newer than the
+//! release, and supersedes it.
+
+use super::open_run;
+use crate::apply::Step;
+use crate::spec_edits::{is_same_program, with_replicas};
+use crate::{Command, Refusal, ReleasePart, ServiceChange, State};
+use alloc::string::String;
+use alloc::sync::Arc;
+use swarm_model::{
+    RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseStep, RequestId, RolloutCause, Service, StepKind, StepState,
+    UpdatePhase,
+};
+
+/// Call this for a service that is about to be stored with a change.
+pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
+    let index = step.index;
+    let rollback = service
+        .update
+        .as_ref()
+        .filter(|update| update.phase == UpdatePhase::RollingBack && update.started == Some(index));
+    let has_changed = rollback.is_some() || before.spec != service.spec;
+    if step.is_of_release || !has_changed || step.state.release_involving(before).is_none() {
+        return;
+    }
+    let Some((run, result)) = open_run(step, before.stack.as_deref().unwrap_or_default()) else { return };
+    let name = before.spec.name.as_str();
+    let is_untouched = run.steps.iter().filter(|own| own.is_of_service(name)).all(ReleaseStep::is_pending);
+    run.disturbed = index;
+    match rollback {
+        Some(update) if !is_untouched || update.cause != Some(RolloutCause::Requested) => {
+            run.wait = None;
+            ReleaseStep::note_undone(&mut run.steps, name);
+        }
+        _ if !is_same_program(&before.spec, &service.spec) => {
+            run.overtaken_at = Some(name.into());
+            *result = Some(ReleaseResult::Superseded);
+        }
+        _ if before.spec.mode != service.spec.mode => {
+            let stage = run.stage;
+            keep_scaling(step.state, stage, service);
+        }
+        _ => {}
+    }
+}
+
+/// Gives the operator's count to the steps that are still to come.
+fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
+    let steps =
+        state.tables.stages.get_mut(&stage).into_iter().flat_map(|stage| &mut Arc::make_mut(stage).steps);
+    for staged in steps.filter(|staged| staged.step.is_of_service(service.spec.name.as_str())) {
+        if let Some(Command::UpdateService(update)) = &mut Arc::make_mut(staged).command
+            && let ServiceChange::To(spec) = &mut update.change
+        {
+            **spec = with_replicas(spec, service.spec.mode);
+        }
+    }
+}
+
+/// A kept service counts too, so that no release goes on creating services after `stack rm`.
+pub fn note_removal(step: &mut Step<'_>, service: &Service) {
+    let index = step.index;
+    let name = service.spec.name.as_str();
+    let stack = service.stack.as_deref().filter(|_| !step.is_of_release);
+    let Some((run, result)) = stack.and_then(|stack| open_run(step, stack)) else { return };
+    let Some(own) = run.steps.iter_mut().rfind(|own| own.is_of_service(name)) else { return };
+    run.disturbed = index;
+    if own.kind == StepKind::Prune {
+        own.state = StepState::Running;
+    } else {
+        run.overtaken_at = Some(name.into());
+        *result = Some(ReleaseResult::Superseded);
+    }
+}
+
+/// Stops an older client whose release has given way to a later one.
+pub fn check_not_superseded(state: &State, stack: Option<&str>, part: ReleasePart) -> Result<(), Refusal> {
+    let history =
+        stack.and_then(|stack| state.history(stack)).filter(|_| state.feature_level() >= RELEASE_RUNS_LEVEL);
+    match history.zip(part.number) {
+        Some((history, own)) if own < history.last_number => {
+            Err(Refusal::NewerRelease { stack: String::from(&*history.stack), number: history.last_number })
+        }
+        _ => Ok(()),
+    }
+}
