@@ -1,6 +1,7 @@
 //! Collects what decides whether a service may return to storage that it had before.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use swarm_model::{Service, StoredSpec, is_derived_job};
 use swarm_services::{Neighbor, Revival, parse_stored};
 use swarm_state::State;
@@ -18,14 +19,18 @@ pub fn revival<'s>(
         before: parse_stored(&service.spec),
         after: parse_stored(after),
         is_rollback,
-        neighbors: others.map(|other| neighbor(state, other)).collect(),
+        neighbors: others.filter_map(|other| neighbor(state, other)).collect(),
         releases: history.map_or(&[], |history| &history.releases),
     }
 }
 
-fn neighbor(state: &State, service: &Service) -> Neighbor {
-    let running = state.tasks_of(&service.id).filter(|task| !task.status.state.is_final());
+/// A service whose start is held writes only where its earlier tasks do.
+fn neighbor(state: &State, service: &Service) -> Option<Neighbor> {
+    let running = state.tasks_of(&service.id).filter(|task| !task.is_held && !task.status.state.is_final());
     let versions: BTreeSet<_> = running.map(|task| task.version).collect();
     let specs = versions.into_iter().filter_map(|version| service.spec_of(version));
-    Neighbor { spec: parse_stored(&service.spec), running: specs.map(|spec| parse_stored(spec)).collect() }
+    let running: Vec<_> = specs.map(|spec| parse_stored(spec)).collect();
+    let spec =
+        if service.gates.is_start_held { running.first()?.clone() } else { parse_stored(&service.spec) };
+    Some(Neighbor { spec, running })
 }

@@ -47,8 +47,12 @@ pub async fn read(
 }
 
 fn running_specs(current: &ServiceSpec, listed: &v1::ListTasksResponse) -> Vec<ServiceSpec> {
-    let versions: BTreeSet<u64> =
-        listed.tasks.iter().filter(|task| is_active(task)).map(|task| task.version).collect();
+    let versions: BTreeSet<u64> = listed
+        .tasks
+        .iter()
+        .filter(|task| is_active(task) && !task.is_held)
+        .map(|task| task.version)
+        .collect();
     let running = listed.templates.iter().filter(|template| versions.contains(&template.version));
     let parsed = running.filter_map(|template| TaskTemplate::parse(&template.document).ok());
     parsed.map(|task| ServiceSpec { task, ..current.clone() }).collect()
