@@ -62,6 +62,8 @@ pub enum Change {
     RetryHook,
     RetryRollout,
     RetryTasks,
+    /// The service has been prepared, and its start is held.
+    Start,
 }
 
 /// Lists the changes that a deploy of `wanted` would make. Both specs must name their networks.

@@ -42,6 +42,8 @@ pub struct DeployedService {
     pub has_unfinished_update: bool,
     /// The current container has not passed its hook or its canaries.
     pub is_gated: bool,
+    /// A release has prepared `spec`, and no task has run it.
+    pub is_start_held: bool,
     pub registry_login: Comparison,
     /// The service has a registry login, and this deploy sends none.
     pub has_irreplaceable_login: bool,
@@ -58,7 +60,7 @@ pub struct DeployedService {
     pub is_backing_off: bool,
     /// Those that have not exited, and the last one of each slot. Only for [`super::services_to_inspect`].
     pub tasks: Vec<DeployedTask>,
-    /// The specs of the `tasks` that have not exited.
+    /// The specs of the `tasks` that are not held, and have not exited.
     pub running_specs: Vec<ServiceSpec>,
 }
 
@@ -112,6 +114,15 @@ impl Deployed {
 }
 
 impl DeployedService {
+    /// The spec whose mounts are in use. While the start is held, only the tasks tell, because `previous` may have been held too.
+    pub(super) fn started_spec(&self) -> Option<&ServiceSpec> {
+        if self.is_start_held { self.running_specs.first() } else { Some(&self.spec) }
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        self.started_spec().is_some()
+    }
+
     pub(super) fn uses(&self, kind: SecretOrConfigKind, id: &str) -> bool {
         let container = &self.spec.task.container;
         match kind {

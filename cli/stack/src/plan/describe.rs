@@ -1,12 +1,12 @@
 //! The text of a plan: `+` creates an object, `~` updates it, and `-` removes it.
 
-use super::{Action, Change, Comparison, ObjectKind, Plan, Removal, Step, UnusedObject};
+use super::{Action, Change, Comparison, ObjectKind, Part, Plan, Removal, Step, UnusedObject};
 use std::fmt;
 use swarm_model::ImageRef;
 use swarm_spec::image;
 
 impl Plan {
-    /// One line for each step that changes something, in the order of execution, and then one for each orphan.
+    /// One line for each step that changes something, except preparations, and then one for each orphan.
     pub fn lines(&self) -> Vec<String> {
         let reason = self.orphan_reason();
         let orphan = |name| format!("- service {name} ({reason}; --prune removes it)");
@@ -42,6 +42,8 @@ impl Step {
     fn line(&self, view: fn(&Change) -> Change, orphan_reason: &str) -> Option<String> {
         let object = self.object();
         Some(match &self.action {
+            _ if self.part == Part::Prepare => return None,
+            _ if self.part == Part::FirstStart => format!("+ {object}"),
             Action::CreateNetwork(_) | Action::CreateFile { .. } | Action::CreateService(_) => {
                 format!("+ {object}")
             }
@@ -126,6 +128,7 @@ impl fmt::Display for Change {
             Self::RegistryLogin => f.write_str("registry login"),
             Self::ReleasedPorts(ports) => write!(f, "release port {} for another service", join(ports, " ")),
             Self::ReleasedRoutes(names) => write!(f, "release route {} for another service", names.join(" ")),
+            Self::Start => f.write_str("start the prepared version"),
             Self::RetryHook => f.write_str("retry pre_start"),
             Self::RetryRollout => f.write_str("retry the paused update"),
             Self::RetryTasks => f.write_str("retry failed tasks"),

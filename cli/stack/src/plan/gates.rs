@@ -1,9 +1,10 @@
 //! Compares the hooks of two specs, and says which updates will run a hook or wait at canaries.
 
 use super::changes::{Change, has_other_container, is_pinned_tag};
-use super::{Action, Deployed, Plan, Step};
+use super::graph::required;
+use super::{Action, Deployed, Part, Plan, Step};
 use crate::gate_labels::{replace_step_images, step_images};
-use swarm_model::{Labels, PRE_START_LABEL};
+use swarm_model::{Labels, PRE_START_LABEL, Until};
 use swarm_spec::{HookStep, canaries, hook_steps, image};
 
 /// Names only the keys of a step, because their values may be secret.
@@ -44,19 +45,39 @@ pub fn keep_existing_steps(labels: &mut Labels, existing: &Labels) {
 }
 
 impl Plan {
-    /// One note for each service that will run its hook or wait at its canaries. They do not apply to a rollback, which does neither.
+    /// Says which services will run a hook or wait at canaries, and whom they hold back. A rollback does none of this.
     pub fn gate_notes(&self, deployed: &Deployed) -> Vec<String> {
-        self.steps
-            .iter()
-            .filter(|step| !step.is_release())
-            .filter_map(|step| gate_note(step, deployed))
-            .collect()
+        let stays = |step: &&Step| !matches!(step.action, Action::RemoveService { .. });
+        let of_services = self.steps.iter().filter(|step| !step.is_release() && step.part != Part::Prepare);
+        let steps = Vec::from_iter(of_services.filter(stays));
+        let mut notes = Vec::from_iter(steps.iter().filter_map(|step| gate_note(step, deployed)));
+        for Step { name, .. } in steps.iter().filter(|step| step.group.is_some()) {
+            if let Some(held) = held_back(&steps, name, Until::Migrated) {
+                notes.push(format!(
+                    "the pre_start steps of service \"{name}\" hold back the services with the same image: {held}; if the steps \
+                     need such a service, add it to `depends_on`"
+                ));
+            }
+            if let Some(held) = held_back(&steps, name, Until::Promoted) {
+                notes.push(format!("until it is promoted, service \"{name}\" holds back {held}"));
+            }
+        }
+        notes
     }
+}
+
+fn held_back(steps: &[&Step], service: &str, until: Until) -> Option<String> {
+    let wait = required(service, until);
+    let held = steps.iter().filter(|step| step.after.contains(&wait));
+    let names = Vec::from_iter(held.map(|step| format!("\"{}\"", step.name)));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 fn gate_note(step: &Step, deployed: &Deployed) -> Option<String> {
     let (spec, has_canaries) = match &step.action {
-        Action::CreateService(spec) => (spec, false),
+        Action::CreateService(spec) | Action::UpdateService { spec, .. } if step.is_of_new_service() => {
+            (spec, false)
+        }
         Action::UpdateService { spec, changes, .. }
             if changes.contains(&Change::RetryHook)
                 || has_other_container(&deployed.services.get(&step.name)?.spec, spec, changes) =>

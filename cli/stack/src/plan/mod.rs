@@ -1,8 +1,8 @@
 //! Computes the steps that make the cluster match a stack.
 //!
-//! `stack deploy` has a manager validate these steps, prints them, and executes them in order. It decides nothing else, so the output
-//! and the changes cannot disagree. A plan depends only on the stack and the cluster's present state, so the plan after an
-//! interrupted deploy is the remainder of the first one.
+//! `stack deploy` has a manager validate these steps, prints them, and commits them as a release. It decides nothing else, so the
+//! output and the changes cannot disagree. Steps run concurrently, so every order that matters is a wait. A plan depends only on the
+//! stack and the cluster's present state, so the plan during or after an unfinished release is the remainder of the first one.
 
 mod certificates;
 mod changes;
@@ -12,9 +12,15 @@ mod data;
 mod deployed;
 mod describe;
 mod gates;
+mod graph;
+mod groups;
+mod holds;
 mod order;
 mod orphans;
+mod outline;
+mod prepare;
 mod prerequisites;
+mod rollout;
 mod services;
 mod unused;
 mod warnings;
@@ -25,6 +31,7 @@ pub use data::services_to_inspect;
 pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
+pub use outline::PlannedStep;
 pub(crate) use services::files_of;
 pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};
 pub use unused::{ObjectKind, UnusedObject};
@@ -32,7 +39,7 @@ pub use unused::{ObjectKind, UnusedObject};
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
 use orphans::Pruned;
 use std::collections::BTreeMap;
-use swarm_model::{NetworkSpec, SecretOrConfigKind};
+use swarm_model::{GroupRollback, NetworkSpec, SecretOrConfigKind, StepWait};
 use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -64,26 +71,24 @@ pub struct Step {
     pub name: String,
     /// `None` if the object is not in the files.
     pub at: Option<At>,
-    pub after: Vec<Wait>,
+    pub after: Vec<StepWait>,
     pub action: Action,
+    part: Part,
+    group: Option<u32>,
+    rollback: GroupRollback,
+    /// The `depends_on` of the files, by full names. Only on the last step of a service.
+    depends_on: Vec<StepWait>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wait {
-    pub service: String,
-    pub until: Until,
-    /// The step is skipped if the service fails.
-    pub is_required: bool,
-}
-
+/// Tells the steps of a prepared service apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Until {
-    /// A task of its current version runs.
-    Started,
-    /// The rollout has succeeded or the job has completed, and the old tasks have exited.
-    Converged,
-    /// An earlier step has removed it.
-    Removed,
+enum Part {
+    /// The action describes the whole change.
+    Main,
+    /// Only pulls the image and runs the hook.
+    Prepare,
+    /// Starts the service that its preparation has created.
+    FirstStart,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -101,13 +106,14 @@ pub enum Action {
         /// The IDs of services that get the new data in their own step, instead of now.
         deferred: Vec<String>,
     },
-    /// Later steps wait until its containers have exited, because they may reuse its ports and volumes.
+    /// Its successors wait until its containers have exited, because they reuse its ports and volumes.
     RemoveService {
         id: String,
         reason: Removal,
     },
     CreateService(Box<ServiceSpec>),
     UpdateService {
+        /// The service's name, if an earlier step creates it.
         id: String,
         spec: Box<ServiceSpec>,
         changes: Vec<Change>,
@@ -146,7 +152,9 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
     let mut pruned = Pruned::new(if prune { unlisted } else { BTreeMap::new() }, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
-    steps.extend(services::steps(turns, stack, deployed, &mut pruned));
+    let (services, early_starts) =
+        holds::add(services::steps(turns, stack, deployed, &mut pruned), stack, deployed);
+    steps.extend(services);
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
     let inactive = stack
@@ -164,7 +172,12 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         orphans,
         inactive,
         unused,
-        warnings: [warnings::find(name, stack, deployed), data::warnings(&data, stack, deployed)].concat(),
+        warnings: [
+            warnings::find(name, stack, deployed),
+            data::warnings(&data, stack, deployed),
+            early_starts,
+        ]
+        .concat(),
         new_writers: data.new_writers,
     })
 }
@@ -213,8 +226,21 @@ impl Step {
         matches!(changes.first(), Some(Change::ReleasedPorts(_) | Change::ReleasedRoutes(_)))
     }
 
+    fn is_of_new_service(&self) -> bool {
+        self.part == Part::FirstStart || matches!(self.action, Action::CreateService(_))
+    }
+
     fn new(name: &str, at: Option<At>, action: Action) -> Self {
-        Self { name: name.into(), at, after: Vec::new(), action }
+        Self {
+            name: name.into(),
+            at,
+            after: Vec::new(),
+            action,
+            part: Part::Main,
+            group: None,
+            rollback: GroupRollback::Never,
+            depends_on: Vec::new(),
+        }
     }
 }
 

@@ -4,21 +4,23 @@
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
 use super::claims::{Claim, blocking_routes_of, ports_and_routes};
+use super::graph::required;
 use super::prerequisites::Prerequisites;
-use super::{Deployed, DeployedService, Until, Wait};
+use super::{Deployed, DeployedService};
 use crate::StackService;
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::{StepWait, Until};
 
 pub enum Turn<'s> {
     Deploy {
         service: &'s StackService,
-        after: Vec<Wait>,
+        after: Vec<StepWait>,
     },
     Release {
         service: &'s StackService,
         known: &'s DeployedService,
         claims: BTreeSet<Claim>,
-        after: Vec<Wait>,
+        after: Vec<StepWait>,
     },
 }
 
@@ -26,7 +28,7 @@ pub enum Turn<'s> {
 struct Node<'s> {
     service: &'s StackService,
     known: Option<&'s DeployedService>,
-    dependencies: Vec<Wait>,
+    dependencies: Vec<StepWait>,
     /// The services whose ports or routes it takes over.
     holders: BTreeSet<usize>,
     /// Other services take over these ports and routes.
@@ -75,11 +77,7 @@ fn deploy<'s>(
 ) -> Vec<usize> {
     let Some(node) = nodes.remove(&index) else { return Vec::new() };
     let holders = node.holders.iter().filter_map(|holder| services.get(*holder));
-    let holders = holders.map(|holder| Wait {
-        service: holder.name.clone(),
-        until: Until::Converged,
-        is_required: true,
-    });
+    let holders = holders.map(|holder| required(&holder.name, Until::Converged));
     turns.push(Turn::Deploy {
         service: node.service,
         after: node.dependencies.into_iter().chain(holders).collect(),

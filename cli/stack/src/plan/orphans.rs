@@ -1,13 +1,14 @@
 //! Finds the services that are no longer in the files, and decides when `--prune` removes them.
 //!
 //! They keep serving until the deploy has succeeded. The exception is a service whose published port, route or writable mount another
-//! one takes over, as after a rename. It is removed right before that service's step.
+//! one takes over, as after a rename. It is removed right before that service starts.
 
 use super::claims::{Claim, blocking_routes_of, ports_and_routes};
-use super::{Action, Deployed, DeployedService, Removal, Step, Until, Wait, data};
+use super::graph::required;
+use super::{Action, Deployed, DeployedService, Removal, Step, data};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::is_derived_job;
+use swarm_model::{StepWait, Until, is_derived_job};
 use swarm_services::{NewWriter, PredecessorKind};
 use swarm_spec::{Mount, ServiceSpec};
 
@@ -42,11 +43,21 @@ pub fn blocking(orphans: &[String], stack: &Stack, deployed: &Deployed) -> BTree
     blocked
 }
 
-fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
+fn devices(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
     let is_device =
         |mount: &&Mount| !mount.read_only && !mount.source.is_empty() && mount.data_kind().is_none();
-    let mounts = spec.task.container.mounts.iter().filter(is_device);
-    ports_and_routes(spec).into_iter().chain(mounts.map(|mount| Claim::Mount(mount.source.clone()))).collect()
+    spec.task.container.mounts.iter().filter(is_device).map(|mount| Claim::Mount(mount.source.clone()))
+}
+
+fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
+    ports_and_routes(spec).into_iter().chain(devices(spec)).collect()
+}
+
+fn claims_in_use(known: &DeployedService) -> BTreeSet<Claim> {
+    ports_and_routes(&known.spec)
+        .into_iter()
+        .chain(known.started_spec().into_iter().flat_map(devices))
+        .collect()
 }
 
 pub struct Pruned<'d> {
@@ -60,7 +71,7 @@ impl<'d> Pruned<'d> {
     pub fn new(services: BTreeMap<&'d String, &'d DeployedService>, writers: &'d [NewWriter]) -> Self {
         let mut holders: BTreeMap<Claim, Vec<&String>> = BTreeMap::new();
         for (name, service) in &services {
-            claims(&service.spec).into_iter().for_each(|claim| holders.entry(claim).or_default().push(name));
+            claims_in_use(service).into_iter().for_each(|claim| holders.entry(claim).or_default().push(name));
         }
         Self { remaining: services, holders, writers }
     }
@@ -71,9 +82,9 @@ impl<'d> Pruned<'d> {
         &mut self,
         service: &StackService,
         deployed: &Deployed,
-        after: &mut Vec<Wait>,
+        after: &mut Vec<StepWait>,
     ) -> Vec<Step> {
-        let had = deployed.services.get(&service.name).map(|known| claims(&known.spec)).unwrap_or_default();
+        let had = deployed.services.get(&service.name).map(claims_in_use).unwrap_or_default();
         let wanted = claims(&service.spec);
         let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
         let holders = needed.filter_map(|claim| self.holders.get(&claim)).flatten();
@@ -85,11 +96,7 @@ impl<'d> Pruned<'d> {
                 steps.push(Step { after: after.clone(), ..removal(holder) });
             }
         }
-        after.extend(holders.into_iter().map(|name| Wait {
-            service: name.clone(),
-            until: Until::Removed,
-            is_required: true,
-        }));
+        after.extend(holders.into_iter().map(|name| required(name, Until::Finished)));
         steps
     }
 

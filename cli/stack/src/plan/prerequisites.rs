@@ -3,14 +3,16 @@
 //! Unlike a port, storage cannot be released in an extra update, because its holder would then run without its data. A cycle is
 //! therefore a conflict.
 
-use super::{Until, Wait, data};
+use super::data;
+use super::graph::required;
 use crate::{Condition, Problem, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use swarm_model::{StepWait, Until};
 use swarm_services::{NewWriter, PredecessorKind};
 
 pub struct Prerequisites<'s> {
     pub service: &'s StackService,
-    pub waits: Vec<Wait>,
+    pub waits: Vec<StepWait>,
 }
 
 pub fn sort<'s>(stack: &'s Stack, writers: &[NewWriter]) -> Result<Vec<Prerequisites<'s>>, Vec<Problem>> {
@@ -43,25 +45,29 @@ impl Prerequisites<'_> {
 fn of_all<'s>(stack: &'s Stack, writers: &[NewWriter]) -> Vec<Prerequisites<'s>> {
     let predecessors = writers.iter().flat_map(|writer| &writer.predecessors);
     let holders: BTreeSet<&String> = predecessors.map(|other| &other.service).collect();
-    let mut names: BTreeMap<&String, &String> = BTreeMap::new();
     let mut all = Vec::new();
     for service in &stack.services {
-        let mut waits = Vec::new();
         // The dependencies of a rollback are a guess, which must not cause a cycle.
         let goes_first = stack.restores.is_some() && holders.contains(&service.name);
-        for dependency in service.depends_on.iter().filter(|_| !goes_first) {
-            let Some(&name) = names.get(&dependency.service) else { continue };
-            let until =
-                if dependency.condition == Condition::Started { Until::Started } else { Until::Converged };
-            waits.push(Wait { service: name.clone(), until, is_required: dependency.is_required });
-        }
+        let mut waits = if goes_first { Vec::new() } else { depends_on(service, stack) };
         for (holder, _) in data::predecessors(writers, &service.name, PredecessorKind::Updated) {
-            waits.push(Wait { service: holder.clone(), until: Until::Converged, is_required: true });
+            waits.push(required(holder, Until::Finished));
         }
-        names.insert(&service.key, &service.name);
         all.push(Prerequisites { service, waits });
     }
     all
+}
+
+pub fn depends_on(service: &StackService, stack: &Stack) -> Vec<StepWait> {
+    let mut waits = Vec::new();
+    for dependency in &service.depends_on {
+        let mut earlier = stack.services.iter().take_while(|other| other.key != service.key);
+        let Some(other) = earlier.find(|other| other.key == dependency.service) else { continue };
+        let until =
+            if dependency.condition == Condition::Started { Until::Started } else { Until::Converged };
+        waits.push(StepWait { service: other.name.clone(), until, is_required: dependency.is_required });
+    }
+    waits
 }
 
 /// `blockers` maps each blocked service to one that it waits for. Following it ends in a cycle, and `depends_on` alone has none.

@@ -102,7 +102,7 @@ fn pruned_service_goes_first_only_if_it_blocks_a_route() {
         let mut deployed = cluster_with(&format!("services: {{old: {{image: o, {keys}}}}}"));
         deployed.proxy_ports = vec![80, 443];
         let pruned = plan("shop", &one(&web("'a.test:80'")), &deployed, true).unwrap();
-        assert_eq!(pruned.steps[0].name == "shop_old", goes_first, "{keys}");
+        assert_eq!(pruned.lines()[0].starts_with("- service shop_old"), goes_first, "{keys}");
         let kept = plan("shop", &one(&web("'a.test:80'")), &deployed, false).unwrap();
         assert_eq!(kept.blocking_orphans.contains_key("shop_web"), goes_first, "{keys}");
     }

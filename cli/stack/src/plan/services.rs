@@ -4,10 +4,12 @@ use super::changes::{Change, exact_changes, has_other_container, spec_changes, w
 use super::claims::Claim;
 use super::order::Turn;
 use super::orphans::Pruned;
-use super::{Action, Comparison, Deployed, DeployedService, Removal, Step, Wait};
+use super::outline::group_rollback;
+use super::prerequisites::depends_on;
+use super::{Action, Comparison, Deployed, DeployedService, Removal, Step};
 use crate::{Stack, StackService, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::SecretOrConfigKind;
+use swarm_model::{SecretOrConfigKind, StepWait};
 use swarm_spec::ServiceSpec;
 
 pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
@@ -33,17 +35,18 @@ pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &
                 steps.extend(pruned.make_way_for(service, deployed, &mut after));
                 let create = || Action::CreateService(service.spec.clone().into());
                 let Some(known) = deployed.services.get(&service.name) else {
-                    steps.push(step(service, after, create()));
+                    steps.push(last_step(stack, service, after, create()));
                     continue;
                 };
                 if changes_mode(&known.spec, &service.spec) {
                     let reason =
                         Removal::ModeChanged { from: known.spec.mode.name(), to: service.spec.mode.name() };
                     steps.push(step(service, after, Action::RemoveService { id: known.id.clone(), reason }));
-                    steps.push(step(service, Vec::new(), create()));
+                    steps.push(last_step(stack, service, Vec::new(), create()));
                 } else {
                     let before = released.get(service.name.as_str()).unwrap_or(&known.spec);
-                    steps.push(step(service, after, update(stack, service, known, before, deployed)));
+                    let action = update(stack, service, known, before, deployed);
+                    steps.push(last_step(stack, service, after, action));
                 }
             }
         }
@@ -51,7 +54,7 @@ pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &
     steps
 }
 
-fn without(spec: &ServiceSpec, claims: &BTreeSet<Claim>) -> ServiceSpec {
+pub fn without(spec: &ServiceSpec, claims: &BTreeSet<Claim>) -> ServiceSpec {
     let is_kept = |claim: Option<Claim>| claim.is_none_or(|claim| !claims.contains(&claim));
     let mut spec = spec.clone();
     spec.endpoint.ports.retain(|port| is_kept(Claim::of_port(port)));
@@ -74,8 +77,16 @@ fn releases(claims: BTreeSet<Claim>) -> Vec<Change> {
     ports.into_iter().chain((!names.is_empty()).then_some(Change::ReleasedRoutes(names))).collect()
 }
 
-fn step(service: &StackService, after: Vec<Wait>, action: Action) -> Step {
+fn step(service: &StackService, after: Vec<StepWait>, action: Action) -> Step {
     Step { after, ..Step::new(&service.name, Some(service.at), action) }
+}
+
+fn last_step(stack: &Stack, service: &StackService, after: Vec<StepWait>, action: Action) -> Step {
+    Step {
+        rollback: group_rollback(&service.spec),
+        depends_on: depends_on(service, stack),
+        ..step(service, after, action)
+    }
 }
 
 fn update(
@@ -122,7 +133,9 @@ fn update(
         changes.push(Change::RetryHook);
     }
     if changes.is_empty() {
-        if known.is_rollout_paused {
+        if known.is_start_held {
+            changes.push(Change::Start);
+        } else if known.is_rollout_paused {
             changes.push(Change::RetryRollout);
         } else if known.is_backing_off || (known.has_given_up && deployed.can_redeploy()) {
             changes.push(Change::RetryTasks);

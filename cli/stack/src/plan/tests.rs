@@ -2,7 +2,7 @@ use super::*;
 use crate::tests::one;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::FEATURE_LEVEL;
+use swarm_model::{FEATURE_LEVEL, Until};
 use swarm_spec::Driver;
 
 /// Does to `deployed` what the managers do for the step.
@@ -224,8 +224,8 @@ fn pruned_service_is_removed_early_only_for_its_successor() {
         .map(|line| line.replace(" (no longer in the file)", "").replace("service shop_", ""))
         .collect();
     assert_eq!(lines, ["- db", "+ pg", "- web", "+ front", "- old"]);
-    assert_eq!(waits(&plan.steps[2]), [("shop_pg", Until::Started)]);
-    assert_eq!(waits(&plan.steps[3]), [("shop_pg", Until::Started), ("shop_web", Until::Removed)]);
+    assert_eq!(waits(&plan.steps[4]), [("shop_pg", Until::Started), ("shop_front", Until::Converged)]);
+    assert_eq!(waits(&plan.steps[5]), [("shop_pg", Until::Started), ("shop_web", Until::Finished)]);
 }
 
 #[test]

@@ -40,12 +40,13 @@ pub fn predecessors<'w>(
 
 fn keeps_mounts(service: &StackService, deployed: &Deployed) -> bool {
     let new = &service.spec;
-    let Some(DeployedService { spec: old, .. }) = deployed.services.get(&service.name) else {
+    let Some(DeployedService { spec: old, is_start_held, .. }) = deployed.services.get(&service.name) else {
         return new.task.container.mounts.is_empty();
     };
     let [old_targets, new_targets] = [old, new]
         .map(|spec| spec.task.container.mounts.iter().map(|mount| (&mount.target, mount.data_kind())));
-    old.mode.resolve() == new.mode.resolve()
+    !is_start_held
+        && old.mode.resolve() == new.mode.resolve()
         && old_targets.eq(new_targets)
         && Storage::of(old) == Storage::of(new)
 }
@@ -68,12 +69,13 @@ fn transition<'s>(
     known: Option<&'s DeployedService>,
     fate: ServiceFate<'s>,
 ) -> ServiceTransition<'s> {
+    let known = known.filter(|known| known.has_started());
     let tasks = || known.into_iter().flat_map(|known| &known.tasks);
     let updating = known.filter(|known| known.has_unfinished_update || known.is_gated);
     let running = known.into_iter().flat_map(|known| &known.running_specs);
     ServiceTransition {
         name,
-        before: known.map(|known| &known.spec),
+        before: known.and_then(DeployedService::started_spec),
         earlier: running.chain(updating.and_then(|known| known.previous.as_ref())).collect(),
         has_live_tasks: tasks().any(|task| task.is_live),
         anonymous_volumes: tasks().flat_map(|task| &task.anonymous_volumes).collect(),

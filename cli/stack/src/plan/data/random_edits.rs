@@ -1,11 +1,12 @@
 //! Edits a stack file at random, and follows each plan in a model that knows only numbers for services, storage and targets.
 
 use crate::plan::tests::{cluster_with, execute};
-use crate::plan::{Action, Deployed, Plan, Until, plan};
+use crate::plan::{Action, Deployed, Part, Plan, plan};
 use crate::release::{restore, tests::release};
 use crate::tests::one;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::Until;
 
 /// Each storage as a file names it, and as a warning does.
 const SOURCES: [(&str, &str); 5] = [
@@ -114,9 +115,9 @@ fn key(name: &str) -> &str {
 fn check_writers(plan: &Plan, before: &Services, file: &Services) -> Services {
     let mut after = before.clone();
     let mut done = BTreeSet::new();
-    for step in plan.all_steps() {
+    for step in plan.all_steps().filter(|step| step.part != Part::Prepare) {
         let name = key(&step.name);
-        let awaited = step.after.iter().filter(|wait| wait.is_required && wait.until != Until::Started);
+        let awaited = step.after.iter().filter(|wait| wait.is_required && wait.until == Until::Finished);
         let exited: Vec<&str> =
             awaited.map(|wait| key(&wait.service)).filter(|name| done.contains(name)).collect();
         for storage in &written(file, name) - &written(before, name) {

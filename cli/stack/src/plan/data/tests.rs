@@ -1,7 +1,7 @@
 use crate::plan::tests::{cluster_with, service, waits};
-use crate::plan::{Deployed, DeployedTask, Plan, Until, plan, services_to_inspect};
+use crate::plan::{Deployed, DeployedTask, Plan, plan, services_to_inspect};
 use crate::tests::one;
-use swarm_model::AnonymousVolume;
+use swarm_model::{AnonymousVolume, Until};
 
 const VOLUMES: &str = "volumes: {a: , b: , slot: {name: 'd-{{.Task.Slot}}'}, first: {name: d-1}, other: {name: d-x}, \
     own: {name: '{{.Service.Name}}'}, label: {name: '{{index .Service.Labels \"com.docker.stack.namespace\"}}_a'}, \
@@ -68,7 +68,7 @@ fn moved_mount_waits_for_its_holder_even_after_an_interrupted_deploy() {
     service(&mut interrupted, "shop_db").running_specs.push(with_db("a:/d").services["shop_db"].spec.clone());
     for deployed in [with_db("a:/d"), interrupted] {
         let plan = deploy(&deployed, &[("app", "a:/d", ""), ("db", "", "")], false).unwrap();
-        assert_eq!(waits(&plan.steps[1]), [("shop_db", Until::Converged)]);
+        assert_eq!(waits(&plan.steps[1]), [("shop_db", Until::Finished)]);
     }
 }
 
