@@ -138,6 +138,7 @@ mod tests {
             cause: None,
             started: None,
             completed_after: None,
+            restore_rules: None,
         };
         assert_eq!(paused.split_details(), ("update paused due to a task", "exit (3); its output: s3cret"));
         let unplaced = ServiceUpdate { cause: Some(RolloutCause::NoSuitableNode), ..paused };

@@ -66,6 +66,7 @@ mod release;
 mod release_progress;
 mod release_step;
 mod reported_text;
+mod rescale;
 mod revision;
 mod routes;
 mod same_text;
@@ -180,6 +181,7 @@ pub use release_step::{
     FailureCause, GroupRollback, ReleaseRun, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState,
     StepWait, Takeover, Undo, Until,
 };
+pub use rescale::Rescale;
 pub use revision::Revision;
 pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};

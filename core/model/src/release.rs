@@ -3,8 +3,8 @@
 //! A release has everything that a rollback needs, because the stack's services, secrets and networks may be gone by then.
 
 use crate::{
-    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Revision, SecretOrConfigData, SecretOrConfigId,
-    SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
+    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Rescale, Revision, SecretOrConfigData,
+    SecretOrConfigId, SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -59,6 +59,12 @@ pub struct Release {
     /// The `depends_on` of its services, for a rollback. Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dependencies: BTreeMap<String, Vec<StepWait>>,
+    /// The replica counts that it has changed. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rescaled: BTreeMap<DnsName, Rescale>,
+    /// The services whose spec in this release an operator has rolled back. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub undone: BTreeSet<DnsName>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,9 +156,9 @@ impl Release {
         self.services.values().flat_map(|service| service.files.iter().copied()).collect()
     }
 
-    /// True if it has succeeded, and a rollback can return to it.
+    /// True if it has succeeded, no operator has undone it, and a rollback can return to it.
     pub fn is_rollback_target(&self) -> bool {
-        self.result == Some(ReleaseResult::Succeeded) && !self.is_too_large
+        self.result == Some(ReleaseResult::Succeeded) && self.undone.is_empty() && !self.is_too_large
     }
 
     /// True if the deploy has yet to create or update a service.

@@ -263,6 +263,10 @@ pub struct ServiceUpdate {
     /// The service's revision just before the rollout completed. Since `COMPLETION_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_after: Option<Revision>,
+    /// Set if it belongs to a stack's rollback. Its phases are those of an update, because clients take a rollback during a deploy for
+    /// a failure. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_rules: Option<UpdateRules>,
 }
 
 /// A version of a service that is not the current one.
@@ -415,11 +419,19 @@ impl Service {
         self.update.as_ref().is_some_and(|update| update.phase.is_open())
     }
 
+    /// True while an update that a stack's rollback has started is open or paused.
+    pub fn is_restoring(&self) -> bool {
+        self.update
+            .as_ref()
+            .is_some_and(|update| update.restore_rules.is_some() && update.phase != UpdatePhase::Completed)
+    }
+
     /// The rules by which its tasks are replaced now.
     pub fn update_rules(&self) -> &UpdateRules {
-        match self.update.as_ref().is_some_and(|update| update.phase.is_rollback()) {
-            true => &self.spec.rollback,
-            false => &self.spec.update,
+        match &self.update {
+            Some(ServiceUpdate { restore_rules: Some(rules), .. }) => rules,
+            Some(update) if update.phase.is_rollback() => &self.spec.rollback,
+            _ => &self.spec.update,
         }
     }
 

@@ -34,6 +34,17 @@ pub fn is_same_program(before: &StoredSpec, after: &StoredSpec) -> bool {
         && (before.template == after.template || unforced(&before.template) == unforced(&after.template))
 }
 
+/// True if only scaling, a restart or a login separates the specs.
+pub fn is_same_deployment(before: &StoredSpec, after: &StoredSpec) -> bool {
+    before.files == after.files && is_same_program(before, after)
+}
+
+/// True if the order in `spec.rollback` was given, and is not just the default.
+pub fn has_rollback_order(spec: &StoredSpec) -> bool {
+    let document: Value = serde_json::from_str(&spec.document).unwrap_or_default();
+    document.pointer("/RollbackConfig/Order").and_then(Value::as_str).is_some_and(|order| !order.is_empty())
+}
+
 pub fn unforced(template: &str) -> Option<Value> {
     let mut template: Value = serde_json::from_str(template).ok()?;
     template.as_object_mut()?.remove("ForceUpdate");

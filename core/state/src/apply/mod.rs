@@ -33,6 +33,7 @@ mod rebalance;
 mod recovery;
 mod releases;
 mod role;
+mod rollbacks;
 mod rollout;
 mod routes;
 mod secrets_and_configs;

@@ -3,7 +3,7 @@
 use super::gates::{self, Intent};
 use super::service::{check_spec, choose_ports, existing};
 use super::{
-    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, releases, routes,
+    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, releases, rollbacks, routes,
     secrets_and_configs, slot,
 };
 use crate::{Event, NameChange, Refusal, ReleasePart, Reply, ServiceChange, UpdateService};
@@ -47,6 +47,7 @@ fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Ref
         service.previous = undone;
     }
     quota::check_tasks(step, &service, Some(before))?;
+    rollbacks::note_undone(step, before, &service.spec);
     put(step, before, service);
     Ok(())
 }
@@ -74,14 +75,16 @@ fn change_to(
     capacity::check_replicas(step.state, &spec, Some(before))?;
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
-    let keeps_pause = step.state.has_data_rules()
-        && before.is_paused()
-        && !update.is_redeploy
-        && only_scales(&before.spec, &spec);
+    let is_scaling = !update.is_redeploy && only_scales(&before.spec, &spec);
+    let keeps_pause = step.state.has_data_rules() && before.is_paused() && is_scaling;
     let mut service = with_spec(step, before, spec, &update.same_container)?;
     if keeps_pause {
         service.update.clone_from(&before.update);
     }
+    if is_scaling {
+        rollbacks::keep_scaling(step.state, before, &mut service);
+    }
+    rollbacks::choose_rules(step.state, before, &mut service, update.release);
     gates::follow_spec(step.state, before, &mut service, intent_of(update));
     let holds_start = update.release.holds_start || stays_held(before, &service.spec, update)?;
     gates::follow_hold(step.state, before, &mut service, ReleasePart { holds_start, ..update.release });
@@ -93,6 +96,7 @@ fn change_to(
         // The new tasks have to pass `monitor`, as the first ones had to.
         service.is_good = false;
     }
+    rollbacks::note_rescale(step, before, &service, update.release);
     put(step, before, service);
     Ok(())
 }
@@ -216,6 +220,7 @@ fn new_rollout(step: &Step<'_>, phase: UpdatePhase, message: &str, cause: Rollou
         cause,
         started,
         completed_after: None,
+        restore_rules: None,
     }
 }
 

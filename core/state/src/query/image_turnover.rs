@@ -1,10 +1,12 @@
 //! Decides which images must stay, and which are spare: an upload that needs their room removes them.
 
 use crate::limits::IMAGE_CLAIM_MS;
-use crate::{Stage, State};
+use crate::{Stage, State, rollback_target};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{ClusterImage, IMAGE_TURNOVER_LEVEL, ImageRef, Revision, Service, StackHistory};
+use swarm_model::{
+    ClusterImage, IMAGE_TURNOVER_LEVEL, ImageRef, RELEASE_RUNS_LEVEL, Revision, Service, StackHistory,
+};
 
 impl State {
     /// The images that a service runs, may start again, or would roll back to.
@@ -40,7 +42,10 @@ impl State {
         let mut last_released_ms = BTreeMap::new();
         for history in self.histories() {
             let is_foreign = of_stack.is_some_and(|own| *own != *history.stack);
-            let essential = essential_releases(history);
+            let mut essential = essential_releases(history);
+            if self.feature_level() >= RELEASE_RUNS_LEVEL {
+                essential.extend(rollback_target(&history.releases));
+            }
             for release in &history.releases {
                 if is_foreign || essential.contains(&release.number) {
                     needed.extend(release.images());

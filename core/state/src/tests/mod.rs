@@ -30,6 +30,7 @@ mod quota;
 mod readiness;
 mod releases;
 mod roles;
+mod rollbacks;
 mod routes;
 mod secrets_and_configs;
 mod services;

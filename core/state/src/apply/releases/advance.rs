@@ -93,6 +93,10 @@ fn roll_back(step: &mut Step<'_>, target: &Target<'_>, failed: &str, is_allowed:
 /// `None` if the stable version cannot run anymore, as when another service has its port.
 fn restore(step: &mut Step<'_>, target: &Target<'_>, failed: &str) -> Option<()> {
     let before = step.state.service_of_stack(target.stack, &target.step.name)?.clone();
+    // The version before a stack's rollback is the one that the operator is leaving.
+    if before.is_restoring() && !before.gates.is_start_held {
+        return None;
+    }
     let stable = step.state.stage(&target.stage)?.stable.get(&target.step.name);
     let message = format!("update rolled back due to the failure of {failed}");
     let service = version::roll_back(step, &before, stable, &message, RolloutCause::TaskFailed).ok()?;

@@ -87,10 +87,14 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
         Arc::make_mut(open).end(ReleaseResult::Superseded);
     }
     let number = record::add_release(step, &mut history, &commit.release);
+    // The steps of a rollback have only the dependencies that it waits for.
+    let restored =
+        commit.release.restores.and_then(|target| Some(history.release(target)?.dependencies.clone()));
     if let Some(release) = history.releases.last_mut().map(Arc::make_mut) {
         let dependent = stage.steps.iter().filter(|staged| !staged.depends_on.is_empty());
-        release.dependencies =
-            dependent.map(|staged| (staged.step.name.clone(), staged.depends_on.clone())).collect();
+        release.dependencies = restored.unwrap_or_else(|| {
+            dependent.map(|staged| (staged.step.name.clone(), staged.depends_on.clone())).collect()
+        });
         release.run = Some(run);
     }
     step.state.tables.stages.insert(stage.id, Arc::new(stage));

@@ -46,11 +46,15 @@ pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
     }
 }
 
-/// Gives the operator's count to the steps that are still to come.
+/// Gives the operator's count to the steps that are still to come, and to the version to which its group would roll back.
 fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
-    let steps =
-        state.tables.stages.get_mut(&stage).into_iter().flat_map(|stage| &mut Arc::make_mut(stage).steps);
-    for staged in steps.filter(|staged| staged.step.is_of_service(service.spec.name.as_str())) {
+    let Some(stage) = state.tables.stages.get_mut(&stage).map(Arc::make_mut) else { return };
+    if let Some(stable) = stage.stable.get_mut(service.spec.name.as_str()) {
+        stable.spec = Arc::new(with_replicas(&stable.spec, service.spec.mode));
+    }
+    for staged in
+        stage.steps.iter_mut().filter(|staged| staged.step.is_of_service(service.spec.name.as_str()))
+    {
         if let Some(Command::UpdateService(update)) = &mut Arc::make_mut(staged).command
             && let ServiceChange::To(spec) = &mut update.change
         {

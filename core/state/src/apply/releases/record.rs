@@ -32,10 +32,13 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
         is_too_large: false,
         run: None,
         dependencies: BTreeMap::new(),
+        rescaled: BTreeMap::new(),
+        undone: BTreeSet::new(),
     };
     for service in step.state.services().filter(|service| service.stack.as_ref() == Some(&history.stack)) {
         let name = &service.spec.name;
-        if is_derived_job(&service.spec.labels) || new.removed.contains(name) {
+        let is_abandoned = is_only_prepared(step.state, service) && !new.kept.contains(name);
+        if is_derived_job(&service.spec.labels) || new.removed.contains(name) || is_abandoned {
             continue;
         }
         let is_orphan = is_orphan(history, new, name);
@@ -49,6 +52,11 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
     copy_networks(step.state, &mut release);
     history.releases.push(Arc::new(release));
     history.last_number
+}
+
+/// A failed rename leaves such a service. No rollback could return to a release that had it, because it awaits its hook.
+fn is_only_prepared(state: &State, service: &Service) -> bool {
+    service.gates.is_start_held && state.tasks_of(&service.id).all(|task| !task.status.has_had_container())
 }
 
 /// A rollback deploys all services of its target, including those that had left the files.

@@ -1,11 +1,12 @@
 //! Keeps the histories within their limits. A history makes room only by dropping its own releases, and never rejects a deploy.
 
 use crate::limits::{MAX_HISTORIES, MAX_HISTORY_BYTES, MAX_IMAGES, STACK_QUOTA_DIVISOR};
-use crate::{State, size};
+use crate::{State, rollback_target, size};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use swarm_model::{
-    ClusterImage, Digest, ImageRef, MAX_RELEASES, Release, ReleasedFile, StackHistory, stack_name,
+    ClusterImage, Digest, ImageRef, MAX_RELEASES, RELEASE_RUNS_LEVEL, Release, ReleasedFile, StackHistory,
+    stack_name,
 };
 
 /// The images that only releases need can fill each limit of the image storage, divided by this.
@@ -25,19 +26,22 @@ pub fn trim(state: &State, history: &mut StackHistory) {
         }
     }
     while releases.len() > MAX_RELEASES || (releases.len() > 1 && !room.fits(releases, files)) {
-        releases.remove(first_to_drop(releases));
+        releases.remove(first_to_drop(state, releases));
     }
     let needed: BTreeSet<_> = releases.iter().flat_map(|release| release.file_versions()).collect();
     files.retain(|file| needed.contains(&file.key()));
     *bytes = bytes_of(releases, files);
 }
 
-/// The position of the oldest release. The last successful one before the latest stays while another one can go.
-fn first_to_drop(releases: &[Arc<Release>]) -> usize {
+/// The position of the oldest release. The target of a rollback stays while another one can go.
+fn first_to_drop(state: &State, releases: &[Arc<Release>]) -> usize {
     let earlier = releases.split_last().map_or(releases, |(_, earlier)| earlier);
-    usize::from(
-        earlier.len() > 1 && earlier.iter().rposition(|release| release.is_rollback_target()) == Some(0),
-    )
+    let is_target = if state.feature_level() >= RELEASE_RUNS_LEVEL {
+        rollback_target(releases) == earlier.first().map(|oldest| oldest.number)
+    } else {
+        earlier.iter().rposition(|release| release.is_rollback_target()) == Some(0)
+    };
+    usize::from(earlier.len() > 1 && is_target)
 }
 
 fn bytes_of(releases: &[Arc<Release>], files: &[ReleasedFile]) -> usize {

@@ -1,0 +1,31 @@
+//! Chooses the release to which a stack returns if its rollback names none.
+
+use crate::spec_edits::is_same_deployment;
+use alloc::sync::Arc;
+use swarm_model::{Release, ReleaseResult, StoredSpec};
+
+/// The number of the last release before the latest one that served well. `releases` has the oldest first.
+pub fn rollback_target(releases: &[Arc<Release>]) -> Option<u32> {
+    let (latest, earlier) = releases.split_last()?;
+    let has_succeeded = latest.result == Some(ReleaseResult::Succeeded);
+    // Another attempt must not return to the release that the first one was leaving.
+    if !has_succeeded && latest.restores.is_some() && latest.restores == rollback_target(earlier) {
+        return latest.restores;
+    }
+    // A rollback can differ from its target, because it leaves jobs and added services alone.
+    let restored = earlier.iter().find(|release| Some(release.number) == latest.restores);
+    let is_running = |release: &Release| {
+        has_succeeded
+            && restored.into_iter().chain([latest]).any(|running| has_same_services(running, release))
+    };
+    let candidates = || earlier.iter().rev().filter(|release| release.is_rollback_target());
+    let target = candidates().find(|release| !is_running(release)).or_else(|| candidates().next());
+    target.map(|release| release.number)
+}
+
+fn has_same_services(one: &Release, other: &Release) -> bool {
+    let is_same =
+        |one: &StoredSpec, other: &StoredSpec| one.mode == other.mode && is_same_deployment(one, other);
+    let mut pairs = one.services.values().zip(other.services.values());
+    one.services.len() == other.services.len() && pairs.all(|(one, other)| is_same(&one.spec, &other.spec))
+}
