@@ -151,7 +151,7 @@ pub struct HistoryArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example: swarmctl stack rollback --to 7 shop")]
 pub struct RollbackArgs {
-    /// Release to return to [default: the last successful release before the latest one]
+    /// Release to return to [default: the last successful release before the latest one that was not undone]
     #[arg(long, value_name = "N", value_parser = positive(u32::MAX))]
     pub to: Option<u32>,
     /// Validate the rollback and print the plan without applying it

@@ -15,11 +15,14 @@ pub fn listed(stack: &str) -> v1::ListReleasesResponse {
     };
     let states = match stack {
         "shop" => vec![(2, ReleaseState::Succeeded), (3, ReleaseState::Succeeded), (4, ReleaseState::Failed)],
-        "large" => vec![(6, ReleaseState::Succeeded), (7, ReleaseState::Succeeded)],
+        "large" | "undone" => vec![(6, ReleaseState::Succeeded), (7, ReleaseState::Succeeded)],
         "new" => vec![(1, ReleaseState::Succeeded)],
         _ => Vec::new(),
     };
-    v1::ListReleasesResponse { releases: states.into_iter().map(release).collect() }
+    v1::ListReleasesResponse {
+        releases: states.into_iter().map(release).collect(),
+        rollback_target: (stack == "undone").then_some(0),
+    }
 }
 
 /// Release 3 has the services of `service_data::add_services`. Release 6 was too large.
@@ -34,6 +37,7 @@ pub fn get(number: u32) -> v1::GetReleaseResponse {
         name: service.name,
         is_redacted: false,
         awaits_hook: number == 4,
+        ..Default::default()
     };
     let v1::Network { id, spec, .. } = data::network();
     v1::GetReleaseResponse {
@@ -93,6 +97,7 @@ async fn commands_that_change_nothing_say_why_and_make_no_release() {
         ("stack rollback --prune large", 1, "none of its specs"),
         ("stack history --diff 7 large", 0, "this is the plan of release 7"),
         ("stack rollback new", 1, "no successful release"),
+        ("stack rollback undone", 1, "were undone"),
         ("stack rollback blog", 3, "has no history"),
         (long_message.as_str(), 2, "at most 256 bytes"),
     ] {

@@ -5,7 +5,7 @@ use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::verbs::level;
 use std::collections::BTreeMap;
-use swarm_model::{NetworkSpec, RELEASES_LEVEL, SecretOrConfigKind};
+use swarm_model::{NetworkSpec, RELEASES_LEVEL, Rescale, SecretOrConfigKind, StepWait};
 use swarm_proto::all_pages;
 use swarm_proto::v1::{self, ReleaseState};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
@@ -18,6 +18,8 @@ pub struct History<'h> {
     swarmctl: &'h str,
     /// Oldest first, and never empty.
     pub releases: Vec<v1::Release>,
+    /// 0 if there is none, and `None` from an older manager.
+    rollback_target: Option<u32>,
 }
 
 impl<'h> History<'h> {
@@ -25,13 +27,14 @@ impl<'h> History<'h> {
         scope::check_stack(client, stack).await?;
         level::require(client, RELEASES_LEVEL, "the history of a stack").await?;
         let list = |request| async move { client.control().list_releases(request).await };
-        let releases = client.read(v1::ListReleasesRequest { stack: stack.to_owned() }, list).await?.releases;
+        let v1::ListReleasesResponse { releases, rollback_target } =
+            client.read(v1::ListReleasesRequest { stack: stack.to_owned() }, list).await?;
         if releases.is_empty() {
             return Err(CliError::NotFound(format!("stack \"{stack}\" has no history")).with_help(
                 "only `swarmctl stack deploy` records releases; `swarmctl stack ls` lists the stacks",
             ));
         }
-        Ok(Self { client, stack, swarmctl: &target.command, releases })
+        Ok(Self { client, stack, swarmctl: &target.command, releases, rollback_target })
     }
 
     pub fn find(&self, number: u32) -> Result<&v1::Release, CliError> {
@@ -49,9 +52,17 @@ impl<'h> History<'h> {
         self.releases.iter().rev().filter(move |release| release.number < number)
     }
 
+    /// The release to which a rollback without `--to` returns.
+    pub fn rollback_target(&self) -> Option<u32> {
+        match self.rollback_target {
+            Some(number) => (number != 0).then_some(number),
+            None => self.last_success_before(self.releases.last()?.number),
+        }
+    }
+
     pub fn last_success_before(&self, number: u32) -> Option<u32> {
         self.before(number)
-            .find(|release| release.state() == ReleaseState::Succeeded)
+            .find(|release| release.state() == ReleaseState::Succeeded && release.undone_services.is_empty())
             .map(|found| found.number)
     }
 
@@ -85,6 +96,13 @@ impl<'h> History<'h> {
                 if let Some(name) = network_names.get(&attachment.target) {
                     attachment.target.clone_from(name);
                 }
+            }
+            let waits: Result<Vec<_>, _> = service.depends_on.into_iter().map(StepWait::try_from).collect();
+            release
+                .dependencies
+                .insert(service.name.clone(), waits.map_err(|error| unreadable(error.to_string()))?);
+            if let Some(v1::Rescale { from, to }) = service.rollback_rescale {
+                release.rescales.insert(service.name.clone(), Rescale { from, to });
             }
             release.services.insert(service.name, spec);
         }

@@ -1,13 +1,14 @@
 //! Compares the releases in a stack's history, and turns one into a stack that a deploy can plan.
 
 mod diff;
+mod order;
 mod restore;
 
 pub use diff::diff;
 pub use restore::{Restored, recorded_stack, restore};
 
 use std::collections::BTreeMap;
-use swarm_model::{NetworkSpec, SecretOrConfigKind};
+use swarm_model::{NetworkSpec, Rescale, SecretOrConfigKind, StepWait};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
 
 /// The objects of a stack in one release. All maps are by name.
@@ -21,6 +22,10 @@ pub struct RecordedRelease {
     pub networks: BTreeMap<String, NetworkSpec>,
     /// The stack's own secrets and configs. One has several versions if its services had different data.
     pub files: BTreeMap<(SecretOrConfigKind, String), Vec<RecordedFile>>,
+    /// The `depends_on` of the services. A release that a client has carried out has none.
+    pub dependencies: BTreeMap<String, Vec<StepWait>>,
+    /// The changes that undo the replica counts which later releases have set.
+    pub rescales: BTreeMap<String, Rescale>,
 }
 
 /// One version of a secret or config. Its data stays on the managers.

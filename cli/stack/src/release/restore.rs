@@ -1,13 +1,13 @@
 //! Decides which parts of a release a rollback restores.
 
-use super::{RecordedRelease, newest};
+use super::{RecordedRelease, newest, order};
 use crate::plan::{Deployed, DeployedService, files_of};
 use crate::{
-    At, Condition, ContentData, Contents, Dependency, ImageSource, Stack, StackNetwork, StackSecretOrConfig,
-    StackService, route_labels,
+    At, ContentData, Contents, ImageSource, Stack, StackNetwork, StackSecretOrConfig, StackService,
+    route_labels,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind};
+use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind, ServiceMode};
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
 
 pub struct Restored {
@@ -20,14 +20,15 @@ pub struct Restored {
 /// The stack that a rollback to the release deploys.
 pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
     let mut stack = recorded_stack(release);
-    for service in &mut stack.services {
-        if let Some(known) = deployed.services.get(&service.name) {
-            keep_current_values(&mut service.spec, known);
-        }
-    }
-    create_first(&mut stack.services, deployed);
     let job_note = |name| format!("job \"{name}\" is not rolled back, because that would run it again");
     let mut notes: Vec<String> = stack.inactive_services.iter().map(job_note).collect();
+    for service in &mut stack.services {
+        if let Some(known) = deployed.services.get(&service.name) {
+            notes.extend(choose_replicas(service, known, release));
+            keep_restarts(&mut service.spec, known);
+        }
+    }
+    order::sort(&mut stack.services, release, deployed);
     let mut warnings = Vec::new();
     let certificates = certificates(&stack.services);
     for file in stack.files.iter_mut().filter(|file| file.contents.is_some()) {
@@ -112,26 +113,30 @@ fn file(key: (SecretOrConfigKind, String), release: &RecordedRelease) -> StackSe
     StackSecretOrConfig { at: At::NOWHERE, kind, name, contents }
 }
 
-/// A release does not record `depends_on`. The services that have been removed since start first, because the others may need them.
-fn create_first(services: &mut [StackService], deployed: &Deployed) {
-    services.sort_by_key(|service| deployed.services.contains_key(&service.name));
-    let created = services.partition_point(|service| !deployed.services.contains_key(&service.name));
-    let (created, others) = services.split_at_mut(created);
-    let dependency = |service: &StackService| Dependency {
-        service: service.key.clone(),
-        condition: Condition::Healthy,
-        is_required: false,
+/// Keeps the current count, unless a later release has set it. Returns a note if that leaves the service stopped.
+fn choose_replicas(
+    service: &mut StackService,
+    known: &DeployedService,
+    release: &RecordedRelease,
+) -> Option<String> {
+    let Some(ServiceMode::Replicated { replicas: current }) = known.spec.mode.resolve() else { return None };
+    let Some(ServiceMode::Replicated { replicas: recorded }) = service.spec.mode.resolve() else {
+        return None;
     };
-    for service in others {
-        service.depends_on = created.iter().map(dependency).collect();
-    }
+    let name = &service.name;
+    // An operator may have scaled it since the release was read.
+    let rescale = release.rescales.get(name).filter(|rescale| rescale.from == current);
+    let replicas = rescale.map_or(current, |rescale| rescale.to);
+    service.spec.mode.replicated.get_or_insert_default().replicas = Some(replicas);
+    (replicas == 0 && recorded > 0).then(|| {
+        format!(
+            "service \"{name}\" stays at 0 replicas; `swarmctl service scale {name}={recorded}` starts it"
+        )
+    })
 }
 
-/// A rollback undoes neither scaling nor restarts.
-fn keep_current_values(spec: &mut ServiceSpec, known: &DeployedService) {
-    if spec.mode.replicated.is_some() && known.spec.mode.replicated.is_some() {
-        spec.mode.replicated.clone_from(&known.spec.mode.replicated);
-    }
+/// A rollback undoes no restart.
+fn keep_restarts(spec: &mut ServiceSpec, known: &DeployedService) {
     // The tasks that an unfinished update has not reached keep running only if the counter is theirs.
     let stable = known.previous.as_ref().filter(|_| known.has_unfinished_update);
     spec.task.force_update = stable.unwrap_or(&known.spec).task.force_update;

@@ -2,7 +2,7 @@ use super::*;
 use crate::Stack;
 use crate::plan::{Action, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, Plan, Step, plan};
 use crate::tests::one;
-use swarm_model::{FEATURE_LEVEL, STACK_LABEL};
+use swarm_model::{FEATURE_LEVEL, STACK_LABEL, Until};
 
 const OLD: &str = "services: {web: {image: 'web:1', environment: [A=1], deploy: {replicas: 2}}}";
 const NEW: &str = "services: {web: {image: 'web:2', environment: [A=2], deploy: {replicas: 5}}}";
@@ -19,7 +19,7 @@ pub fn release(text: &str) -> RecordedRelease {
             .into_iter()
             .filter_map(|network| Some((network.name, network.spec?)))
             .collect(),
-        files: BTreeMap::new(),
+        ..RecordedRelease::default()
     }
 }
 
@@ -59,6 +59,33 @@ fn removed_service_returns_before_the_others_are_updated() {
     let waits = |step: &Step| step.after.iter().map(|wait| wait.service.clone()).collect::<Vec<_>>();
     let order: Vec<_> = steps.iter().map(|step| (step.name.as_str(), waits(step))).collect();
     assert_eq!(order, [("shop_zoo", vec![]), ("shop_web", vec!["shop_zoo".to_owned()])]);
+}
+
+#[test]
+fn zero_replicas_are_undone_if_a_release_set_them_or_else_noted() {
+    let deployed = cluster(&OLD.replace("replicas: 2", "replicas: 0"));
+    let mut release = release(OLD);
+    release.rescales.insert("shop_web".into(), Rescale { from: 5, to: 2 });
+    assert!(restore(&release, &deployed).notes[0].contains("scale shop_web=2"));
+    release.rescales.insert("shop_web".into(), Rescale { from: 0, to: 2 });
+    assert_eq!(rollback(&release, &deployed).lines(), ["~ service shop_web: replicas 0 → 2"]);
+}
+
+#[test]
+fn dependencies_hold_through_unchanged_and_left_out_services() {
+    let text = "services: {app: {image: old}, cache: {image: c}, db: {image: old}, \
+                job: {image: old, deploy: {mode: replicated-job}}}";
+    let mut release = release(text);
+    for (dependent, needed) in
+        [("shop_app", "shop_cache"), ("shop_cache", "shop_job"), ("shop_job", "shop_db")]
+    {
+        let wait = StepWait { service: needed.into(), until: Until::Converged, is_required: true };
+        release.dependencies.insert(dependent.into(), vec![wait]);
+    }
+    let services = restore(&release, &cluster(&text.replace("old", "new"))).stack.services;
+    let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
+    assert_eq!(names, ["shop_db", "shop_cache", "shop_app"]);
+    assert!(matches!(&services[2].depends_on[..], [only] if only.service == "shop_db" && only.is_required));
 }
 
 #[test]

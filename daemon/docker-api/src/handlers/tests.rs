@@ -117,7 +117,10 @@ async fn rollback_without_a_previous_spec_names_the_stacks_history() {
     let service = pb::Service { id: WEB.into(), document, ..Default::default() };
     let cluster = MockCluster::manager()
         .with("ListServices", pb::ListServicesResponse { services: vec![service], ..Default::default() })
-        .with("ListReleases", pb::ListReleasesResponse { releases: vec![pb::Release::default()] });
+        .with(
+            "ListReleases",
+            pb::ListReleasesResponse { releases: vec![pb::Release::default()], rollback_target: None },
+        );
     let served = Served::without_engine(&cluster);
     let (status, body) =
         served.call("POST /v1.41/services/web/update?version=1&rollback=previous", "{}").await;

@@ -10,7 +10,7 @@ use crate::rpc::failure::refusal;
 use prost::Message;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
-use swarm_model::{ReleasedFile, ReleasedService, SecretOrConfigKind};
+use swarm_model::{ReleasedFile, ReleasedService, Rescale, SecretOrConfigKind};
 use swarm_proto::v1;
 use swarm_services::SpecView;
 use swarm_state::{Refusal, State};
@@ -24,7 +24,7 @@ enum ReleasedObject {
     File(v1::ReleasedFile),
     Network(Box<v1::ReleasedNetwork>),
     /// The document is parsed after the lock on the state is released, so that parsing does not delay writes.
-    Service(ReleasedService, Vec<v1::StepWait>),
+    Service(ReleasedService, Vec<v1::StepWait>, Option<Rescale>),
 }
 
 pub fn get(
@@ -49,8 +49,8 @@ pub fn get(
         budget.spend(match object {
             ReleasedObject::File(file) => push(&mut page.files, file),
             ReleasedObject::Network(network) => push(&mut page.networks, *network),
-            ReleasedObject::Service(service, depends_on) => {
-                push(&mut page.services, service_message(&service, depends_on, view))
+            ReleasedObject::Service(service, depends_on, rescale) => {
+                push(&mut page.services, service_message(&service, depends_on, rescale, view))
             }
         });
     }
@@ -87,7 +87,13 @@ fn select(
     for (name, service) in &release.services {
         let depends_on =
             release.dependencies.get(name.as_str()).into_iter().flatten().map(Into::into).collect();
-        objects.insert(format!("{SERVICE_KEY}{name}"), ReleasedObject::Service(service.clone(), depends_on));
+        let current = state.service_named(name).filter(|current| scope.includes(&current.stack));
+        let rescale =
+            current.and_then(|current| history.rollback_rescale(release.number, name, current.spec.mode));
+        objects.insert(
+            format!("{SERVICE_KEY}{name}"),
+            ReleasedObject::Service(service.clone(), depends_on, rescale),
+        );
     }
     Ok((to_message(state, &request.stack, release), objects))
 }
@@ -109,6 +115,7 @@ fn file_message(state: &State, scope: &StackScope, file: &ReleasedFile) -> v1::R
 fn service_message(
     service: &ReleasedService,
     depends_on: Vec<v1::StepWait>,
+    rescale: Option<Rescale>,
     view: SpecView,
 ) -> v1::ReleasedService {
     v1::ReleasedService {
@@ -117,5 +124,6 @@ fn service_message(
         is_redacted: view != SpecView::Whole,
         depends_on,
         awaits_hook: service.awaits_hook,
+        rollback_rescale: rescale.map(|Rescale { from, to }| v1::Rescale { from, to }),
     }
 }

@@ -5,7 +5,7 @@ use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_model::{DnsName, ORPHANS_LEVEL, Release, ReleaseResult, ReleaseRun, ReleaseWait};
 use swarm_proto::{parse_all, required, v1};
-use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State};
+use swarm_state::{ChangeHistory, Command, HistoryChange, NewRelease, Reply, State, rollback_target};
 use tonic::Status;
 
 pub async fn begin(
@@ -91,7 +91,8 @@ pub fn list(
         let history = permit.scope().history(state, stack).map_err(|e| refusal(&e))?;
         let releases = history.into_iter().flat_map(|history| &history.releases);
         let releases = releases.map(|release| to_message(state, stack, release)).collect();
-        Ok(v1::ListReleasesResponse { releases })
+        let target = history.and_then(|history| rollback_target(&history.releases));
+        Ok(v1::ListReleasesResponse { releases, rollback_target: Some(target.unwrap_or_default()) })
     })
 }
 
@@ -120,6 +121,7 @@ pub fn to_message(state: &State, stack: &str, release: &Release) -> v1::Release 
         cause: failure.map(|(_, failure)| v1::FailureCause::from(failure.cause)).unwrap_or_default().into(),
         culprit: culprit.cloned().unwrap_or_default(),
         number: release.number,
+        undone_services: release.undone.iter().map(ToString::to_string).collect(),
         started_ms: release.started_ms,
         user: release.user.clone(),
         message: release.message.clone(),

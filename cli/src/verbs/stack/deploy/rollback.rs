@@ -67,16 +67,21 @@ fn choose(history: &History<'_>, args: &RollbackArgs) -> Result<u32, CliError> {
     if let Some(number) = args.to {
         return history.find(number).map(|release| release.number);
     }
+    history.rollback_target().ok_or_else(|| no_target(history, &args.stack))
+}
+
+fn no_target(history: &History<'_>, stack: &str) -> CliError {
     let latest = history.releases.last().map_or(0, |release| release.number);
-    history.last_success_before(latest).ok_or_else(|| {
-        CliError::Failed(format!(
-            "stack \"{}\" has no successful release before release {latest}",
-            args.stack
-        ))
-        .with_help(match history.before(latest).next() {
-            Some(_) => format!("{}, and `--to` selects one", history.list_help()),
-            None => "fix the stack's files, and deploy them again".to_owned(),
-        })
+    let message = if history.before(latest).any(|release| release.state() == v1::ReleaseState::Succeeded) {
+        format!(
+            "the successful releases of stack \"{stack}\" before release {latest} were undone, or too large to keep"
+        )
+    } else {
+        format!("stack \"{stack}\" has no successful release before release {latest}")
+    };
+    CliError::Failed(message).with_help(match history.before(latest).next() {
+        Some(_) => format!("{}, and `--to` selects one", history.list_help()),
+        None => "fix the stack's files, and deploy them again".to_owned(),
     })
 }
 
@@ -85,10 +90,13 @@ fn warn_of_target(history: &History<'_>, args: &RollbackArgs, number: u32) -> Re
     if target.state() == v1::ReleaseState::Failed {
         say(&format!("warning: release {number} failed: {}", target.error));
     }
+    for service in &target.undone_services {
+        say(&format!("warning: service \"{service}\" was rolled back from its version of release {number}"));
+    }
     if let Some(latest) = history
         .releases
         .last()
-        .filter(|latest| args.to.is_none() && latest.restores != 0 && latest.restores != number)
+        .filter(|latest| args.to.is_none() && latest.restores != 0 && latest.restores < number)
     {
         say(&format!(
             "warning: this undoes the rollback to release {}; to go further back, pass `--to`",
