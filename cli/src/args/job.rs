@@ -11,7 +11,7 @@ pub enum JobCommand {
     Ls(ServiceLsArgs),
     /// Run a job now and wait for its result
     Run(JobArgs),
-    /// Stop the current run of a scheduled job and wait for its containers to exit
+    /// Stop a scheduled job's run or a service's pre_start step, and wait for it to exit
     Stop(JobArgs),
 }
 

@@ -27,7 +27,10 @@ impl CommandCheck<'_> {
                 Ok(())
             }
             Command::RemoveService { service } => self.controlled_service(service).map(drop),
-            Command::ChangeRun(run) => self.controlled_service(&run.service).map(drop),
+            Command::ChangeRun(run) => {
+                let owner = self.state.service(&run.service).and_then(|job| self.state.step_owner(job));
+                self.controlled_service(&owner.map_or(run.service, |owner| owner.id)).map(drop)
+            }
             Command::MoveTasks(moves) => self.controlled_service(&moves.service).map(drop),
             Command::CreateNetwork(create) => self.create_network(create),
             Command::RemoveNetwork { network } => match self.state.network(network) {

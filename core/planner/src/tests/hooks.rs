@@ -125,6 +125,13 @@ impl Cluster {
         steps
     }
 
+    fn stop_job(&mut self, service: swarm_model::ServiceId) -> Reply {
+        let stop = swarm_state::ChangeRun { service, change: swarm_state::RunChange::Stop };
+        let reply = self.ask(Command::ChangeRun(stop));
+        self.run_for(5_000);
+        reply
+    }
+
     fn hook_error(&self) -> String {
         self.service(1).hook_failure().unwrap().error.clone()
     }
@@ -254,6 +261,26 @@ fn hanging_step_is_stopped_at_its_timeout() {
         assert!(cluster.hook_error().starts_with(&step_name(earlier_steps + 1, 2)));
         assert_eq!(cluster.images(), "v1 v1 v1");
     }
+}
+
+#[test]
+fn stopped_step_fails_its_hook_and_keeps_the_old_tasks() {
+    for names_job in [false, true] {
+        let mut cluster = migrating();
+        let named = if names_job { cluster.step().unwrap().service } else { id(1) };
+        assert_eq!(cluster.stop_job(named), Reply::Done);
+        assert_eq!((cluster.step(), cluster.phase()), (None, Some(UpdatePhase::Paused)));
+        assert!(cluster.hook_error().contains("step 1 of 2 was stopped by an operator"));
+        assert_eq!(cluster.images(), "v1 v1 v1");
+    }
+}
+
+#[test]
+fn stopping_a_superseded_step_lets_the_next_hook_run() {
+    let mut cluster = migrating();
+    cluster.deploy(hooked("v3"));
+    assert_eq!(cluster.stop_job(id(1)), Reply::Done);
+    assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (2, "v3 v3 v3"));
 }
 
 #[test]

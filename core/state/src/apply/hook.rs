@@ -10,7 +10,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    HookFailure, HookRun, HookState, NodeId, NodeState, RunResult, Service, ServiceId, Task, step_name,
+    HookFailure, HookRun, HookState, NodeId, NodeState, RELEASE_RUNS_LEVEL, RunResult, Service, ServiceId,
+    Task, step_name,
 };
 
 pub fn advance(step: &mut Step<'_>, advance: &AdvanceHook) -> Result<Reply, Refusal> {
@@ -116,6 +117,36 @@ fn cancel_unstarted_step(step: &mut Step<'_>, service: ServiceId) {
     }
 }
 
+/// True if `job stop` of this service refers to a step.
+pub fn has_stoppable_steps(state: &State, service: &Service) -> bool {
+    let has_hook = service.spec.hook_steps > 0 || service.gates.hook.is_some();
+    state.feature_level() >= RELEASE_RUNS_LEVEL && (has_hook || state.step_owner(service).is_some())
+}
+
+/// `named` is a service or the job of its step. A superseded hook does not fail, so the next one can begin.
+pub fn stop_step(step: &mut Step<'_>, named: &Service) -> Result<Reply, Refusal> {
+    let job = running_step(step.state, named)?;
+    let mut owner = step.state.step_owner(named).unwrap_or(named).clone();
+    if let Some(hook) = owner.gates.hook.as_mut().filter(|hook| hook.state == HookState::Running) {
+        let name = step_name(hook.jobs.len(), hook.steps);
+        let error = format!("{name} was stopped by an operator, and may have done part of its work");
+        hook.state = HookState::Failed(HookFailure { error, details: String::new() });
+        step.state.put_service(owner, &mut step.events);
+    }
+    job::stop_run(step, job);
+    Ok(Reply::Done)
+}
+
+fn running_step(state: &State, named: &Service) -> Result<ServiceId, Refusal> {
+    let name = &named.spec.name;
+    if named.spec.mode.is_job() {
+        return named.runs.open().map(|_| named.id).ok_or_else(|| Refusal::JobNotRunning(name.clone()));
+    }
+    let last = named.step_jobs().last().and_then(|job| state.service(job));
+    let running = last.filter(|job| job.runs.open().is_some()).map(|job| job.id);
+    running.ok_or_else(|| Refusal::Invalid(format!("no pre_start step of service \"{name}\" is running")))
+}
+
 /// Call this after a changed service has been stored. If an update has dropped the hook, no later one would remove its jobs.
 pub fn follow_service(step: &mut Step<'_>, before: &Service) {
     cancel_unstarted_step(step, before.id);
@@ -147,11 +178,14 @@ pub fn check_removable(state: &State, service: &Service) -> Result<(), Refusal> 
     let Some(owner) = state.step_owner(service) else { return Ok(()) };
     let is_running = owner.current_hook().is_some_and(|hook| hook.state == HookState::Running)
         || state.step_tasks(owner).next().is_some();
-    if is_running {
-        Err(belongs_to(owner, service, "cannot be removed before its hook has ended"))
-    } else {
-        Ok(())
+    if !is_running {
+        return Ok(());
     }
+    let fix = match has_stoppable_steps(state, owner) {
+        true => format!("; `swarmctl job stop {}` stops the running step", owner.spec.name),
+        false => String::new(),
+    };
+    Err(belongs_to(owner, service, &format!("cannot be removed before its hook has ended{fix}")))
 }
 
 fn belongs_to(owner: &Service, job: &Service, consequence: &str) -> Refusal {

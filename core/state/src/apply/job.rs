@@ -17,6 +17,9 @@ const MAX_RECENT_RUNS: usize = 5;
 pub fn change_run(step: &mut Step<'_>, command: &ChangeRun) -> Result<Reply, Refusal> {
     let mut service = Service::clone(&*existing(step, command.service)?);
     let name = service.spec.name.clone();
+    if command.change == RunChange::Stop && hook::has_stoppable_steps(step.state, &service) {
+        return hook::stop_step(step, &service);
+    }
     if !service.spec.mode.is_job() {
         return Err(Refusal::Invalid(format!("service \"{name}\" is not a job")));
     }

@@ -224,6 +224,7 @@ impl<'c> Watch<'c> {
                 "warning: a pre_start step of service \"{name}\" is still running, and continues until it ends or times out"
             ));
             say(&format!("help: `{command} service logs --follow {name}` shows its output"));
+            say(&format!("help: `{command} job stop {name}` stops it"));
         }
         Ok(())
     }
