@@ -172,6 +172,9 @@ pub struct ServicesArgs {
 
 #[derive(Debug, Args)]
 pub struct RestartArgs {
+    /// Do not run the pre_start steps again
+    #[arg(long)]
+    pub no_hook: bool,
     /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long)]
     pub detach: bool,

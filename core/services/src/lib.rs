@@ -35,6 +35,7 @@ mod one_off;
 mod output;
 mod ownership;
 mod placeholders;
+mod plain_restart;
 mod redact;
 mod restart;
 mod schedule;
@@ -85,6 +86,7 @@ pub use ownership::{
     ContainerRole, LabeledContainer, NODE_LABEL, SERIAL_LABEL, TASK_LABEL, TASK_NAME_LABEL, TaskContainers,
     free_container_name, previous_container_name, role_by_name,
 };
+pub use plain_restart::may_skip_hook;
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};

@@ -1,7 +1,7 @@
 //! The steps of a `pre_start` hook run once for each new container, before any of its tasks.
 
 use super::*;
-use swarm_services::{is_same_container, read_service};
+use swarm_services::{is_same_container, may_skip_hook, read_service};
 
 pub(super) const MINUTE_MS: u64 = 60_000;
 pub(super) const THREE: &str = r#"{"Replicated": {"Replicas": 3}}"#;
@@ -281,6 +281,21 @@ fn stopping_a_superseded_step_lets_the_next_hook_run() {
     cluster.deploy(hooked("v3"));
     assert_eq!(cluster.stop_job(id(1)), Reply::Done);
     assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (2, "v3 v3 v3"));
+}
+
+#[test]
+fn only_a_restart_of_migrated_code_may_skip_the_hook() {
+    fn restarted(image: &str, count: u32) -> StoredSpec {
+        let template = format!(r#"{{"ContainerSpec": {{"Image": "{image}"}}, "ForceUpdate": {count}}}"#);
+        StoredSpec { template: template.into(), ..hooked(image) }
+    }
+    for (image, may_skip) in [("v1", true), ("v2", false)] {
+        let mut cluster = Cluster::serving(restarted("v1", 0));
+        assert_eq!(may_skip_hook(&cluster.service(1), &restarted(image, 1)), may_skip);
+        cluster.deploy(restarted(image, 1));
+        cluster.end_step(3);
+        assert_eq!(may_skip_hook(&cluster.service(1), &restarted(image, 2)), may_skip);
+    }
 }
 
 #[test]

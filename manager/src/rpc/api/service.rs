@@ -57,6 +57,7 @@ pub fn create_command(
     let AcceptedService { spec, mut warnings } =
         read_spec(records, scope, (&params.document, &params.registry_login), &default_name, None)?;
     let release = release_part(params.release.as_ref());
+    service_gates::check_runs_hook(release)?;
     check_canary_count(&spec, None, release)?;
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, id, &spec)));
@@ -174,6 +175,10 @@ pub fn update_command(
     before: &Service,
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
+    let release = release_part(params.release.as_ref());
+    if params.rollback || params.is_redeploy {
+        service_gates::check_runs_hook(release)?;
+    }
     if params.rollback {
         let mut warnings = Vec::new();
         if let Some(target) = before.rollback_target() {
@@ -187,7 +192,7 @@ pub fn update_command(
     let document = restored.as_ref().unwrap_or(&params.document);
     let AcceptedService { mut spec, mut warnings } =
         read_spec(records, scope, (document, &params.registry_login), &before.spec.name, Some(&before.spec))?;
-    let release = release_part(params.release.as_ref());
+    service_gates::check_skipped_hook(before, &spec, release)?;
     check_canary_count(&spec, Some(&before.spec), release)?;
     if restored.is_some() {
         warnings.push("kept HostIP, which this client does not know".to_owned());
@@ -203,7 +208,8 @@ pub fn update_command(
     let update = UpdateService {
         service: before.id,
         change: ServiceChange::To(Box::new(spec)),
-        if_revision: params.if_revision,
+        // The hook may be skipped only at the revision that was checked.
+        if_revision: params.if_revision.or(release.skips_hook.then_some(before.revision)),
         same_container,
         is_redeploy: params.is_redeploy,
         release,

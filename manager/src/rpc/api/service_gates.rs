@@ -2,7 +2,7 @@
 
 use swarm_model::{CANARY_LABEL, PRE_START_LABEL, RELEASES_LEVEL, Service, ServiceMode, StoredSpec};
 use swarm_proto::v1;
-use swarm_services::{AcceptedService, check_canaries};
+use swarm_services::{AcceptedService, check_canaries, may_skip_hook};
 use swarm_state::{ReleasePart, State};
 use tonic::Status;
 
@@ -10,6 +10,26 @@ pub fn release_part(part: Option<&v1::ReleasePart>) -> ReleasePart {
     let number = part.map(|part| part.number).filter(|number| *number > 0);
     let v1::ReleasePart { is_rollback, skips_hook, .. } = part.copied().unwrap_or_default();
     ReleasePart { number, is_rollback, holds_start: false, skips_hook }
+}
+
+/// For a request that is not a restart.
+pub fn check_runs_hook(release: ReleasePart) -> Result<(), Status> {
+    if release.skips_hook {
+        return Err(Status::invalid_argument("only a restart can skip the pre_start steps"));
+    }
+    Ok(())
+}
+
+/// No new code may start before its hook has succeeded.
+pub fn check_skipped_hook(before: &Service, spec: &StoredSpec, release: ReleasePart) -> Result<(), Status> {
+    if !release.skips_hook || may_skip_hook(before, spec) {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "service \"{}\" cannot skip its pre_start steps, because they have not succeeded for this version; \
+         deploy it again, or roll it back",
+        before.spec.name
+    )))
 }
 
 /// Rejects the labels while a manager would ignore them. Those that an older release has stored only stay without effect, because their
