@@ -1,6 +1,6 @@
 //! Arguments of `service exec`, `service run` and `service port-forward`.
 
-use super::values::{env, reference};
+use super::values::{env, reference, whole_number};
 use clap::Args;
 use std::net::IpAddr;
 
@@ -47,6 +47,9 @@ pub struct ServiceRunArgs {
     /// Also mount the named volumes and writable bind mounts; no task may be using the local volumes
     #[arg(long)]
     pub volumes: bool,
+    /// Use the image, environment and secrets of this release in `stack history`, even a failed one
+    #[arg(long, value_name = "NUMBER", value_parser = whole_number::<u32>)]
+    pub release: Option<u32>,
     /// Service name or ID
     #[arg(value_name = "SERVICE", value_parser = reference)]
     pub service: String,

@@ -96,7 +96,7 @@ impl CommandCheck<'_> {
         }
     }
 
-    fn check_next_spec(&self, id: ServiceId, spec: &StoredSpec) -> Result<(), Violation> {
+    pub fn check_next_spec(&self, id: ServiceId, spec: &StoredSpec) -> Result<(), Violation> {
         let Self { state, grants } = *self;
         allow_list::check_service(state, grants, spec)?;
         if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {

@@ -1,9 +1,12 @@
 //! Limits a deployer to the history of its own stack.
 
-use crate::StackScope;
+use crate::commands::CommandCheck;
 use crate::violation::{Violation, excerpt};
+use crate::{StackScope, volumes};
 use alloc::format;
-use swarm_model::{NetworkSpec, Release, ReleasedFile, SecretOrConfigKind, StackHistory, stack_name};
+use swarm_model::{
+    NetworkSpec, Release, ReleasedFile, SecretOrConfigKind, Service, StackHistory, StoredSpec, stack_name,
+};
 use swarm_state::{Refusal, State};
 
 impl StackScope {
@@ -36,6 +39,28 @@ impl StackScope {
         let (history, _) = self.release(state, stack, number)?;
         let missing = || format!("release {number} of stack {stack:?} has no {kind} {:?}", excerpt(name));
         history.file(number, kind, name).ok_or_else(|| Refusal::Invalid(missing()))
+    }
+
+    /// The service's spec in a release, without a registry login. A deployer gets only a spec that it could deploy now.
+    pub fn released_spec(
+        &self,
+        state: &State,
+        service: &Service,
+        number: u32,
+    ) -> Result<StoredSpec, Refusal> {
+        let name = &service.spec.name;
+        let no_stack =
+            || Refusal::Invalid(format!("service \"{name}\" is not in a stack, so it has no releases"));
+        let stack = service.stack.as_deref().ok_or_else(no_stack)?;
+        let (_, release) = self.release(state, stack, number)?;
+        let missing =
+            || Refusal::Invalid(format!("release {number} of stack {stack:?} has no service \"{name}\""));
+        let mut spec = StoredSpec::clone(&release.services.get(name).ok_or_else(missing)?.spec);
+        if let Some(grants) = self.grants() {
+            spec.checked_volumes = volumes::checked_by_nodes(grants, &spec, Some(&*service.spec));
+            CommandCheck { state, grants }.check_next_spec(service.id, &spec)?;
+        }
+        Ok(spec)
     }
 
     /// Like [`Self::includes_network`], for a network that may be gone.

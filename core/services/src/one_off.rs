@@ -51,7 +51,11 @@ pub fn one_off_job(
 
     let origin = JobOrigin { service_name: origin.service_name.clone(), service: origin.service };
     let first_slot = "1";
-    let spec = StoredSpec { login: service.login.clone(), ..stored_job(job, service, &origin, first_slot)? };
+    let spec = StoredSpec {
+        login: service.login.clone(),
+        files: service.files.clone(),
+        ..stored_job(job, service, &origin, first_slot)?
+    };
     Ok(OneOffJob { spec, omitted_mounts })
 }
 

@@ -58,7 +58,10 @@ fn failed_step_keeps_the_old_tasks_until_a_deploy_retries_it() {
         ensure!(!shop.ctl("service ls")?.ok()?.contains("shop_mail"), "the dependent was deployed");
         Fix::new("service-hook-failed", commands::show_service_logs("shop_web"))
             .run(shop.manager, shop.manager)?;
-        shop.ctl("service run shop_web -- true")?.fails()?;
+        ensure_contains(
+            &printed(shop.ctl("service run shop_web -- busybox env")?, 0)?,
+            &["V=2", "has failed"],
+        )?;
 
         shop.remove("fail-a")?;
         shop.ctl("service scale shop_web=2")?.ok()?;

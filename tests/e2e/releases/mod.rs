@@ -4,6 +4,7 @@ mod access;
 mod canaries;
 mod history;
 mod hooks;
+mod repairs;
 
 use crate::services::form;
 use anyhow::{Result, ensure};

@@ -24,6 +24,7 @@ mod name_owners;
 mod names;
 mod network;
 mod node;
+mod one_off;
 mod ownership;
 mod port_modes;
 mod ports;

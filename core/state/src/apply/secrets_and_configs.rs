@@ -31,7 +31,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal
     if step.state.tables.files.len() >= MAX_SECRETS_AND_CONFIGS {
         return Err(Refusal::Limit { what: "secrets and configs".into(), limit: MAX_SECRETS_AND_CONFIGS });
     }
-    check_total_size(step, data)?;
+    check_total_size(step, data.0.len())?;
     quota::check_new_file(step, data.0.len())?;
     let file = SecretOrConfig {
         id: *id,
@@ -63,7 +63,7 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
         file.stack.or_else(|| ownership::first_owner(step.state, &ownership::file_labels(&update.document)));
     if let Some(data) = update.data.as_ref().filter(|data| **data != before.data) {
         check_size(file.kind, data)?;
-        check_total_size(step, data)?;
+        check_total_size(step, data.0.len())?;
         quota::check_new_data(step, file.id, data.0.len())?;
         file.earlier.insert(before.version, Arc::clone(&before.data));
         file.data = Arc::clone(data);
@@ -86,9 +86,9 @@ fn check_size(kind: SecretOrConfigKind, data: &SecretOrConfigData) -> Result<(),
     if (1..kind.size_limit()).contains(&data.0.len()) { Ok(()) } else { Err(Refusal::FileSize(kind)) }
 }
 
-fn check_total_size(step: &Step<'_>, data: &SecretOrConfigData) -> Result<(), Refusal> {
+pub fn check_total_size(step: &Step<'_>, added_bytes: usize) -> Result<(), Refusal> {
     let bytes: usize = step.state.files().map(SecretOrConfig::bytes).sum();
-    if bytes + data.0.len() > MAX_FILE_BYTES {
+    if bytes + added_bytes > MAX_FILE_BYTES {
         return Err(Refusal::Limit { what: "bytes of secrets and configs".into(), limit: MAX_FILE_BYTES });
     }
     Ok(())

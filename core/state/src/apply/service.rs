@@ -2,7 +2,7 @@
 
 use super::port_modes::PortCheck;
 use super::{
-    Step, capacity, hook, images, job, name_owners, ownership, ports, quota, releases, routes,
+    Step, capacity, hook, images, job, name_owners, one_off, ownership, ports, quota, releases, routes,
     secrets_and_configs, slot, task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
@@ -22,7 +22,8 @@ use swarm_model::{
 const CHOSEN_PORTS: core::ops::RangeInclusive<u16> = PortRange::CHOSEN.first..=PortRange::CHOSEN.last;
 
 pub fn create(step: &mut Step<'_>, create: &CreateService) -> Result<Reply, Refusal> {
-    create_with_files(step, create, &[])
+    let pinned = one_off::pinned_files(step.state, &create.spec);
+    create_with_files(step, create, pinned)
 }
 
 /// The service gets the versions in `files` of these secrets and configs, and the latest ones of others.
@@ -42,8 +43,9 @@ pub fn create_with_files(
         return Err(Refusal::Limit { what: "services".into(), limit: MAX_SERVICES });
     }
     check_new_name(spec.name.as_str()).map_err(|e| Refusal::Invalid(e.to_string()))?;
-    let spec =
-        StoredSpec { files: secrets_and_configs::choose_versions(step, &spec.files, files)?, ..spec.clone() };
+    let chosen = secrets_and_configs::choose_versions(step, &spec.files, files)?;
+    let released = one_off::released_files(step, spec)?;
+    let spec = StoredSpec { files: one_off::with_released(&chosen, &released), ..spec.clone() };
     capacity::check_replicas(step.state, &spec, None)?;
     check_spec(step, &spec)?;
     let mut service = Service {
@@ -76,6 +78,7 @@ pub fn create_with_files(
     capacity::check_spec_bytes(step.state, &service, None)?;
     quota::check_service(step, &service, None)?;
     name_owners::check(step, NameChange::Spec(*id, &service.spec))?;
+    one_off::restore_files(step, released);
     name_owners::put_service(step, None, service);
     Ok(Reply::Service { service: *id, revision: step.index })
 }

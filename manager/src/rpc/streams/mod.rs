@@ -9,6 +9,7 @@ mod budget;
 mod dial_back;
 mod one_off;
 mod one_off_cleanup;
+mod one_off_source;
 mod operations;
 mod push_image;
 mod relay;

@@ -3,6 +3,7 @@
 //! The node starts the container only once a stream is attached, so no output is lost, and a rescheduled task cannot run the command twice.
 
 use super::admission::step_not_accessible;
+use super::one_off_source::OneOffSource;
 use super::relay::relay;
 use super::{Opener, open_to_node};
 use crate::rpc::ManagerContext;
@@ -13,8 +14,8 @@ use std::time::Duration;
 use swarm_deployer::StackScope;
 use swarm_identity::random;
 use swarm_model::{
-    NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, TaskId, is_one_off, is_step_job,
-    volume_name,
+    NodeId, OneOff, Purpose, Revision, STREAMS_LEVEL, Service, ServiceId, StoredSpec, TaskId, is_one_off,
+    is_step_job, volume_name,
 };
 use swarm_os::now_ms;
 use swarm_proto::stream::{Frame, Operation, Stream};
@@ -39,18 +40,9 @@ pub async fn run(
     let (id, manager): (ServiceId, _) = (random::new_id(), ctx.me().node);
     let v1::Exec { stdin, tty, size, .. } = request.process.clone().unwrap_or_default();
     ctx.linearizer.barrier().await?;
-    let empty = ctx.replica.read(|state| anonymous_targets(state, scope, &request));
-    let OneOffJob { spec, omitted_mounts } =
-        ctx.replica.read(|state| derive_job(state, scope, request, id, manager))?;
-    if !omitted_mounts.is_empty() {
-        let note = format!("note: not mounted without `--volumes`: {}\n", omitted_mounts.join(", "));
-        client.tx.send(Frame::Stderr(note.into())).await?;
-    }
-    for target in empty {
-        let note = format!(
-            "warning: {target} is a new anonymous volume, without the service's data; `swarmctl service exec` sees that\n"
-        );
-        client.tx.send(Frame::Stderr(note.into())).await?;
+    let (spec, notes) = ctx.replica.read(|state| derive_job(state, scope, request, id, manager))?;
+    for note in notes {
+        client.tx.send(Frame::Stderr(format!("{note}\n").into())).await?;
     }
     let _lease = ctx.streams.one_offs.lease(id);
     let create =
@@ -63,15 +55,13 @@ pub async fn run(
 }
 
 /// The paths at which `--volumes` does not give the container the data of the service's tasks.
-fn anonymous_targets(state: &State, scope: &StackScope, request: &v1::RunOneOff) -> BTreeSet<String> {
-    let service = scope.service(state, &request.service, Purpose::Change).ok();
-    let Some(service) = service.filter(|_| request.volumes) else { return BTreeSet::new() };
+fn anonymous_targets(state: &State, service: &Service, job: &StoredSpec) -> BTreeSet<String> {
     let current = state.tasks_of(&service.id).filter(|task| task.version == service.version);
     let reported = current.flat_map(|task| &task.status.data.anonymous_volumes);
     let named = state.volumes_of(service);
     let hiding = named.iter().filter_map(|volume| volume_hiding(state, volume));
     let reported = reported.chain(hiding).map(|own| own.target.clone());
-    let mounts = parse_stored(&service.spec).task.container.mounts.into_iter();
+    let mounts = parse_stored(job).task.container.mounts.into_iter();
     let declared = mounts.filter(|mount| mount.source.is_empty() && mount.data_kind().is_some());
     reported.chain(declared.map(|mount| mount.target)).collect()
 }
@@ -86,13 +76,14 @@ fn within_quota(scope: &StackScope, command: Command) -> Command {
     }
 }
 
+/// Returns the spec of the job, and the notes for the user.
 fn derive_job(
     state: &State,
     scope: &StackScope,
     request: v1::RunOneOff,
     id: ServiceId,
     manager: NodeId,
-) -> Result<OneOffJob, Status> {
+) -> Result<(StoredSpec, Vec<String>), Status> {
     if state.feature_level() < STREAMS_LEVEL {
         return Err(Status::failed_precondition(
             "a manager is too old for one-off containers; upgrade all managers first",
@@ -102,6 +93,10 @@ fn derive_job(
     check_origin(service)?;
     // The service may have changed since the stream was admitted.
     scope.check_exec(state, &service.id, service.version).map_err(|e| refusal(&e))?;
+    let source = match request.release {
+        Some(number) => OneOffSource::released(state, scope, service, number)?,
+        None => OneOffSource::current(service)?,
+    };
     let v1::RunOneOff { process, entrypoint, volumes, .. } = request;
     let v1::Exec { command, env, user, workdir, stdin, tty, privileged, detach, .. } =
         process.unwrap_or_default();
@@ -110,13 +105,23 @@ fn derive_job(
     }
     let options = OneOffOptions { entrypoint, command, env, user, workdir, stdin, tty, volumes };
     let origin = OneOff { service_name: service.spec.name.clone(), service: service.id, manager };
-    let job = one_off_job(&service.spec, service.stack.as_deref(), &origin, id, options);
+    let job = one_off_job(&source.spec, service.stack.as_deref(), &origin, id, options);
     let job = job.map_err(|e| Status::invalid_argument(e.to_string()))?;
     for name in job.spec.local_volumes.iter().filter_map(|source| volume_name(source, &job.spec.name, id, 1))
     {
         check_volume(state, scope, service, &name)?;
     }
-    Ok(job)
+    let notes = source.note.into_iter().chain(mount_notes(state, service, &job, volumes)).collect();
+    Ok((job.spec, notes))
+}
+
+fn mount_notes(state: &State, service: &Service, job: &OneOffJob, has_volumes: bool) -> Vec<String> {
+    if !job.omitted_mounts.is_empty() {
+        return vec![format!("note: not mounted without `--volumes`: {}", job.omitted_mounts.join(", "))];
+    }
+    let empty = if has_volumes { anonymous_targets(state, service, &job.spec) } else { BTreeSet::new() };
+    let problem = "is a new anonymous volume, without the service's data; `swarmctl service exec` sees that";
+    empty.iter().map(|target| format!("warning: {target} {problem}")).collect()
 }
 
 /// Checks that a one-off container may be derived from the service.
@@ -128,12 +133,6 @@ fn check_origin(service: &Service) -> Result<(), Status> {
     if is_step_job(&service.spec.labels) {
         return Err(step_not_accessible(name));
     }
-    if service.awaits_hook() {
-        return Err(Status::failed_precondition(format!(
-            "service \"{name}\" cannot run its new version until its pre_start steps have succeeded; \
-             complete the deploy or roll it back, or enter a running task with `swarmctl service exec {name}`"
-        )));
-    }
     Ok(())
 }
 
@@ -144,7 +143,8 @@ fn check_volume(state: &State, scope: &StackScope, service: &Service, name: &str
             "no node is recorded for volume \"{name}\"; leave out `--volumes`"
         ))
     })?;
-    let mut tasks = state.tasks_on(&home.node);
+    // A task that is held, as behind a failed hook, has no container.
+    let mut tasks = state.tasks_on(&home.node).filter(|task| !task.is_held);
     match tasks.find(|task| task.is_live() && task.volumes.iter().any(|used| used == name)) {
         None => Ok(()),
         Some(user) if !scope.includes_service(state, &user.service) => {

@@ -36,7 +36,8 @@ pub fn audit_text(operation: &Operation) -> Option<String> {
         Operation::RunOneOff(run) => {
             let mut process = run.process.clone().unwrap_or_default();
             process.command.splice(..0, run.entrypoint.clone().filter(|program| !program.is_empty()));
-            Some(format!("run {} from service {}", describe_process(&process), run.service))
+            let release = run.release.map(|number| format!(" in release {number}")).unwrap_or_default();
+            Some(format!("run {} from service {}{release}", describe_process(&process), run.service))
         }
         Operation::AttachOneOff(_) => Some("attach".to_owned()),
         Operation::Volume(request) => Some(super::volumes::audit_text(request)),

@@ -8,23 +8,31 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, list_help};
 use crate::signals::Signals;
 use crate::stdio::say;
+use crate::verbs::level;
 use nix::sys::signal::Signal;
 use std::io::{ErrorKind, IsTerminal};
 use swarm_engine::client::exec::NO_DETACH_KEYS;
+use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_proto::stream::{Frame, Operation, Stream, StreamReceiver, StreamSender};
 use swarm_proto::v1;
 use terminal::RawMode;
 
 pub async fn exec(target: &Target, args: ServiceExecArgs) -> Result<(), CliError> {
     let exec = v1::Exec { detach_keys: NO_DETACH_KEYS.to_owned(), ..describe(&args.process, args.command)? };
-    let stream = open(target, args.task, Operation::Exec(exec)).await?;
+    let client = Client::connect(target).await?;
+    let stream = open(&client, args.task, Operation::Exec(exec)).await?;
     attach(stream, &args.process).await.map_err(CliError::into_run_failed)
 }
 
 pub async fn run(target: &Target, args: ServiceRunArgs) -> Result<(), CliError> {
-    let ServiceRunArgs { process, entrypoint, volumes, service, command } = args;
-    let run = v1::RunOneOff { service, process: Some(describe(&process, command)?), entrypoint, volumes };
-    let mut stream = open(target, String::new(), Operation::RunOneOff(run)).await?;
+    let ServiceRunArgs { process, entrypoint, volumes, release, service, command } = args;
+    let run =
+        v1::RunOneOff { service, process: Some(describe(&process, command)?), entrypoint, volumes, release };
+    let client = Client::connect(target).await?;
+    if release.is_some() {
+        level::require(&client, RELEASE_RUNS_LEVEL, "`--release`").await?;
+    }
+    let mut stream = open(&client, String::new(), Operation::RunOneOff(run)).await?;
     // The terminal stays as it is until the container has started, so that Ctrl-C can cancel a long pull.
     while let Frame::Stderr(note) = stream.rx.next().await.map_err(|e| CliError::from(e).into_run_failed())? {
         say(String::from_utf8_lossy(&note).trim_end());
@@ -52,9 +60,9 @@ fn describe(args: &ProcessArgs, command: Vec<String>) -> Result<v1::Exec, CliErr
     })
 }
 
-async fn open(target: &Target, task: String, operation: Operation) -> Result<Stream, CliError> {
+async fn open(client: &Client, task: String, operation: Operation) -> Result<Stream, CliError> {
     let open = v1::StreamOpen { task, node: String::new(), operation: Some(operation) };
-    let opened = Client::connect(target).await?.open_stream(open).await;
+    let opened = client.open_stream(open).await;
     opened.map(|(_, stream)| stream).map_err(|error| error.with_help_if_not_found(list_help::SERVICES))
 }
 
