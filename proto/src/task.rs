@@ -188,7 +188,7 @@ impl v1::VolumeNotice {
     }
 }
 
-const FAILURES: [(model::FailureReason, v1::FailureReason); 9] = [
+const FAILURES: [(model::FailureReason, v1::FailureReason); 10] = [
     (model::FailureReason::ExitCode, v1::FailureReason::ExitCode),
     (model::FailureReason::OutOfMemory, v1::FailureReason::OutOfMemory),
     (model::FailureReason::Unhealthy, v1::FailureReason::Unhealthy),
@@ -198,6 +198,8 @@ const FAILURES: [(model::FailureReason, v1::FailureReason); 9] = [
     (model::FailureReason::ContainerRemoved, v1::FailureReason::ContainerRemoved),
     (model::FailureReason::NetworkLost, v1::FailureReason::NetworkLost),
     (model::FailureReason::EngineStopped, v1::FailureReason::EngineStopped),
+    // `lacked_http_response` tells the two apart.
+    (model::FailureReason::NoHttpResponse, v1::FailureReason::Unhealthy),
 ];
 
 impl From<&model::AttemptEnd> for v1::AttemptEnd {
@@ -206,6 +208,7 @@ impl From<&model::AttemptEnd> for v1::AttemptEnd {
         Self {
             number: end.number,
             failure: failure.unwrap_or_default().into(),
+            lacked_http_response: end.failure == Some(model::FailureReason::NoHttpResponse),
             message: end.message.clone(),
             container: end.container.clone(),
             is_periodic: end.is_periodic,
@@ -217,6 +220,7 @@ impl From<v1::AttemptEnd> for model::AttemptEnd {
     fn from(end: v1::AttemptEnd) -> Self {
         let known =
             FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(reason, _)| *reason);
+        let known = if end.lacked_http_response { Some(model::FailureReason::NoHttpResponse) } else { known };
         // A reason of a later release is still a failure.
         let failure = (end.failure != 0).then_some(known.unwrap_or(model::FailureReason::StartError));
         Self {

@@ -6,8 +6,8 @@ use crate::reported_text::one_line;
 use crate::zero::is_zero;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
-    RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort, SlotId, TaskId,
-    UnknownValue,
+    RELEASE_RUNS_LEVEL, RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort,
+    SlotId, TaskId, UnknownValue,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -152,6 +152,11 @@ impl TaskStatus {
         self.last_attempt.as_ref()?.failure
     }
 
+    /// True if the last attempt failed because a target port did not respond.
+    pub fn lacked_http_response(&self) -> bool {
+        self.failure() == Some(FailureReason::NoHttpResponse)
+    }
+
     /// True if the last attempt was a successful run of a periodic program.
     pub fn is_periodic(&self) -> bool {
         self.last_attempt.as_ref().is_some_and(|attempt| attempt.is_periodic)
@@ -209,6 +214,7 @@ impl TaskStatus {
             message: one_line(&self.message),
             container: one_line(&self.container),
             last_attempt: self.last_attempt.map(|attempt| AttemptEnd {
+                failure: attempt.failure.map(|failure| failure.at_level(level)),
                 message: one_line(&attempt.message),
                 container: one_line(&attempt.container),
                 ..attempt
@@ -265,9 +271,16 @@ pub enum FailureReason {
     NetworkLost,
     /// The container was stopped together with the engine.
     EngineStopped,
+    /// The target port of a route did not respond to HTTP in time. Since `RELEASE_RUNS_LEVEL`.
+    NoHttpResponse,
 }
 
 impl FailureReason {
+    /// The closest reason that a cluster of this feature level knows.
+    fn at_level(self, level: u32) -> Self {
+        if self == Self::NoHttpResponse && level < RELEASE_RUNS_LEVEL { Self::Unhealthy } else { self }
+    }
+
     pub fn is_missing_image(self) -> bool {
         matches!(self, Self::ImagePull | Self::RegistryLogin)
     }
@@ -289,7 +302,7 @@ text_enum! {
         /// Its node prepares it, or waits before it starts the container again.
         #[default]
         Starting = "starting",
-        /// Its container runs, and is healthy if it has a health check.
+        /// Its container runs, is healthy if it has a health check, and has responded to HTTP if it has a route.
         Running = "running",
         /// The container has exited with 0 and will not be restarted.
         Complete = "complete",

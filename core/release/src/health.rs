@@ -152,7 +152,9 @@ fn task_failure(service: &ServiceFacts) -> Option<StepFailure> {
 fn will_not_run(service: &ServiceFacts, status: &TaskStatus) -> bool {
     match status.state {
         TaskState::Failed => service.given_up > 0,
-        TaskState::Starting => !service.is_good && status.failures >= MAX_FAILURES,
+        TaskState::Starting => {
+            !service.is_good && (status.failures >= MAX_FAILURES || status.lacked_http_response())
+        }
         _ => false,
     }
 }

@@ -8,6 +8,7 @@
 //! - `document/`: reads and validates a spec
 //! - `container/`: describes a task's container
 //! - `work.rs`: the next step of a task on its node
+//! - `http_gate/`: the wait for a routed container's first HTTP response
 //! - `data_changes/`: what a deploy does to the data of services
 //! - `anonymous/`: the anonymous volumes that a container gets
 //! - `schedule/`: cron schedules
@@ -27,6 +28,7 @@ mod engine_run;
 mod expand;
 mod file_access;
 mod health;
+mod http_gate;
 mod local_image;
 mod login;
 mod manual_start;
@@ -73,6 +75,7 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
+pub use http_gate::{HttpGate, HttpProbe, ProbeFailure, gated_readiness, probed_address};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
     is_replaced,

@@ -1,6 +1,7 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
 use crate::health::Health;
+use crate::http_gate::{GateStatus, HttpGate};
 use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_periodic, is_used_up, pause};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -117,6 +118,7 @@ pub struct TaskHistory {
     stops_at: Option<Duration>,
     is_signaled: bool,
     data: DataStatus,
+    pub http_gate: HttpGate,
 }
 
 impl TaskHistory {
@@ -210,7 +212,7 @@ impl TaskHistory {
         let (action, state, message) = match (self.result, running) {
             (Some(state), _) => (Action::Wait, state, self.reason.clone()),
             (None, _) if !task.wanted => self.stop(task, running.is_some(), now),
-            (None, Some(container)) => self.watch(container, next_expiry, now),
+            (None, Some(container)) => self.watch(task, container, next_expiry, now),
             (None, None) => self.start(task, policy, now),
         };
         let status = TaskStatus {
@@ -320,6 +322,10 @@ impl TaskHistory {
         // The same message as Docker's, because scripts look for it.
         let exit = format!("task: non-zero exit ({exit_code})");
         if matches!(cause, ExitCause::Process | ExitCause::OutOfMemory) {
+            if broken == Some(FailureReason::NoHttpResponse) {
+                self.output.clone_from(&container.output);
+                return (broken, self.reason.clone());
+            }
             if let Some(failure) = broken {
                 // The output of the health check is kept: it says more than that of the container, which was stopped.
                 let message =
@@ -386,7 +392,7 @@ impl TaskHistory {
 
     /// Resets the failure count if the container has run for `RESET_FAILURES_AFTER`. Returns the time of a reset that is still due.
     fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
-        let forgiven_at = self.started? + RESET_FAILURES_AFTER;
+        let forgiven_at = self.started.filter(|_| !self.http_gate.is_closed())? + RESET_FAILURES_AFTER;
         if now >= forgiven_at {
             self.failures = 0;
             self.has_run_well = true;
@@ -415,6 +421,7 @@ impl TaskHistory {
     /// `next_expiry` is when the attempt count next drops, which the managers need to know.
     fn watch(
         &mut self,
+        task: &AssignedTask,
         container: &Container,
         next_expiry: Option<Duration>,
         now: Duration,
@@ -423,18 +430,35 @@ impl TaskHistory {
         self.broken = None;
         let start_period_end = self.repeat_start_period(&container.state, now);
         if let Some((failure, reason)) = container.fault(start_period_end.is_some()) {
-            self.broken = Some((container.id.clone(), failure));
-            self.reason.clone_from(&reason);
-            self.output.clone_from(&container.output);
-            return (Action::Stop, TaskState::Starting, reason);
+            return self.stop_broken(container, failure, reason);
         }
+        let (state, message, gate_due) = match self.http_gate.status(self.all_failures(task), now) {
+            GateStatus::Failed(reason) => {
+                return self.stop_broken(container, FailureReason::NoHttpResponse, reason);
+            }
+            GateStatus::Waiting { message, wake_at } => (TaskState::Starting, message, wake_at),
+            GateStatus::Open if container.state == ContainerState::Running(Health::Healthy) => {
+                (TaskState::Running, String::new(), None)
+            }
+            GateStatus::Open => {
+                (TaskState::Starting, "waiting for the first health check to pass".to_string(), None)
+            }
+        };
         let next_reset = self.forgive_after_long_run(now);
-        let wake_at = next_reset.into_iter().chain(next_expiry).chain(start_period_end).min();
-        let wait = wake_at.map_or(Action::Wait, Action::WaitUntil);
-        match container.state {
-            ContainerState::Running(Health::Healthy) => (wait, TaskState::Running, String::new()),
-            _ => (wait, TaskState::Starting, "waiting for the first health check to pass".to_string()),
-        }
+        let wake_at = [next_reset, next_expiry, start_period_end, gate_due].into_iter().flatten().min();
+        (wake_at.map_or(Action::Wait, Action::WaitUntil), state, message)
+    }
+
+    fn stop_broken(
+        &mut self,
+        container: &Container,
+        failure: FailureReason,
+        reason: String,
+    ) -> (Action, TaskState, String) {
+        self.broken = Some((container.id.clone(), failure));
+        self.reason.clone_from(&reason);
+        self.output.clone_from(&container.output);
+        (Action::Stop, TaskState::Starting, reason)
     }
 
     /// The engine ignores the start period after a pause, so it begins again here. Returns its end if it excuses an unhealthy container.

@@ -82,6 +82,7 @@ fn reason(failure: FailureReason) -> &'static str {
         FailureReason::ContainerRemoved => "container-removed",
         FailureReason::NetworkLost => "network-lost",
         FailureReason::EngineStopped => "engine-stopped",
+        FailureReason::NoHttpResponse => "no-http-response",
     }
 }
 

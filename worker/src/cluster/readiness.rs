@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, IPV6_DISABLED_LEVEL, Readiness, SandboxId};
+use swarm_model::{EndpointId, IPV6_DISABLED_LEVEL, NodeAssignment, Readiness, SandboxId, TaskId};
+use swarm_services::{gated_readiness, probed_address};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +30,8 @@ pub(crate) struct SandboxReadiness {
     known: Mutex<BTreeMap<SandboxId, Readiness>>,
     /// An endpoint without an entry keeps the value that the managers have recorded.
     ipv6_disabled: Mutex<Vec<(EndpointId, bool)>>,
+    /// For each task with routes: whether its container has responded to HTTP.
+    http_gates: Mutex<BTreeMap<TaskId, bool>>,
     changes: watch::Sender<()>,
     /// The changes that the managers have not recorded yet. The session reports them.
     pub(crate) outdated: watch::Sender<Outdated>,
@@ -37,6 +40,12 @@ pub(crate) struct SandboxReadiness {
 impl SandboxReadiness {
     pub(crate) fn set(&self, sandbox: SandboxId, readiness: Readiness) {
         if self.known.lock().insert(sandbox, readiness) != Some(readiness) {
+            self.changes.send_replace(());
+        }
+    }
+
+    pub(crate) fn set_http_gate(&self, task: TaskId, has_passed: bool) {
+        if self.http_gates.lock().insert(task, has_passed) != Some(has_passed) {
             self.changes.send_replace(());
         }
     }
@@ -97,16 +106,32 @@ impl SandboxReadiness {
             wanted
         });
         assignments.read(|assigned| {
-            let is_outdated = |(id, readiness): &(EndpointId, Readiness)| {
-                assigned.endpoints.get(id).is_some_and(|endpoint| {
-                    // The managers set the readiness of a task that has to stop.
-                    let has_to_stop =
-                        assigned.tasks.get(&endpoint.sandbox.task()).is_some_and(|task| !task.wanted);
-                    endpoint.readiness != *readiness && !has_to_stop
-                })
-            };
-            wanted.into_iter().filter(is_outdated).collect()
+            self.http_gates.lock().retain(|task, _| assigned.tasks.contains_key(task));
+            wanted
+                .into_iter()
+                .filter_map(|(id, readiness)| Some((id, self.to_report(assigned, id, readiness)?)))
+                .collect()
         })
+    }
+
+    /// `None` if the endpoint's record needs no change.
+    fn to_report(
+        &self,
+        assigned: &NodeAssignment,
+        id: EndpointId,
+        of_sandbox: Readiness,
+    ) -> Option<Readiness> {
+        let endpoint = assigned.endpoints.get(&id)?;
+        let readiness = match assigned.tasks.get(&endpoint.sandbox.task()) {
+            // The managers set the readiness of a task that has to stop.
+            Some(task) if !task.wanted => return None,
+            Some(task) if probed_address(assigned, task).is_some() => {
+                let has_passed = self.http_gates.lock().get(&task.id).copied();
+                gated_readiness(of_sandbox, task, has_passed)
+            }
+            Some(_) | None => of_sandbox,
+        };
+        (readiness != endpoint.readiness).then_some(readiness)
     }
 
     /// Waits until the managers have recorded the readiness of a sandbox's endpoints.

@@ -48,9 +48,13 @@ pub(crate) fn container_health(found: &ContainerDetails) -> Health {
         failing_streak: state.failing_streak,
         has_passed: state.log.iter().any(|check| check.exit_code == 0),
         retries: u32::try_from(config.retries).unwrap_or_default(),
-        start_period: Duration::from_nanos(u64::try_from(config.start_period).unwrap_or_default()),
+        start_period: start_period(found),
     };
     facts.health()
+}
+
+pub(super) fn start_period(found: &ContainerDetails) -> Duration {
+    Duration::from_nanos(u64::try_from(found.config.healthcheck.start_period).unwrap_or_default())
 }
 
 #[cfg(test)]

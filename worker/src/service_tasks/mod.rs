@@ -9,6 +9,7 @@ mod containers;
 mod data;
 mod host_paths;
 mod host_ports;
+mod http_probe;
 mod inspection;
 mod log;
 mod networks;

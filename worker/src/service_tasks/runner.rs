@@ -2,6 +2,7 @@
 
 use super::containers::inspect_current;
 use super::data::DataWatch;
+use super::http_probe::Prober;
 use super::inspection::{ports, state};
 use super::networks;
 use super::start::{StartError, prepare, start};
@@ -40,6 +41,7 @@ pub(super) struct Runner {
     pub(super) container_changed: Arc<Notify>,
     pub(super) engine_errors: EngineErrors,
     pub(super) data: DataWatch,
+    pub(super) prober: Prober,
 }
 
 /// What a successful step has achieved.
@@ -99,6 +101,8 @@ impl Runner {
         match (action, found) {
             (Action::WaitUntil(at), _) => Ok(at.saturating_sub(now)),
             (Action::Stop, Some(container)) => {
+                // A late response must not count for a container that has failed.
+                self.prober = Prober::default();
                 docker.stop_container(&container.id).await?;
                 Ok(Duration::ZERO)
             }
@@ -187,6 +191,7 @@ impl Runner {
             container: details.name.trim_start_matches('/').to_owned(),
         });
         board.with(task.id, |known| (known.inspected, known.paused) = (outline, paused));
+        self.prober.observe(&self.host, task, last.as_ref());
         let Some(details) = last else {
             self.data = DataWatch::default();
             return Ok(None);

@@ -2,6 +2,7 @@
 
 use super::containers::{find_surplus, recover};
 use super::data::{DataWatch, Removal, adopt_volumes, keep_tidying_volumes};
+use super::http_probe::Prober;
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,6 +125,7 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         container_changed,
         engine_errors: EngineErrors::default(),
         data: DataWatch::default(),
+        prober: Prober::default(),
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
 }

@@ -223,6 +223,11 @@ fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> St
                 "Check that the health check's command exists in the image. If it does, check the logs with `{logs}`."
             )
         }
+        Some(FailureReason::NoHttpResponse) => {
+            format!(
+                "Serve HTTP without TLS on 0.0.0.0 at the route's target port. Check the logs with `{logs}`."
+            )
+        }
         Some(FailureReason::OutOfMemory) => {
             format!("Raise the service's memory limit, or check its logs with `{logs}`.")
         }

@@ -110,7 +110,12 @@ impl Command {
             Self::ReportTasks(report) => {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
-                highest_level(&[(has_data, DATA_LEVEL), (has_handover, ANONYMOUS_VOLUMES_LEVEL)])
+                let has_probe = report.tasks.iter().any(|(_, status)| status.lacked_http_response());
+                highest_level(&[
+                    (has_data, DATA_LEVEL),
+                    (has_handover, ANONYMOUS_VOLUMES_LEVEL),
+                    (has_probe, RELEASE_RUNS_LEVEL),
+                ])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());

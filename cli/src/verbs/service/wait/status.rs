@@ -223,7 +223,10 @@ pub fn is_retried_failure(service: &v1::Service, status: &v1::TaskStatus) -> boo
 pub fn will_not_run(service: &v1::Service, status: &v1::TaskStatus) -> bool {
     match status.state() {
         TaskState::Failed => true,
-        TaskState::Starting => status.failures >= MAX_FAILURES && !service.is_good,
+        TaskState::Starting => {
+            let lacked_response = status.last_attempt.as_ref().is_some_and(|end| end.lacked_http_response);
+            (status.failures >= MAX_FAILURES || lacked_response) && !service.is_good
+        }
         _ => false,
     }
 }

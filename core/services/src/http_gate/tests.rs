@@ -1,0 +1,133 @@
+//! Tests of the wait for a container's first HTTP response.
+
+use super::*;
+use crate::{Action, Container, ContainerState, ExitCause, Health, RestartPolicy, TaskHistory};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::Ipv4Addr;
+use swarm_model::{FailureReason, TaskStatus};
+
+const HEALTHY: ContainerState = ContainerState::Running(Health::Healthy);
+
+fn probes(routes: &[&str]) -> Vec<HttpProbe> {
+    let labels =
+        routes.iter().enumerate().map(|(n, route)| (format!("swarm.route.{n}"), String::from(*route)));
+    let task = AssignedTask { service_labels: Arc::new(labels.collect()), ..crate::testing::task("{}") };
+    HttpProbe::all_of(&task, Ipv4Addr::new(10, 0, 0, 2))
+}
+
+#[derive(Default)]
+struct Node {
+    history: TaskHistory,
+    recorded: TaskStatus,
+    start_period: Duration,
+}
+
+impl Node {
+    fn step(&mut self, id: &str, state: ContainerState, seconds: u64) -> (Action, TaskStatus) {
+        let now = Duration::from_secs(seconds);
+        let task = AssignedTask { status: self.recorded.clone(), ..crate::testing::task("{}") };
+        let running = matches!(state, ContainerState::Running(_)).then_some(id);
+        self.history.http_gate.observe(&task, running, self.start_period, now);
+        let container =
+            Container { id: id.into(), state, output: String::new(), ports: Vec::new(), lost_network: None };
+        self.history.next(&task, &RestartPolicy::default(), Some(&container), now)
+    }
+
+    fn fail_probe(&mut self, id: &str, failure: ProbeFailure, seconds: u64) {
+        assert_eq!(self.step(id, HEALTHY, seconds).1.state, TaskState::Starting);
+        self.history.http_gate.note_failure(
+            id,
+            &probes(&["a.test:80"])[0],
+            failure,
+            Duration::from_secs(seconds),
+        );
+    }
+
+    /// The seconds until a container that starts at `start` is stopped.
+    fn lifetime(&mut self, id: &str, failure: ProbeFailure, start: u64) -> Option<u64> {
+        self.fail_probe(id, failure, start);
+        (0..3_000).find(|age| self.step(id, HEALTHY, start + age).0 == Action::Stop)
+    }
+}
+
+#[test]
+fn container_needs_both_a_response_and_its_health_check() {
+    let mut node = Node::default();
+    node.fail_probe("a", ProbeFailure::NotListening, 0);
+    node.history.http_gate.note_pass("a");
+    assert_eq!(node.step("a", ContainerState::Running(Health::Starting), 1).1.state, TaskState::Starting);
+    assert_eq!(node.step("a", HEALTHY, 2).1.state, TaskState::Running);
+}
+
+#[test]
+fn clearer_evidence_fails_sooner_but_not_in_the_start_period() {
+    for (failure, seconds) in [
+        (ProbeFailure::OtherProtocol, 15),
+        (ProbeFailure::OtherAddress(Ipv4Addr::LOCALHOST.into()), 60),
+        (ProbeFailure::OtherPort(81), 150),
+        (ProbeFailure::NotListening, 540),
+    ] {
+        assert_eq!(Node::default().lifetime("a", failure, 0), Some(seconds));
+        let mut slow = Node { start_period: Duration::from_secs(900), ..Node::default() };
+        assert_eq!(slow.lifetime("a", failure, 0), Some(900));
+    }
+}
+
+#[test]
+fn each_failure_doubles_the_time_to_start() {
+    let mut node = Node::default();
+    for (id, start, seconds) in [("a", 0, 540), ("b", 1_000, 1_080), ("c", 3_000, 2_160)] {
+        assert_eq!(node.lifetime(id, ProbeFailure::NotListening, start), Some(seconds));
+        let ended = ContainerState::Ended { exit_code: 137, cause: ExitCause::Process };
+        let (_, status) = node.step(id, ended, start + seconds);
+        assert_eq!(status.failure(), Some(FailureReason::NoHttpResponse));
+        assert!(status.message.starts_with("no HTTP response for a.test"), "{status:?}");
+    }
+}
+
+#[test]
+fn restarted_daemon_trusts_only_a_container_recorded_as_running() {
+    let restarted = |state| Node {
+        recorded: TaskStatus { state, container: "a".into(), ..TaskStatus::default() },
+        ..Node::default()
+    };
+    for state in [TaskState::Running, TaskState::Starting] {
+        assert_eq!(restarted(state).step("a", HEALTHY, 0).1.state, state);
+        let task = AssignedTask { status: restarted(state).recorded, ..crate::testing::task("{}") };
+        assert_eq!(gated_readiness(Readiness::Ready, &task, None).is_ready(), state == TaskState::Running);
+        assert_eq!(gated_readiness(Readiness::Unhealthy, &task, Some(false)), Readiness::Starting);
+    }
+    assert_eq!(restarted(TaskState::Running).lifetime("b", ProbeFailure::OtherPort(81), 0), None);
+}
+
+#[test]
+fn container_that_cannot_be_probed_passes() {
+    let mut node = Node::default();
+    for seconds in [0, 29, 30] {
+        node.fail_probe("a", ProbeFailure::CannotProbe, seconds);
+    }
+    assert_eq!(node.step("a", HEALTHY, 30).1.state, TaskState::Running);
+}
+
+#[test]
+fn response_must_have_the_protocol_of_the_route() {
+    let all = probes(&["a.test:80", "b.test:80", "host=c.test,target=90,backend=h2c"]);
+    let passes = |start: &[u8]| Vec::from_iter(all.iter().map(|probe| probe.check_response(start).is_ok()));
+    assert_eq!(passes(b"HTTP/1.0 "), [true, false]);
+    assert_eq!(passes(&[0, 0, 6, 4, 0, 0, 0, 0, 0]), [false, true]);
+    assert_eq!(passes(b"SSH-2.0-O"), [false, false]);
+}
+
+#[test]
+fn resolver_and_other_targets_do_not_suggest_a_wrong_port() {
+    let all = probes(&["a.test:80", "b.test:90"]);
+    for (listener, failure) in [
+        ("127.0.0.11:53", ProbeFailure::NotListening),
+        ("0.0.0.0:90", ProbeFailure::NotListening),
+        ("[::]:81", ProbeFailure::OtherPort(81)),
+        ("127.0.0.1:80", ProbeFailure::OtherAddress(Ipv4Addr::LOCALHOST.into())),
+    ] {
+        assert_eq!(all[0].explain_refusal(&[listener.parse().unwrap()], &all), failure);
+    }
+}
