@@ -53,6 +53,7 @@ fn check(url: &str, state: RouteState, reason: &str) -> v1::RouteCheck {
         reasons: Vec::from_iter((!reason.is_empty()).then(|| reason.to_owned())),
         help: "fix the DNS record".into(),
         warnings: vec!["the last hop is not encrypted".into()],
+        is_probed: true,
     }
 }
 
@@ -72,37 +73,26 @@ async fn deployed(routes: &str) -> Daemon {
 }
 
 #[tokio::test]
-async fn unchanged_deploy_waits_for_its_routes_and_prints_each_line_once() {
+async fn unchanged_deploy_reports_a_pending_route_without_waiting() {
     let daemon = deployed("'shop.example.com:8000'").await;
-    let response =
-        |route| v1::CheckRoutesResponse { routes: vec![route], terms: "https://ca.test/terms".into() };
-    let pending = response(check(URL, RouteState::Pending, "ordering"));
-    daemon.set_route_checks(vec![pending.clone(), pending, response(check(URL, RouteState::Works, ""))]);
+    let routes = vec![check(URL, RouteState::Pending, "ordering")];
+    daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, terms: String::new() }]);
     let outcome = daemon.run(DEPLOY).await;
-    assert_eq!(outcome.code, 0, "{outcome:?}");
-    assert!(
-        outcome.out.ends_with(&format!("shop_web   waiting for {URL}: ordering\nshop_web   {URL}\n")),
-        "{outcome:?}"
-    );
-    let counts = [
-        outcome.out.matches("waiting for https"),
-        outcome.err.matches("ca.test"),
-        outcome.err.matches("last hop"),
-    ];
-    assert_eq!(counts.map(Iterator::count), [1; 3], "{outcome:?}");
+    assert!(outcome.code == 0 && outcome.err.contains("does not work yet: ordering"), "{outcome:?}");
+    assert_eq!(daemon.count_asked("CheckRoutesRequest"), 1);
 }
 
 #[tokio::test]
-async fn failed_route_fails_the_deploy_after_the_others_are_printed() {
+async fn failed_route_is_a_warning_after_the_others_are_printed() {
     let daemon = deployed("'shop.example.com:8000'").await;
     let routes =
         vec![check("https://a.test", RouteState::Failed, "no address"), check(URL, RouteState::Works, "")];
     daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, terms: String::new() }]);
     let outcome = daemon.run(DEPLOY).await;
-    assert!(outcome.code == 1 && outcome.out.ends_with(&format!("shop_web   {URL}\n")), "{outcome:?}");
-    let error =
-        "error: service \"shop_web\": https://a.test does not work: no address\nhelp: fix the DNS record\n";
-    assert!(outcome.err.ends_with(error), "{outcome:?}");
+    assert!(outcome.code == 0 && outcome.out.ends_with(&format!("shop_web   {URL}\n")), "{outcome:?}");
+    let warning =
+        "warning: service \"shop_web\": https://a.test does not work: no address\nhelp: fix the DNS record\n";
+    assert!(outcome.err.ends_with(warning), "{outcome:?}");
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use swarm_tests::{Host, Output, World, eventually, view};
 
 const SHOP: &str = "shop.example.test";
 const SHOP_ROUTE: &str = "shop.example.test:8000/https";
-/// A deploy with a wrong target port fails only 30 seconds after its rollout.
+/// A deploy whose task listens on localhost fails only after a minute.
 const DEPLOY_LIMIT: Duration = Duration::from_secs(120);
 const NINETY_DAYS: Duration = Duration::from_secs(90 * 24 * 3600);
 

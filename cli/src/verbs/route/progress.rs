@@ -1,15 +1,16 @@
 //! Decides what a wait for routes prints, and when it ends.
+//!
+//! The cluster has judged the rollout already, so a route that does not work is a warning, unless its tasks were not probed.
 
-use crate::error::CliError;
 use crate::render::plain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RouteState};
 
-/// A task without a health check counts as ready before it listens, and an edge node takes up to 10 seconds to retry a held port.
+/// A task that is not probed counts as ready before it listens, and an edge node takes up to 10 seconds to retry a held port.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// This limits the whole wait, also for a route that alternates between states.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(180);
+const PENDING_TIMEOUT: Duration = Duration::from_secs(120);
 const DEFAULT_HELP: &str = "the cluster keeps trying; `swarmctl doctor` shows what is still wrong";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -20,15 +21,10 @@ pub enum Line {
     Message(String),
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub enum Status {
-    Working,
-    Waiting,
-    Failed(Vec<CliError>),
-}
-
 #[derive(Default)]
 pub struct Progress {
+    /// True if the first response ends the wait, and no route is an error.
+    only_reports: bool,
     /// The last line of each route, by URL.
     last_lines: BTreeMap<String, String>,
     messages: BTreeSet<String>,
@@ -37,6 +33,10 @@ pub struct Progress {
 }
 
 impl Progress {
+    pub fn without_wait() -> Self {
+        Self { only_reports: true, ..Self::default() }
+    }
+
     /// The lines that earlier responses have not produced.
     pub fn new_lines(&mut self, response: &v1::CheckRoutesResponse) -> Vec<Line> {
         let terms = (!response.terms.is_empty())
@@ -49,7 +49,7 @@ impl Progress {
             }
         }
         for route in &response.routes {
-            let Some(text) = describe(route) else { continue };
+            let Some(text) = describe(route, !self.only_reports) else { continue };
             if self.last_lines.get(&route.url) != Some(&text) {
                 self.last_lines.insert(route.url.clone(), text.clone());
                 lines.push(Line::Result(text));
@@ -58,46 +58,50 @@ impl Progress {
         lines
     }
 
-    /// `waited` is the time since the wait began.
-    pub fn status(&mut self, routes: &[v1::RouteCheck], waited: Duration) -> Status {
-        let errors: Vec<CliError> = routes.iter().filter_map(|route| self.failure(route, waited)).collect();
-        if !errors.is_empty() {
-            Status::Failed(errors)
-        } else if routes.iter().all(|route| route.state() == RouteState::Works) {
-            Status::Working
-        } else {
-            Status::Waiting
-        }
+    /// Notes the states of the routes, and returns true if none is worth a longer wait. `waited` is the time since the wait began.
+    pub fn is_over(&mut self, routes: &[v1::RouteCheck], waited: Duration) -> bool {
+        let unreachable = routes.iter().filter(|route| route.state() == RouteState::Unreachable);
+        let since = |url: &String| self.unreachable_since.get(url).copied().unwrap_or(waited);
+        self.unreachable_since = unreachable.map(|route| (route.url.clone(), since(&route.url))).collect();
+        waited >= PENDING_TIMEOUT || routes.iter().all(|route| self.is_settled(route, waited))
     }
 
-    fn failure(&mut self, route: &v1::RouteCheck, waited: Duration) -> Option<CliError> {
-        let unreachable_for = if route.state() == RouteState::Unreachable {
-            waited.saturating_sub(*self.unreachable_since.entry(route.url.clone()).or_insert(waited))
-        } else {
-            self.unreachable_since.remove(&route.url);
-            Duration::ZERO
-        };
+    fn is_settled(&self, route: &v1::RouteCheck, waited: Duration) -> bool {
+        self.only_reports
+            || matches!(route.state(), RouteState::Works | RouteState::Failed)
+            || self
+                .unreachable_since
+                .get(&route.url)
+                .is_some_and(|since| waited >= *since + UNREACHABLE_TIMEOUT)
+    }
+
+    /// True if the route fails the command when the wait is over.
+    pub fn is_error(&self, route: &v1::RouteCheck) -> bool {
+        !self.only_reports && route.state() == RouteState::Unreachable && !route.is_probed
+    }
+
+    /// What to say about a route when the wait is over.
+    pub fn final_messages(&self, route: &v1::RouteCheck) -> Vec<String> {
         let problem = match route.state() {
-            RouteState::Works => return None,
-            RouteState::Failed => "does not work".to_owned(),
-            _ if unreachable_for >= UNREACHABLE_TIMEOUT => "does not work".to_owned(),
-            _ if waited >= PENDING_TIMEOUT => {
-                format!("does not work after {} min", PENDING_TIMEOUT.as_secs() / 60)
-            }
-            _ => return None,
+            RouteState::Works => return Vec::new(),
+            RouteState::Failed | RouteState::Unreachable => "does not work",
+            RouteState::Pending | RouteState::Unspecified => "does not work yet",
         };
         let v1::RouteCheck { service_name, url, help, .. } = route;
-        let error =
-            CliError::Failed(format!("service \"{service_name}\": {url} {problem}{}", reasons(route)));
-        Some(error.with_help(if help.is_empty() { DEFAULT_HELP } else { help.as_str() }))
+        let severity = if self.is_error(route) { "error" } else { "warning" };
+        let help = if help.is_empty() { DEFAULT_HELP } else { help.as_str() };
+        vec![
+            format!("{severity}: service \"{service_name}\": {url} {problem}{}", reasons(route)),
+            format!("help: {help}"),
+        ]
     }
 }
 
-/// `None` for a failed route, which gets an error instead.
-fn describe(route: &v1::RouteCheck) -> Option<String> {
+/// `None` for a route that gets only its final messages.
+fn describe(route: &v1::RouteCheck, is_awaited: bool) -> Option<String> {
     let text = match route.state() {
         RouteState::Works => route.url.clone(),
-        RouteState::Failed => return None,
+        state if state == RouteState::Failed || !is_awaited => return None,
         _ => format!("waiting for {}{}", route.url, reasons(route)),
     };
     Some(plain::line(&format!("{}   {text}", route.service_name)))
@@ -117,22 +121,49 @@ mod tests {
     }
 
     #[test]
-    fn wait_fails_only_when_a_state_outlasts_its_timeout() {
+    fn wait_ends_only_when_a_state_outlasts_its_timeout() {
         let cases: [(&[(RouteState, u64)], bool); 7] = [
             (&[(Failed, 0)], true),
-            (&[(Pending, 179)], false),
-            (&[(Pending, 180)], true),
-            (&[(Works, 180)], false),
+            (&[(Pending, 119)], false),
+            (&[(Pending, 120)], true),
+            (&[(Works, 0)], true),
             (&[(Unreachable, 60), (Unreachable, 89)], false),
             (&[(Unreachable, 60), (Unreachable, 90)], true),
             (&[(Unreachable, 0), (Pending, 20), (Unreachable, 40)], false),
         ];
-        for (checks, has_failed) in cases {
-            let (mut progress, mut status) = (Progress::default(), Status::Waiting);
+        for (checks, expected) in cases {
+            let mut progress = Progress::default();
+            let mut is_over = false;
             for (state, seconds) in checks {
-                status = progress.status(&[route(*state)], Duration::from_secs(*seconds));
+                is_over = progress.is_over(&[route(*state)], Duration::from_secs(*seconds));
             }
-            assert_eq!(matches!(status, Status::Failed(_)), has_failed, "{checks:?}");
+            assert_eq!(is_over, expected, "{checks:?}");
         }
+    }
+
+    #[test]
+    fn each_line_is_printed_once() {
+        let mut progress = Progress::default();
+        let warned = |state| v1::RouteCheck { warnings: vec!["not encrypted".into()], ..route(state) };
+        let response =
+            |state| v1::CheckRoutesResponse { routes: vec![warned(state)], terms: "ca.test".into() };
+        assert_eq!(
+            [Pending, Pending, Works].map(|state| progress.new_lines(&response(state)).len()),
+            [3, 0, 1]
+        );
+    }
+
+    #[test]
+    fn only_an_unreachable_route_without_probes_is_an_error() {
+        let probed = v1::RouteCheck { is_probed: true, ..route(Unreachable) };
+        let routes = [route(Unreachable), probed, route(Failed), route(Pending)];
+        assert_eq!(routes.map(|route| Progress::default().is_error(&route)), [true, false, false, false]);
+    }
+
+    #[test]
+    fn route_of_an_unchanged_service_neither_delays_nor_fails() {
+        let mut progress = Progress::without_wait();
+        assert!(progress.is_over(&[route(Unreachable)], Duration::ZERO));
+        assert!(!progress.is_error(&route(Unreachable)));
     }
 }

@@ -1,29 +1,48 @@
 //! Waits after a rollout until the routes of its services work, and prints their URLs.
 
-use super::progress::{Line, Progress, Status};
+use super::progress::{Line, Progress};
 use crate::client::Client;
 use crate::error::{CliError, exit};
-use crate::stdio::{print, print_error, say};
+use crate::stdio::{print, say};
 use crate::verbs::poller::Poller;
 use crate::verbs::service::poll::through_outage;
 use std::time::Duration;
 use swarm_proto::v1;
+use swarm_stack::Stack;
+use swarm_stack::plan::{Action, Plan};
 
 /// Each check makes all edge nodes connect to the tasks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `services` are the names or IDs of services that may have routes.
 pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result<(), CliError> {
-    wait(client, services, &[]).await
+    wait(client, services, &[], Progress::default()).await
 }
 
 /// Also fails if the cluster has no routes for one of these services.
 pub async fn until_declared_routes_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
-    wait(client, names.clone(), &names).await
+    wait(client, names.clone(), &names, Progress::default()).await
+}
+
+/// Waits for the routes of the services that the plan has changed, and only reports on the others.
+pub async fn until_planned_routes_work(client: &Client, stack: &Stack, plan: &Plan) -> Result<(), CliError> {
+    let writes = |action: &Action| matches!(action, Action::CreateService(_) | Action::UpdateService { .. });
+    let is_changed = |name: &String| {
+        plan.all_steps().any(|step| step.name.eq_ignore_ascii_case(name) && writes(&step.action))
+    };
+    let routed = stack.services.iter().filter(|service| service.has_routes());
+    let (changed, kept): (Vec<_>, Vec<_>) = routed.map(|service| service.name.clone()).partition(is_changed);
+    until_declared_routes_work(client, changed).await?;
+    wait(client, kept.clone(), &kept, Progress::without_wait()).await
 }
 
 /// `required` has the names of the services that must have routes.
-async fn wait(client: &Client, services: Vec<String>, required: &[String]) -> Result<(), CliError> {
+async fn wait(
+    client: &Client,
+    services: Vec<String>,
+    required: &[String],
+    mut progress: Progress,
+) -> Result<(), CliError> {
     // An empty list would select all services of the cluster.
     if services.is_empty() {
         return Ok(());
@@ -34,7 +53,7 @@ async fn wait(client: &Client, services: Vec<String>, required: &[String]) -> Re
     }
     let request = v1::CheckRoutesRequest { services };
     let send = move |request| async move { client.control().check_routes(request).await };
-    let (poller, mut progress) = (Poller::every(CHECK_INTERVAL), Progress::default());
+    let poller = Poller::every(CHECK_INTERVAL);
     loop {
         let response = through_outage(|| client.read(request.clone(), send)).await?;
         required.iter().try_for_each(|name| check_has_routes(name, &response.routes))?;
@@ -44,14 +63,21 @@ async fn wait(client: &Client, services: Vec<String>, required: &[String]) -> Re
                 Line::Message(text) => say(&text),
             }
         }
-        match progress.status(&response.routes, poller.waited()) {
-            Status::Working => return Ok(()),
-            Status::Waiting => poller.pause().await,
-            Status::Failed(errors) => {
-                errors.iter().for_each(print_error);
-                return Err(CliError::Reported(exit::FAILED));
-            }
+        if progress.is_over(&response.routes, poller.waited()) {
+            return finish(&progress, &response.routes);
         }
+        poller.pause().await;
+    }
+}
+
+fn finish(progress: &Progress, routes: &[v1::RouteCheck]) -> Result<(), CliError> {
+    for message in routes.iter().flat_map(|route| progress.final_messages(route)) {
+        say(&message);
+    }
+    if routes.iter().any(|route| progress.is_error(route)) {
+        Err(CliError::Reported(exit::FAILED))
+    } else {
+        Ok(())
     }
 }
 

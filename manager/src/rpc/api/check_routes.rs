@@ -6,7 +6,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::sites::facts_for_deploy;
 use std::collections::BTreeSet;
 use swarm_health::sites::{RouteState, RouteStatus, SiteFacts};
-use swarm_model::{Purpose, Service, ServiceId};
+use swarm_model::{Purpose, RELEASE_RUNS_LEVEL, Service, ServiceId, Task};
 use swarm_proto::v1;
 use swarm_state::{Refusal, State};
 use tonic::Status;
@@ -20,8 +20,9 @@ pub async fn check(
         return Ok(v1::CheckRoutesResponse::default());
     }
     let facts = facts_for_deploy(ctx, &services).await;
+    let probed = ctx.replica.read(|state| probed_names(state, &services));
     Ok(v1::CheckRoutesResponse {
-        routes: facts.route_statuses().into_iter().map(route_check).collect(),
+        routes: facts.route_statuses().into_iter().map(|status| route_check(status, &probed)).collect(),
         terms: ctx.replica.read(|state| terms(state, &facts)).unwrap_or_default(),
     })
 }
@@ -46,7 +47,22 @@ fn terms(state: &State, facts: &SiteFacts) -> Option<String> {
     facts.has_first_order().then(|| account.terms.clone())
 }
 
-fn route_check(status: RouteStatus) -> v1::RouteCheck {
+fn probed_names(state: &State, services: &BTreeSet<ServiceId>) -> BTreeSet<String> {
+    let services = services.iter().filter_map(|id| state.service(id));
+    services
+        .filter(|service| is_probed(state, service))
+        .map(|service| service.spec.name.to_string())
+        .collect()
+}
+
+/// True if the nodes of all its tasks wait for an HTTP response.
+fn is_probed(state: &State, service: &Service) -> bool {
+    let probes = |task: &Task| state.node(&task.node).is_none_or(|node| node.features >= RELEASE_RUNS_LEVEL);
+    state.feature_level() >= RELEASE_RUNS_LEVEL
+        && state.tasks_of(&service.id).filter(|task| task.is_live()).all(probes)
+}
+
+fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck {
     let RouteStatus { url, service, state, reasons, help, warnings } = status;
     let state = match state {
         RouteState::Works => v1::RouteState::Works,
@@ -54,5 +70,6 @@ fn route_check(status: RouteStatus) -> v1::RouteCheck {
         RouteState::Unreachable => v1::RouteState::Unreachable,
         RouteState::Failed => v1::RouteState::Failed,
     };
-    v1::RouteCheck { url, service_name: service, state: state.into(), reasons, help, warnings }
+    let is_probed = probed.contains(&service);
+    v1::RouteCheck { url, is_probed, service_name: service, state: state.into(), reasons, help, warnings }
 }

@@ -8,7 +8,7 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::stdio::{print, print_error, say};
 use crate::verbs::image::{claim, keep_alive};
-use crate::verbs::route::wait::until_declared_routes_work;
+use crate::verbs::route::wait::until_planned_routes_work;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::BTreeSet;
 use swarm_model::RELEASES_LEVEL;
@@ -86,8 +86,7 @@ impl Deployment<'_> {
             return Ok(());
         }
         deployed::check_unchanged(client, stack).await?;
-        let routed = stack.services.iter().filter(|service| service.has_routes());
-        until_declared_routes_work(client, routed.map(|service| service.name.clone()).collect()).await
+        until_planned_routes_work(client, stack, plan).await
     }
 
     /// Executes the plan, as a release if it changes something.
