@@ -25,6 +25,7 @@ mod pages;
 mod pair;
 mod port;
 mod release;
+mod release_result;
 mod rollout;
 mod routes;
 mod secret;

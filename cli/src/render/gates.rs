@@ -7,10 +7,10 @@ use swarm_proto::v1::{self, HookState, RolloutCause};
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct GateStatus {
-    /// hook_running, hook_failed or awaiting_promotion.
+    /// hook_running, hook_failed, start_held or awaiting_promotion.
     state: &'static str,
     message: String,
-    /// When the hook began, or the canaries became stable.
+    /// When the hook began, the service was prepared, or the canaries became stable.
     since: String,
     /// The last log lines of a failed step; empty for viewers.
     pub output: String,
@@ -21,7 +21,7 @@ pub struct GateStatus {
 }
 
 impl GateStatus {
-    /// `None` unless a hook runs or has failed, or canaries wait for promotion.
+    /// `None` unless a hook runs or has failed, a release holds the start, or canaries wait for promotion.
     pub fn of(service: &v1::Service) -> Option<Self> {
         if let Some(since_ms) = promotable_since_ms(service) {
             return Some(Self::new("awaiting_promotion", "waiting for promotion".to_owned(), since_ms));
@@ -31,6 +31,13 @@ impl GateStatus {
             service.update.as_ref().is_some_and(|update| update.state() == v1::RolloutPhase::Paused);
         if let Some(hook) = running_hook(service).filter(|_| !is_paused) {
             return Some(Self::new("hook_running", running_step(hook, hook.jobs.len()), hook.started_ms));
+        }
+        if awaits_start(service) {
+            return Some(Self::new(
+                "start_held",
+                "waiting for a release to start it".to_owned(),
+                service.updated_ms,
+            ));
         }
         // After an automatic rollback, the hook belongs to another version.
         let has_caused_rollback =
@@ -88,6 +95,16 @@ pub fn awaits_hook(service: &v1::Service) -> bool {
     service.gates.as_ref().is_some_and(|gates| gates.awaits_hook)
 }
 
+/// True if a release has prepared the current version, which only a deploy can start.
+pub fn is_start_held(service: &v1::Service) -> bool {
+    service.gates.as_ref().is_some_and(|gates| gates.is_start_held)
+}
+
+fn awaits_start(service: &v1::Service) -> bool {
+    is_start_held(service)
+        && last_hook(service).is_none_or(|hook| !hook.is_current || hook.state() == HookState::Succeeded)
+}
+
 pub fn awaits_promotion(service: &v1::Service) -> bool {
     service.gates.as_ref().is_some_and(|gates| gates.awaits_promotion)
 }
@@ -116,5 +133,21 @@ fn versions_identify_a_canary_only_if_the_manager_does_not() {
     {
         let task = v1::Task { is_canary: sent, version, wanted: true, ..Default::default() };
         assert_eq!(is_canary(&service, &task), expected, "{task:?}");
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn held_start_is_shown_unless_the_hook_explains_the_wait() {
+    for (state, expected) in [
+        (None, "start_held"),
+        (Some(HookState::Succeeded), "start_held"),
+        (Some(HookState::Running), "hook_running"),
+        (Some(HookState::Failed), "hook_failed"),
+    ] {
+        let hook =
+            state.map(|state| v1::Hook { is_current: true, state: state.into(), ..Default::default() });
+        let gates = Some(v1::Gates { awaits_hook: true, is_start_held: true, hook, ..Default::default() });
+        assert_eq!(GateStatus::of(&v1::Service { gates, ..Default::default() }).unwrap().state, expected);
     }
 }

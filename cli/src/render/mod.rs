@@ -108,6 +108,10 @@ impl<V: View> Printer<V> {
 }
 
 impl<R: Row> Printer<R> {
+    pub fn is_default_table(&self) -> bool {
+        matches!(self.style, Style::Default | Style::Table)
+    }
+
     /// The rows, as a table by default. `full_ids` applies to the table and to `-q`.
     pub fn rows(&self, rows: &[R], full_ids: bool) -> Result<Rendered, CliError> {
         let text = match &self.style {

@@ -16,6 +16,11 @@ pub struct ReleaseRow {
     pub user: String,
     pub result: &'static str,
     error: String,
+    /// Why it has failed, waits or was superseded. This field and the next three may be empty.
+    reason: String,
+    cause: String,
+    wait: &'static str,
+    culprit: String,
     /// `None` unless it is a rollback.
     rollback_to: Option<u32>,
     changes: Vec<String>,
@@ -24,6 +29,8 @@ pub struct ReleaseRow {
     id: String,
     #[serde(skip)]
     age_ms: u64,
+    #[serde(skip)]
+    verb: &'static str,
 }
 
 impl ReleaseRow {
@@ -32,6 +39,11 @@ impl ReleaseRow {
             number: release.number,
             started_at: rfc3339(release.started_ms),
             result: result(release.state()),
+            verb: release.verb(),
+            reason: release.reason().unwrap_or_default(),
+            cause: release.cause().code(),
+            wait: release.awaited().code(),
+            culprit: release.culprit,
             user: release.user,
             error: release.error,
             rollback_to: (release.restores != 0).then_some(release.restores),
@@ -42,11 +54,17 @@ impl ReleaseRow {
         }
     }
 
+    /// The line below the table. A reason is too long for a cell.
+    pub fn note(&self) -> Option<String> {
+        let Self { number, verb, reason, .. } = self;
+        (!reason.is_empty()).then(|| format!("release {number} {verb}: {reason}"))
+    }
+
     fn summary(&self) -> String {
         if let Some(number) = self.rollback_to {
             return format!("rollback to {number}");
         }
-        let Some((first, others)) = self.changes.split_first() else { return "-".into() };
+        let Some((first, others)) = self.changes.split_first() else { return "no changes".into() };
         let mut summary: String = first.chars().take(MAX_SUMMARY_CHARS).collect();
         if summary.len() < first.len() {
             summary.push('…');
@@ -89,5 +107,35 @@ impl Row for ReleaseRow {
 
     fn id(&self, _: bool) -> &str {
         &self.id
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(state: ReleaseState, release: v1::Release) -> ReleaseRow {
+        ReleaseRow::new(v1::Release { number: 3, state: state.into(), ..release }, 0)
+    }
+
+    #[test]
+    fn failed_release_has_a_typed_cause_and_a_note() {
+        let cause = v1::FailureCause::HookFailed.into();
+        let failed =
+            row(ReleaseState::Failed, v1::Release { cause, error: "exit 1".into(), ..Default::default() });
+        assert_eq!(serde_json::to_value(&failed).unwrap()["Cause"], "hook-failed");
+        assert_eq!(failed.note().unwrap(), "release 3 failed: exit 1");
+    }
+
+    #[test]
+    fn superseded_release_has_a_note_only_if_no_release_replaced_it() {
+        assert_eq!(row(ReleaseState::Superseded, v1::Release::default()).note(), None);
+        let overtaken = v1::Release { culprit: "shop_web".into(), ..Default::default() };
+        assert!(row(ReleaseState::Superseded, overtaken).note().unwrap().ends_with("service shop_web"));
+    }
+
+    #[test]
+    fn release_of_an_older_client_has_a_typed_wait() {
+        assert_eq!(row(ReleaseState::AwaitingPromotion, v1::Release::default()).wait, "promotion");
     }
 }

@@ -203,7 +203,7 @@ const releaseEntry = release => [
   h('p', {}, h('b', {}, `${release.Number} ${release.Result}`), release.RollbackTo && ` (rollback to ${release.RollbackTo})`),
   h('small', {}, when(release.StartedAt), ' · ', release.User),
   release.Message && h('p', {}, release.Message),
-  release.Error && h('p', { class: 'warning' }, release.Error),
+  release.Reason && h('p', { class: 'warning' }, release.Reason),
 ];
 
 /** @type {(cluster: Cluster, id: string, releases: Release[]) => Elements} */

@@ -48,7 +48,7 @@ export function serviceTable(cluster, search) {
 function releaseLink(cluster, stack) {
   const id = encodeURIComponent(stack);
   const latest = cluster.releases.get(id)?.at(-1);
-  return latest && h('small', {}, ' · ', h('a', { href: `#stack/${id}` }, `release ${latest.Number}: ${latest.Result}`));
+  return latest && h('small', {}, ' · ', h('a', { href: `#stack/${id}`, title: latest.Reason || null }, `release ${latest.Number}: ${latest.Result}`));
 }
 
 /** @type {(service: Service, usage?: Usage) => HTMLElement} */

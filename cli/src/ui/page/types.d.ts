@@ -139,7 +139,7 @@ interface Release {
   StartedAt: string;
   User: string;
   Result: string;
-  Error: string;
+  Reason: string;
   Message: string;
   RollbackTo: number | null;
 }
