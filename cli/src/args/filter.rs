@@ -85,7 +85,13 @@ pub const SANDBOXES: Keys = Keys(&[
     ("status", &["created", "running", "exited"]),
 ]);
 pub const EVENTS: Keys = Keys(&[
-    ("type", &["node", "network", "endpoint", "service", "task", "secret", "config", "cluster", "finding"]),
+    (
+        "type",
+        &[
+            "node", "network", "endpoint", "service", "task", "secret", "config", "cluster", "finding",
+            "release",
+        ],
+    ),
     ("event", EVENT_ACTIONS),
     ("id", ANY),
     ("name", ANY),
@@ -96,7 +102,7 @@ pub const EVENTS: Keys = Keys(&[
 #[rustfmt::skip]
 const EVENT_ACTIONS: &[&str] = &[
     "create", "update", "remove", "rename", "ready", "starting", "unhealthy", "paused", "stopping", "trouble", "trouble-over", "lock",
-    "leader", "no-leader", "begin", "end", "fail", "oom",
+    "leader", "no-leader", "begin", "end", "fail", "oom", "wait", "resume", "succeed", "supersede",
 ];
 
 impl Keys {

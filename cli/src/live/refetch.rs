@@ -47,7 +47,7 @@ impl Refetch {
                 self.add_endpoints_of(nodes_named(host));
             }
             "network" => self.networks = true,
-            "service" | "task" => self.services = true,
+            "service" | "task" | "release" => self.services = true,
             _ => self.cluster = true,
         }
     }

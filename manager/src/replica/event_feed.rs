@@ -7,6 +7,7 @@
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
 use super::event_history::EventHistory;
+use super::release_events::KnownReleases;
 use super::task_failures::TaskFailures;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -88,8 +89,9 @@ impl EventFeed {
         }
         let mut history = self.history.lock();
         history.note_entry(at_ms);
-        for change in events {
-            let Some(event) = known.record_change(state, change) else { continue };
+        let of_releases = known.releases.record_entry(state, events);
+        for event in events.iter().filter_map(|change| known.record_change(state, change)).chain(of_releases)
+        {
             let event = Arc::new(ClusterEvent { at_ms, ..event });
             if event.r#type != ENDPOINT {
                 history.push(event.clone());
@@ -166,6 +168,7 @@ struct KnownObjects {
     services: BTreeMap<ServiceId, KnownService>,
     files: BTreeMap<SecretOrConfigId, KnownFile>,
     failures: TaskFailures,
+    releases: KnownReleases,
 }
 
 impl KnownObjects {
@@ -175,6 +178,7 @@ impl KnownObjects {
             networks: state.networks().map(|network| (network.id, network.name().to_string())).collect(),
             endpoints: None,
             failures: TaskFailures::of(state),
+            releases: KnownReleases::of(state),
             services: state.services().map(|service| (service.id, KnownService::of(service))).collect(),
             files: state
                 .files()

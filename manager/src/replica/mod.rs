@@ -6,6 +6,8 @@ mod event_feed;
 mod event_history;
 pub mod member_file;
 mod recent_events;
+mod release_events;
+mod release_status;
 mod service_changes;
 mod session_queue;
 mod session_registry;
@@ -16,6 +18,7 @@ pub(crate) mod step_jobs;
 mod task_failures;
 
 pub use event_feed::{FeedItem, Watcher, leader_event};
+pub use release_status::release_status;
 pub use session_registry::{EndReason, Outbox};
 pub use session_requests::NotSent;
 pub use state_machine::StateMachine;
