@@ -353,6 +353,10 @@ pub fn roll_service_back(service: &str) -> String {
     format!("swarmctl service rollback {service}")
 }
 
+pub fn roll_stack_back(stack: &str) -> String {
+    format!("swarmctl stack rollback {}", quote(stack))
+}
+
 pub fn promote_service(service: &str) -> String {
     format!("swarmctl service promote {service}")
 }

@@ -50,8 +50,8 @@ pub use area::Area;
 pub use board::Board;
 pub use cluster::{
     AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
-    ManagerFacts, NodeFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts,
-    ServiceTrouble, SharedName, waiting_canaries_note,
+    ManagerFacts, NodeFacts, ReleaseFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED,
+    ServiceFacts, ServiceTrouble, SharedName, waiting_canaries_note,
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;

@@ -2,6 +2,7 @@
 
 use crate::peers::survey;
 use crate::rpc::ManagerContext;
+use crate::rpc::unhealthy_releases::unhealthy_releases;
 use crate::rpc::unhealthy_services::unhealthy_services;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,6 +144,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
             full_networks: refused.iter().filter_map(|name| full_network(state, name)).collect(),
             shortages: shortages(state),
             services: unhealthy_services(state, now_ms),
+            releases: unhealthy_releases(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
             managers,
         }

@@ -23,6 +23,7 @@ pub mod sites;
 pub mod streams;
 pub mod survey;
 mod unhealthy_jobs;
+mod unhealthy_releases;
 mod unhealthy_services;
 
 pub use access_control::{AccessControl, Admitted, calling_node};

@@ -27,9 +27,9 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
             .chain(failed_hook(service))
             .chain(unplaced(state, service, now_ms))
             .collect();
-        // A paused rollout is reported only if the service has no other problem.
+        // A held start or a paused rollout is reported only if the service has no other problem.
         if problems.is_empty() {
-            problems.extend(paused(service));
+            problems.extend(held_start(state, service, now_ms).or_else(|| paused(service)));
         }
         problems.extend(hidden_volume(state, service));
         problems.extend(job_problems(state, service, now_ms).into_iter().map(ServiceTrouble::Job));
@@ -54,6 +54,13 @@ pub fn canary_notes(state: &State, now_ms: u64) -> Vec<String> {
 fn failed_hook(service: &Service) -> Option<ServiceTrouble> {
     let error = service.hook_failure()?.error.clone();
     Some(ServiceTrouble::HookFailed { error, has_earlier_version: has_earlier_container(service) })
+}
+
+fn held_start(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
+    let is_left = service.awaits_start()
+        && state.release_involving(service).is_none()
+        && count_wanted(state, service, now_ms) > 0;
+    is_left.then(|| ServiceTrouble::StartHeld { has_earlier_version: has_earlier_container(service) })
 }
 
 /// True if a rollback would give the service another container. Undoing a `scale` does not fix a task that fails.

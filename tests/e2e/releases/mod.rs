@@ -5,6 +5,7 @@ mod canaries;
 mod history;
 mod hooks;
 mod repairs;
+mod views;
 
 use crate::services::form;
 use anyhow::{Result, ensure};

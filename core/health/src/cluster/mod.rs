@@ -7,6 +7,7 @@
 mod addresses;
 mod findings;
 mod jobs;
+mod releases;
 mod services;
 
 use crate::{Finding, NodeRef};
@@ -17,6 +18,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
+pub use releases::ReleaseFacts;
 pub use services::{
     SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble,
     waiting_canaries_note,
@@ -56,6 +58,7 @@ pub struct ClusterFacts {
     pub shortages: Vec<AddressShortage>,
     /// Only the services that do not run as they should.
     pub services: Vec<ServiceFacts>,
+    pub releases: Vec<ReleaseFacts>,
     pub is_scheduling_paused: bool,
 }
 
@@ -192,6 +195,7 @@ impl ClusterCheck {
         report.findings.extend(facts.shortages.iter().filter(is_not_full).map(AddressShortage::finding));
         report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
         report.findings.extend(facts.services.iter().map(unhealthy_service));
+        report.findings.extend(facts.releases.iter().filter_map(|release| release.finding(&facts.services)));
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {
             let earlier = self.last.iter().find(|earlier| earlier.is_same_as(finding));

@@ -51,6 +51,8 @@ pub enum ServiceTrouble {
     RolloutPaused { message: String, has_earlier_version: bool },
     /// A `pre_start` step of its current version has failed.
     HookFailed { error: String, has_earlier_version: bool },
+    /// A release has prepared its current version, and has ended without starting it.
+    StartHeld { has_earlier_version: bool },
     /// A host cannot pull its image.
     NoImage { host: String, why: String, has_earlier_version: bool },
     /// The registry credentials are missing or invalid.
@@ -125,6 +127,11 @@ ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
                 show_service_logs(name),
                 rollback_hint(name, *has_earlier_version)
             ),
+        ),
+        ServiceTrouble::StartHeld { has_earlier_version } => (
+            "service-start-held",
+            format!("A release prepared a new version of service \"{name}\", but ended without starting it."),
+            format!("Deploy its stack again.{}", rollback_hint(name, *has_earlier_version)),
         ),
         ServiceTrouble::NoLogin { host, why } => (
             "service-login",

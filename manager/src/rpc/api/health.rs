@@ -8,6 +8,7 @@ use crate::rpc::api::node;
 use crate::rpc::image_copies::check_images;
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::sites::{facts_for_doctor, unchecked_names_note};
+use crate::rpc::unhealthy_releases::release_notes;
 use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,7 @@ pub async fn examine(
     let Results { reports, not_possible, kept_volumes, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
+    notes.extend(ctx.replica.read(|state| release_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     if let Some(sites) = sites {

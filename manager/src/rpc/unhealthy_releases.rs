@@ -1,0 +1,72 @@
+//! Finds the stacks whose latest release needs an operator's attention.
+
+use super::unhealthy_services::unhealthy_services;
+use crate::replica::release_status;
+use swarm_health::ReleaseFacts;
+use swarm_model::{
+    Release, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory, StepKind,
+};
+use swarm_state::State;
+
+pub fn unhealthy_releases(state: &State, now_ms: u64) -> Vec<ReleaseFacts> {
+    state.histories().filter_map(|history| latest_release(state, history, now_ms)).collect()
+}
+
+pub fn release_notes(state: &State, now_ms: u64) -> Vec<String> {
+    let releases = unhealthy_releases(state, now_ms);
+    if releases.is_empty() {
+        return Vec::new();
+    }
+    let services = unhealthy_services(state, now_ms);
+    releases.iter().filter_map(|release| release.note(&services)).collect()
+}
+
+fn latest_release(state: &State, history: &StackHistory, now_ms: u64) -> Option<ReleaseFacts> {
+    let release = history.release(history.last_number)?;
+    let status = release_status(state, &history.stack, release, now_ms);
+    let reason = status.reason()?;
+    let ended = release.run.as_ref().filter(|_| release.result.is_some());
+    let updated =
+        release.services.iter().find(|(_, released)| ended.is_some() && is_updated(state, released));
+    Some(ReleaseFacts {
+        stack: history.stack.to_string(),
+        number: release.number,
+        verb: status.verb(),
+        reason,
+        failed_service: ended.and_then(ReleaseRun::failure).map(|(step, _)| step.name.clone()),
+        updated: updated.map(|(name, _)| name.to_string()),
+        outdated: outdated_services(state, &history.stack, release),
+        can_roll_back: history.releases.iter().any(|earlier| earlier.is_rollback_target()),
+    })
+}
+
+fn is_updated(state: &State, released: &ReleasedService) -> bool {
+    let runs_it = |service: &Service| service.container() == released.container && !service.awaits_hook();
+    released.is_changed && state.service(&released.id).is_some_and(runs_it)
+}
+
+fn outdated_services(state: &State, stack: &str, release: &Release) -> Vec<String> {
+    let Some(run) = &release.run else { return Vec::new() };
+    let deploys = run.steps.iter().filter(|step| step.kind == StepKind::Deploy);
+    let outdated =
+        deploys.filter(|step| is_outdated(release, step, state.service_of_stack(stack, &step.name)));
+    outdated.map(|step| step.name.clone()).collect()
+}
+
+/// An operator who has since updated, rolled back or removed the service has chosen its version.
+fn is_outdated(release: &Release, step: &ReleaseStep, service: Option<&Service>) -> bool {
+    let recorded = release.services.iter().find(|(name, _)| name.as_str() == step.name);
+    match (recorded, service) {
+        (None, None) => true,
+        (None, Some(_)) | (Some(_), None) => false,
+        (Some((_, released)), Some(service)) if released.is_changed => was_rolled_back_automatically(service),
+        (Some((_, released)), Some(service)) => service.container() == released.container,
+    }
+}
+
+fn was_rolled_back_automatically(service: &Service) -> bool {
+    service
+        .update
+        .as_ref()
+        .is_some_and(|update| update.phase.is_rollback() && update.cause != Some(RolloutCause::Requested))
+}
