@@ -1,5 +1,6 @@
 //! Errors of `swarmctl`: a message and an exit code.
 
+use swarm_model::{Escaped, TaskStatus};
 use tonic::{Code, Status};
 
 /// Exit codes. The help text lists them too.
@@ -56,8 +57,8 @@ pub enum CliError {
     /// Several errors, which were already printed. Holds the exit code of the first.
     #[error("several errors")]
     Reported(u8),
-    /// An error and the next step, which is printed on a `help:` line.
-    #[error("{error}; {help}")]
+    /// An error and its next steps, one per line of `help`.
+    #[error("{error}; {}", .help.replace('\n', "; "))]
     WithHelp { error: Box<CliError>, help: String },
 }
 
@@ -83,10 +84,22 @@ impl CliError {
         }
     }
 
-    /// Adds a next step, after any that the error already has.
+    /// The lines for standard error: the cause, a container's output, and the next steps.
+    pub fn lines(&self) -> Vec<String> {
+        if let Self::WithHelp { error, help } = self {
+            return error.lines().into_iter().chain(help_lines(help)).collect();
+        }
+        let Some(message) = self.message() else { return Vec::new() };
+        match message.split_once(TaskStatus::BEFORE_OUTPUT) {
+            Some((cause, output)) => vec![cause.to_owned(), format!("details: {output}")],
+            None => vec![message],
+        }
+    }
+
+    /// Adds a next step for each line of `help`, after any that the error already has. Put unvalidated text into [`Escaped`].
     pub fn with_help(self, help: impl Into<String>) -> Self {
         match self {
-            Self::WithHelp { error, help: first } => error.with_help(format!("{first}; {}", help.into())),
+            Self::WithHelp { error, help: first } => error.with_help(format!("{first}\n{}", help.into())),
             error => Self::WithHelp { error: Box::new(error), help: help.into() },
         }
     }
@@ -118,12 +131,21 @@ impl CliError {
         if matches!(self, Self::NotFound(_)) { self.with_help(help) } else { self }
     }
 
-    /// An error of this `kind` from a message of the daemon or of a library. Its next step, if any, goes on the `help:` line.
+    /// An error of this `kind` from a message of the daemon or of a library. Each of its next steps gets a `help:` line.
     pub fn from_message(kind: fn(String) -> Self, message: &str) -> Self {
         match split_next_step(message) {
-            Some((cause, help)) => kind(cause.to_owned()).with_help(help),
+            Some((cause, help)) => kind(cause.to_owned()).with_next_steps(help),
             None => kind(message.to_owned()),
         }
+    }
+
+    /// Adds the next steps of a message, which semicolons separate. Its line breaks are escaped.
+    pub fn with_next_steps(mut self, mut steps: &str) -> Self {
+        while let Some((step, rest)) = split_next_step(steps) {
+            self = self.with_help(Escaped(step).to_string());
+            steps = rest;
+        }
+        self.with_help(Escaped(steps).to_string())
     }
 
     /// The same error for `run`. Exit codes below 125 belong to its command, so its own errors get 125. Usage errors keep 2, like those that
@@ -158,8 +180,17 @@ impl From<Status> for CliError {
     }
 }
 
+pub fn help_lines(help: &str) -> impl Iterator<Item = String> {
+    help.lines().filter(|step| !step.is_empty()).map(|step| format!("help: {step}"))
+}
+
+/// Appends a container's output or start error, if any, in the form that an error prints on a line of its own.
+pub fn with_details(cause: &str, details: &str) -> String {
+    if details.is_empty() { cause.to_owned() } else { [cause, TaskStatus::BEFORE_OUTPUT, details].concat() }
+}
+
 /// Splits a message of the form `CAUSE; NEXT STEP`. The daemon sends both in one line, because Docker's clients and CNI runtimes show
-/// nothing else. A semicolon in quotes, backticks or parentheses does not count.
+/// nothing else. A semicolon in quotes, backticks, parentheses or a container's output does not count.
 pub fn split_next_step(message: &str) -> Option<(&str, &str)> {
     let (mut quote, mut depth) = (None, 0_usize);
     for (at, character) in message.char_indices() {
@@ -170,6 +201,9 @@ pub fn split_next_step(message: &str) -> Option<(&str, &str)> {
             (None, ')') => depth = depth.saturating_sub(1),
             (None, ';') if depth == 0 => {
                 let (cause, rest) = message.split_at_checked(at)?;
+                if rest.starts_with(TaskStatus::BEFORE_OUTPUT) {
+                    return None;
+                }
                 return Some((cause, rest.strip_prefix("; ")?));
             }
             _ => {}
@@ -205,6 +239,20 @@ mod tests {
         ] {
             assert_eq!(split_next_step(message), expected, "{message}");
         }
+    }
+
+    #[test]
+    fn cause_details_and_each_next_step_get_a_line() {
+        let error = CliError::Failed(with_details("x", "log")).with_help("a\nb").with_help("c");
+        assert_eq!(error.lines(), ["error: x", "details: log", "help: a", "help: b", "help: c"]);
+        assert_eq!(CliError::from(Status::aborted("x; a; b")).lines(), ["error: x", "help: a", "help: b"]);
+    }
+
+    #[test]
+    fn names_and_output_cannot_add_a_next_step() {
+        let lines = |message: &str| CliError::from_message(CliError::Failed, message).lines();
+        assert_eq!(lines("x; rename a\nb"), ["error: x", r"help: rename a\nb"]);
+        assert_eq!(lines(&with_details("x", "a; b")), ["error: x", "details: a; b"]);
     }
 
     #[test]

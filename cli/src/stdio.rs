@@ -1,6 +1,6 @@
 //! Prints results on standard output, and messages and errors on standard error.
 
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, help_lines};
 use crate::render::plain::{self, Printable};
 use std::io::{ErrorKind, Write};
 
@@ -28,14 +28,14 @@ pub fn print_warnings(warnings: &[String]) {
     warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
 }
 
-/// Prints an error on standard error, and its next step if it has one.
+/// Prints an error and its next steps on standard error.
 pub fn print_error(error: &CliError) {
-    if let Some(message) = error.message() {
-        say(&message);
-    }
-    if let CliError::WithHelp { help, .. } = error {
-        say(&format!("help: {help}"));
-    }
+    error.lines().iter().for_each(|line| say(line));
+}
+
+/// Prints the next steps after a note or a warning, one per line of `help`.
+pub fn print_help(help: &str) {
+    help_lines(help).for_each(|line| say(&line));
 }
 
 /// Collects errors of a command that is given several objects. Each error is printed when it occurs, and the first one decides the exit

@@ -155,7 +155,7 @@ fn failed_deployment_names_the_reason_and_what_depends_on_it() {
         let failed = deploy(&format!("services:\n  {migrate}\n  {web}\n"))?;
         failed.refused_naming(
             &[code::FAILED],
-            &["non-zero exit (3): no table", "\"shop_web\" was not changed"],
+            &["non-zero exit (3)", "no table", "\"shop_web\" was not changed"],
         )?;
         let services = h1.ctl("service ls --format {{.Name}}")?.ok()?;
         ensure!(services == "shop_migrate", "{services}");

@@ -54,7 +54,7 @@ pub fn add(error: CliError, command: &Command) -> CliError {
         SandboxCommand::Attach(_) | SandboxCommand::Detach(_) => None,
     };
     match hint {
-        Some(hint) => error.with_help(format!("for a service, {hint}")),
+        Some(hint) => error.with_next_steps(&format!("for a service, {hint}")),
         None => error,
     }
 }

@@ -188,13 +188,16 @@ impl TaskStatus {
         self.failures > before.failures || has_newer_failed_attempt
     }
 
+    /// Stands between a failure and the last log lines. Stored messages contain it.
+    pub const BEFORE_OUTPUT: &str = "; its output: ";
+
     /// For operators: why the last attempt ended, with the last log lines.
     pub fn describe_failure(&self) -> String {
         let error = match self.failure_message() {
             "" => format!("exit code {}", self.exit_code.unwrap_or_default()),
             message => message.to_string(),
         };
-        if self.output.is_empty() { error } else { format!("{error}; its output: {}", self.output) }
+        if self.output.is_empty() { error } else { format!("{error}{}{}", Self::BEFORE_OUTPUT, self.output) }
     }
 
     /// Returns the status that should replace `recorded`. `None` if nothing differs, or if the record is final and cannot change.

@@ -2,7 +2,7 @@
 
 use crate::args::job::JobArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, with_details};
 use crate::verbs::service::poll::{Progress, poll};
 use crate::verbs::service::scale::find;
 use crate::verbs::service::stopping::is_active;
@@ -34,8 +34,9 @@ fn progress(id: u64, service: &v1::Service, tasks: &[v1::Task]) -> Result<Progre
             return Ok(Progress::Done(format!("succeeded after {took}")));
         }
         RunState::Stopped => return Err(error("was stopped")),
-        RunState::Failed if run.details.is_empty() => return Err(failure(&format!("failed: {}", run.error))),
-        RunState::Failed => return Err(failure(&format!("failed: {}: {}", run.error, run.details))),
+        RunState::Failed => {
+            return Err(failure(&format!("failed: {}", with_details(&run.error, &run.details))));
+        }
         RunState::Running | RunState::Unspecified => {}
     }
     let own = || tasks.iter().filter(|task| task.wanted && task.version == run.version);

@@ -25,7 +25,7 @@ pub async fn with_service_hint<T>(
         return Err(error);
     };
     let kind = if found.is_task() { "task" } else { "service" };
-    Err(error.without_help().with_help(format!("\"{reference}\" is a {kind}: {}", hint(&found))))
+    Err(error.without_help().with_next_steps(&format!("\"{reference}\" is a {kind}: {}", hint(&found))))
 }
 
 async fn find(target: &Target, reference: &str) -> Option<ServiceOrTask> {

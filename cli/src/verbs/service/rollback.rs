@@ -64,7 +64,7 @@ fn check_keeps_running(name: &str, changes: &[Change]) -> Result<(), CliError> {
     }
     let message = format!("a rollback would stop service \"{name}\": its earlier version has 0 replicas");
     Err(CliError::Failed(message).with_help(format!(
-        "to undo a release, deploy the earlier stack file or image; to stop the service, run `swarmctl service scale {name}=0`"
+        "to undo a release, deploy the earlier stack file or image\nto stop the service, run `swarmctl service scale {name}=0`"
     )))
 }
 

@@ -6,6 +6,7 @@ use crate::args::service::ScaleArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit, list_help};
 use crate::stdio::print_warnings;
+use swarm_model::Escaped;
 use swarm_proto::v1;
 use swarm_spec::Mode;
 
@@ -43,11 +44,11 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
 fn replica_count(service: &str, text: &str) -> Result<u32, CliError> {
     if text.trim().is_empty() {
         return Err(CliError::Usage(format!("no replica count for service \"{service}\""))
-            .with_help(format!("join the name and the number with `=`, as in `{service}=3`")));
+            .with_help(format!("join the name and the number with `=`, as in `{}=3`", Escaped(service))));
     }
     text.trim().parse().map_err(|_| {
         CliError::Usage(format!("invalid replica count \"{text}\" for service \"{service}\""))
-            .with_help(format!("use a whole number, as in `{service}=3`"))
+            .with_help(format!("use a whole number, as in `{}=3`", Escaped(service)))
     })
 }
 

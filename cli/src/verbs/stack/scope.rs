@@ -51,6 +51,6 @@ impl<'s> HiddenExternal<'s> {
             ),
         };
         CliError::NotPermitted(format!("external {kind} \"{name}\" does not exist or is not in your stack"))
-            .with_help(help)
+            .with_next_steps(&help)
     }
 }

@@ -44,7 +44,7 @@ fn pending(last_error: &str) -> CliError {
         "if no manager responds, check the address and that firewalls allow its TCP port (2377 by default)";
     let (cause, step) = split_next_step(why).unwrap_or((why, firewall));
     CliError::Unavailable(format!("{cause}. The attempt to join continues in the background"))
-        .with_help(step)
+        .with_next_steps(step)
         .with_help("`swarmctl info` shows the attempt's status, and `swarmctl leave` cancels it")
 }
 

@@ -34,7 +34,7 @@ pub async fn run(target: &Target, args: VolumeMoveArgs) -> Result<(), CliError> 
     let result = tokio::select! {
         result = follower.follow(target) => result,
         _ = signals.next() => {
-            say(&format!("A move that has begun continues; {help}."));
+            say(&format!("A move that has begun continues\n{help}."));
             return Err(CliError::Reported(exit::INTERRUPTED));
         }
     };

@@ -1,7 +1,7 @@
-//! Chooses the next step for a service that has failed to converge.
+//! Chooses the next steps for a service that has failed to converge. Each line of a text becomes a `help:` line.
 
 use super::exit_loop::has_exited_early;
-use crate::render::gates::awaits_hook;
+use crate::render::gates::{awaits_hook, is_start_held};
 use crate::verbs::service::rollback::has_earlier_container;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::Nodes;
@@ -9,7 +9,7 @@ use swarm_model::ImageRef;
 use swarm_proto::v1::task_status::MissingData;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
 
-/// The text of the `help:` line.
+/// The next steps after a failed rollout.
 pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
     let name = &service.name;
     if service.wanted == 0 {
@@ -23,19 +23,20 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
             "compare the service's constraints, reservations and ports with the nodes in `swarmctl node ls`".to_owned()
         }
         _ if has_exited_early(service, tasks) => format!(
-            "to run it once, set `restart: \"no\"` (`--restart-condition none`) or `deploy.mode: replicated-job`; to repeat it, set \
-             `deploy.restart_policy.delay`; to leave it out of a stack, give it `profiles`; if it should keep running, see \
-             `swarmctl service logs {name}`"
+            "to run it once, set `restart: \"no\"` (`--restart-condition none`) or `deploy.mode: replicated-job`\n\
+             to repeat it, set `deploy.restart_policy.delay`\n\
+             to leave it out of a stack, give it `profiles`\n\
+             if it should keep running, see `swarmctl service logs {name}`"
         ),
         Some(FailureReason::RegistryLogin) => {
             "if the image is private, run `docker login` for its registry, then deploy or update with `--with-registry-auth`".to_owned()
         }
         Some(FailureReason::ImagePull) if spec_of(service).is_ok_and(|spec| ImageRef::is_meant_by(&spec.task.container.image)) => {
-            format!("check the image's copies with `swarmctl image ls`, and the nodes' disk space; {ps} shows each task's error")
+            format!("check the image's copies with `swarmctl image ls`, and the nodes' disk space\n{ps} shows each task's error")
         }
         Some(FailureReason::ImagePull) => "check the image's name and tag, and that the nodes can reach its registry and have enough disk space".to_owned(),
         // A container that never started has no logs.
-        Some(FailureReason::StartError) => format!("check the service's command, mounts and ports; {ps} shows each task's error"),
+        Some(FailureReason::StartError) => format!("check the service's command, mounts and ports\n{ps} shows each task's error"),
         Some(FailureReason::ExitCode | FailureReason::OutOfMemory | FailureReason::Unhealthy) => {
             format!("see `swarmctl service logs {name}` and {ps}")
         }
@@ -43,38 +44,49 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
     };
     match service.update.as_ref().map(v1::ServiceUpdate::rollout_phase) {
         Some(RolloutPhase::Paused) if has_earlier_container(service) => {
-            format!("{step}; to undo the update, run `swarmctl service rollback {name}`")
+            format!("{step}\nto undo the update, run `swarmctl service rollback {name}`")
         }
         _ => step,
     }
 }
 
-/// The text of the `help:` line after a failed hook. `command` is the start of a command for this cluster.
+/// The next steps after a failed hook. `command` is the start of a command for this cluster.
 pub fn after_failed_hook(service: &v1::Service, command: &str) -> String {
     let name = &service.name;
-    let serving = if service.running > 0 { "the old tasks keep serving; " } else { "" };
+    let serving = if service.running > 0 { " while the old tasks keep serving" } else { "" };
     // A forced update would run the hook of the version that the rollback has restored.
     let retry = match awaits_hook(service) {
+        true if is_start_held(service) => "deploy again".to_owned(),
         true => format!("deploy again or run `{command} service update --force {name}`"),
         false => "repeat the deploy or update, which was rolled back".to_owned(),
     };
-    format!("{serving}`{command} service logs {name}` has the output; to retry, {retry}")
-}
-
-/// The text of the `help:` line for canaries that wait for promotion.
-pub fn promote_or_undo(service: &v1::Service, command: &str) -> String {
-    let (name, version) = (&service.name, service.version);
+    // After a rollback, only the history has the failed version.
+    let release = if awaits_hook(service) { "" } else { "[--release NUMBER] " };
     format!(
-        "to continue, run `{command} service promote --version {version} {name}`; to undo the update, run `{command} service rollback {name}`"
+        "`{command} service logs {name}` has the output\n\
+         to run a repair command{serving}, use `{command} service run {release}{name} -- COMMAND`\n\
+         to retry, {retry}"
     )
 }
 
-/// The text of the `help:` line for a service whose update is paused.
+/// The next steps for canaries that wait for promotion.
+pub fn promote_or_undo(service: &v1::Service, command: &str) -> String {
+    let (name, version) = (&service.name, service.version);
+    format!(
+        "to continue, run `{command} service promote --version {version} {name}`\n\
+         to undo the update, run `{command} service rollback {name}`"
+    )
+}
+
+/// The next steps for a service whose update is paused.
 pub fn undo_or_retry(service: &v1::Service) -> String {
     let name = &service.name;
-    let retry = format!("retry it with `swarmctl service update --force {name}`");
+    let retry = match is_start_held(service) {
+        true => "to retry the update, deploy its stack again".to_owned(),
+        false => format!("to retry the update, run `swarmctl service update --force {name}`"),
+    };
     match has_earlier_container(service) {
-        true => format!("undo it with `swarmctl service rollback {name}`, or {retry}"),
+        true => format!("to undo the update, run `swarmctl service rollback {name}`\n{retry}"),
         false => retry,
     }
 }
@@ -84,8 +96,9 @@ pub fn for_missing_volume(tasks: &[v1::Task], nodes: &Nodes) -> Option<String> {
     let (host, volume) =
         tasks.iter().filter(|task| task.wanted).find_map(|task| missing_volume(task, nodes))?;
     Some(format!(
-        "restore it with `swarmctl volume import --node {host} {volume} FILE`, or start with an empty volume: `swarmctl volume forget \
-         --node {host} {volume}`; `swarmctl volume ls` shows whether another node has an outdated copy to export"
+        "restore it with `swarmctl volume import --node {host} {volume} FILE`\n\
+         to start with an empty volume, run `swarmctl volume forget --node {host} {volume}`\n\
+         `swarmctl volume ls` shows whether another node has an outdated copy to export"
     ))
 }
 

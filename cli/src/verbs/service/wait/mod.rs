@@ -10,9 +10,9 @@ mod status;
 use super::poll::through_outage;
 use super::stopping::{Nodes, grace_period, is_active, warn_unconfirmed};
 use crate::client::Client;
-use crate::error::{CliError, exit};
+use crate::error::{CliError, exit, with_details};
 use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook};
-use crate::stdio::{print, print_error, print_warnings, say};
+use crate::stdio::{print, print_error, print_help, print_warnings, say};
 use crate::verbs::poller::Poller;
 use baseline::Baseline;
 use exit_loop::keeps_exiting;
@@ -259,24 +259,20 @@ impl<'c> Watch<'c> {
             say(&format!(
                 "note: the release is incomplete: the canaries of service \"{name}\" wait for promotion"
             ));
-            say(&format!("help: {}", promote_or_undo(service, self.client.command())));
+            print_help(&promote_or_undo(service, self.client.command()));
         }
         if is_still_paused {
             say(&format!(
                 "warning: the last update of service \"{}\" failed and is still paused",
                 service.name
             ));
-            say(&format!("help: {}", undo_or_retry(service)));
+            print_help(&undo_or_retry(service));
         }
     }
 
     fn fail_hook(&mut self, service: &v1::Service, error: &str, details: &str) -> Outcome {
         let has_last_lines = self.hooks.get(&service.name).is_some_and(|output| output.has_last_lines);
-        let reason = if has_last_lines || details.is_empty() {
-            error.to_owned()
-        } else {
-            format!("{error}: {details}")
-        };
+        let reason = if has_last_lines { error.to_owned() } else { with_details(error, details) };
         let help = after_failed_hook(service, self.client.command());
         self.fail(&service.name, &reason, help)
     }

@@ -1,6 +1,7 @@
 //! Decides whether a service has converged. The manager marks a version as stable once its tasks have been healthy for `monitor`.
 
 use super::baseline::Baseline;
+use crate::error::with_details;
 use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook, running_step};
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
@@ -239,8 +240,5 @@ pub fn is_between_runs(status: &v1::TaskStatus) -> bool {
 /// The task's error and its last log lines.
 pub fn failure_reason(status: &v1::TaskStatus) -> String {
     let message = if status.message.is_empty() { "no reason was reported" } else { status.message.as_str() };
-    match status.output.as_str() {
-        "" => message.to_owned(),
-        output => format!("{message}: {output}"),
-    }
+    with_details(message, &status.output)
 }

@@ -102,10 +102,13 @@ fn job_is_known_by_its_mode() {
 #[test]
 fn failure_names_the_node_and_the_last_log_lines() {
     let failing = [task(TaskState::Starting, MAX_FAILURES)];
-    let expected = "task failed on h1: task: non-zero exit (3): no licence";
+    let expected = "task failed on h1: task: non-zero exit (3); its output: no licence";
     assert_eq!(of(&service(), &failing), Status::Failed(expected.into()));
     let first = of(&service(), &[task(TaskState::Starting, 1)]);
-    assert_eq!(first, Status::Waiting("0 of 2 running: task: non-zero exit (3): no licence".into()));
+    assert_eq!(
+        first,
+        Status::Waiting("0 of 2 running: task: non-zero exit (3); its output: no licence".into())
+    );
 }
 
 #[test]

@@ -74,7 +74,8 @@ fn hidden_data(left: &LeftBehind, deployed: &Deployed) -> Option<Problem> {
     let target = &storage.target;
     let text = format!(
         "the successor of service \"{service}\" would start without the data at {target}, which is in {storage}{} and not in {named}; \
-         keep the service's name, or {} and mount that at {target}; to start without the data, run `swarmctl service rm {service}`",
+         to keep the data, keep the service's name; to move the data, {} and mount that at {target}; \
+         to start without the data, run `swarmctl service rm {service}`",
         nodes(left, deployed),
         remedy(storage, None)
     );
