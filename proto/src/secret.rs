@@ -33,6 +33,9 @@ debug_without_secrets! {
     SetLockRequest shows lock, request_id;
     GossipKey shows generation;
     PairSecret shows generation;
+    CreateServiceRequest shows document, request_id, deployed_with, release;
+    UpdateServiceRequest shows
+        reference, document, if_revision, rollback, knows_host_ip, is_redeploy, request_id, deployed_with, release;
     CreateFileRequest shows kind, request_id;
     UpdateFileRequest shows kind, reference, if_revision, request_id;
     ServiceFile shows id, name, revision;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 24] = [
+const SECRET_MESSAGES: [&str; 26] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -21,6 +21,8 @@ const SECRET_MESSAGES: [&str; 24] = [
     "SetLockRequest",
     "GossipKey",
     "PairSecret",
+    "CreateServiceRequest",
+    "UpdateServiceRequest",
     "CreateFileRequest",
     "UpdateFileRequest",
     "ServiceFile",
