@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 25] = [
+const VIEWER_METHODS: [&str; 26] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -49,8 +49,9 @@ const VIEWER_METHODS: [&str; 25] = [
     "Control/ListImages",
     "Control/ListReleases",
     "Control/GetRelease",
+    "Control/GetReleaseProgress",
 ];
-const DEPLOYER_METHODS: [&str; 36] = [
+const DEPLOYER_METHODS: [&str; 38] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -82,11 +83,13 @@ const DEPLOYER_METHODS: [&str; 36] = [
     "Control/ListImages",
     "Control/ReuseImage",
     "Control/RemoveImage",
+    "Control/CommitRelease",
     "Control/BeginRelease",
     "Control/FailRelease",
     "Control/RemoveRelease",
     "Control/ListReleases",
     "Control/GetRelease",
+    "Control/GetReleaseProgress",
 ];
 const OPERATOR_METHODS: [&str; 7] = [
     "Control/UpdateNode",

@@ -11,6 +11,7 @@ mod harness;
 mod image_uploads;
 mod lists;
 mod poll;
+mod release_commits;
 mod releases;
 mod removed;
 mod rotation;

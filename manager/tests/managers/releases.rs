@@ -10,12 +10,12 @@ use swarm_proto::v1::{self, control_client::ControlClient};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-type Control = ControlClient<Channel>;
+pub type Control = ControlClient<Channel>;
 
-const PASSWORD: &str = "correct-horse";
+pub const PASSWORD: &str = "correct-horse";
 
 /// A deployer has the stack `shop`.
-async fn connect(host: &Host, name: &str, role: v1::UserRole) -> Control {
+pub async fn connect(host: &Host, name: &str, role: v1::UserRole) -> Control {
     let identity = user(&mut host.control().await, name, role).await;
     ControlClient::new(identity.channel(&host.addr.to_string()).await.unwrap())
 }
@@ -25,7 +25,7 @@ async fn begin(control: &mut Control, stack: &str) -> Result<u32, Status> {
     Ok(control.begin_release(request).await?.into_inner().number)
 }
 
-async fn list(control: &mut Control, stack: &str) -> Result<Vec<v1::Release>, Status> {
+pub async fn list(control: &mut Control, stack: &str) -> Result<Vec<v1::Release>, Status> {
     Ok(control.list_releases(v1::ListReleasesRequest { stack: stack.into() }).await?.into_inner().releases)
 }
 
@@ -34,7 +34,7 @@ async fn get(control: &mut Control, stack: &str) -> Result<v1::GetReleaseRespons
     control.get_release(request).await.map(Response::into_inner)
 }
 
-fn secret(stack: &str, name: &str) -> v1::CreateFileRequest {
+pub fn secret(stack: &str, name: &str) -> v1::CreateFileRequest {
     let document = json!({ "Name": name, "Labels": { STACK_LABEL: stack } }).to_string();
     v1::CreateFileRequest { kind: v1::SecretOrConfigKind::Secret.into(), document, ..Default::default() }
 }
