@@ -12,7 +12,7 @@ use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::fix::{Fix, ensure_healthy};
 use swarm_tests::{Setup, World, eventually, scenario, within};
 
-const HOOKED: Web<'static> = Web { keys: TWO_STEPS, ..WEB };
+pub(super) const HOOKED: Web<'static> = Web { keys: TWO_STEPS, ..WEB };
 /// The managers must notice that the node is down, and then wait for its return.
 const LOST_NODE_LIMIT: Duration = Duration::from_secs(180);
 
@@ -157,7 +157,7 @@ fn no_step_is_repeated_when_the_leader_or_its_node_is_lost() {
 }
 
 /// Kills the leader, calls `act`, and starts the manager again once another one leads.
-fn replace_leader(w: &World, act: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(super) fn replace_leader(w: &World, act: impl FnOnce() -> Result<()>) -> Result<()> {
     let old = w.leader()?;
     old.kill()?;
     act()?;

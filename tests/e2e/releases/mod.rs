@@ -6,6 +6,7 @@ mod history;
 mod hooks;
 mod repairs;
 mod views;
+mod leader;
 
 use crate::services::form;
 use anyhow::{Result, ensure};
@@ -97,9 +98,14 @@ impl<'w> Shop<'w> {
     }
 
     fn deploy(&self, web: Web<'_>, flags: &str) -> Result<Output> {
+        self.ctl(&self.deploy_words(&web.yaml(), flags)?)
+    }
+
+    /// Writes the stack file, and returns the arguments that deploy it.
+    fn deploy_words(&self, yaml: &str, flags: &str) -> Result<String> {
         let file = self.world.dir().join("shop.yml");
-        fs::write(&file, web.yaml())?;
-        self.ctl(&format!("stack deploy {flags} --resolve-image never -c {} shop", file.display()))
+        fs::write(&file, yaml)?;
+        Ok(format!("stack deploy {flags} --resolve-image never -c {} shop", file.display()))
     }
 
     /// Starts a shell command on the manager. The file gets its output, and then its exit code.
@@ -128,9 +134,13 @@ impl<'w> Shop<'w> {
 
     /// Waits until the running containers of `web` have these versions, a digit each. Returns their ids in that order.
     fn wait_for_versions(&self, expected: &str) -> Result<Vec<String>> {
-        let filter = "label=com.docker.swarm.service.name=shop_web";
-        let list = ["ps", "-f", filter, "--format", r#"{{.Label "v"}} {{.ID}}"#];
-        eventually(&format!("the versions are {expected:?}"), || {
+        self.wait_for_versions_of("web", expected)
+    }
+
+    fn wait_for_versions_of(&self, service: &str, expected: &str) -> Result<Vec<String>> {
+        let filter = format!("label=com.docker.swarm.service.name=shop_{service}");
+        let list = ["ps", "-f", filter.as_str(), "--format", r#"{{.Label "v"}} {{.ID}}"#];
+        eventually(&format!("the versions of {service} are {expected:?}"), || {
             let mut rows: Vec<String> = Vec::new();
             for engine in &self.engines {
                 rows.extend(engine.docker_args(&list)?.ok()?.lines().map(str::to_owned));
