@@ -8,9 +8,11 @@ use crate::stats::{Sample, in_turn};
 use anyhow::{Context, Result};
 use std::fmt::Write;
 use std::time::Instant;
+use swarm_tests::Host;
 
 const SERVICES: usize = 20;
 const ROUNDS: usize = 3;
+const UNCHANGED_ROUNDS: usize = 10;
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let (engines, [ours, peer]) = sides(rig)?;
@@ -32,16 +34,50 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         deploy()?;
         wait_for("all services run", || Ok(side.running()? == SERVICES))?;
         times.push_time(begun.elapsed());
-        side.cli.docker("stack rm many")?;
-        wait_for("no container is left", || Ok(side.containers()? == 0))
+        remove_stack(side)
     };
     in_turn(
         ROUNDS,
         |_| round(&ours, &mut our, &|| first.ctl(&format!("{deploy} -d"))?.ok().map(drop)),
         |_| round(&peer, &mut their, &|| peer.cli.docker(&deploy).map(drop)),
     )?;
+    let unchanged = unchanged_row(first, &peer, &deploy)?;
+    for side in [&ours, &peer] {
+        remove_stack(side)?;
+    }
     end([&ours, &peer])?;
     drop(engines);
     let what = format!("Stack of {SERVICES} services: `stack deploy` until all run");
-    Ok(vec![Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0)])
+    Ok(vec![
+        Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0),
+        unchanged,
+    ])
+}
+
+/// `swarmctl` waits for the verdict. Docker's client does not wait for anything.
+fn unchanged_row(manager: &Host, peer: &Side<'_>, deploy: &str) -> Result<Row> {
+    manager.ctl(deploy)?.ok()?;
+    peer.cli.docker(deploy)?;
+    wait_for("all services run", || Ok(peer.running()? == SERVICES))?;
+    let mut our = Sample::default();
+    let mut their = Sample::default();
+    in_turn(
+        UNCHANGED_ROUNDS,
+        |_| record_time(&mut our, || manager.ctl(deploy)?.ok()),
+        |_| record_time(&mut their, || peer.cli.docker(deploy)),
+    )?;
+    let what = format!("Stack of {SERVICES} services: `stack deploy` without changes");
+    Ok(Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0))
+}
+
+fn record_time<T>(times: &mut Sample, command: impl FnOnce() -> Result<T>) -> Result<()> {
+    let begun = Instant::now();
+    command()?;
+    times.push_time(begun.elapsed());
+    Ok(())
+}
+
+fn remove_stack(side: &Side<'_>) -> Result<()> {
+    side.cli.docker("stack rm many")?;
+    wait_for("no container is left", || Ok(side.containers()? == 0))
 }
