@@ -18,6 +18,7 @@ mod args;
 
 mod render;
 
+mod footer;
 mod signals;
 mod stdio;
 

@@ -1,6 +1,7 @@
 //! Prints results on standard output, and messages and errors on standard error.
 
 use crate::error::{CliError, exit, help_lines};
+use crate::footer;
 use crate::render::plain::{self, Printable};
 use std::io::{ErrorKind, Write};
 
@@ -11,6 +12,7 @@ pub fn print(text: &(impl Printable + ?Sized)) -> Result<(), CliError> {
 
 /// Like `print`, for output that continues. Returns false if the pipe is closed.
 pub fn print_unless_closed(text: &(impl Printable + ?Sized)) -> Result<bool, CliError> {
+    footer::erase();
     let mut out = std::io::stdout().lock();
     match out.write_all(text.plain().as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),
@@ -21,6 +23,7 @@ pub fn print_unless_closed(text: &(impl Printable + ?Sized)) -> Result<bool, Cli
 
 /// Prints a message of one line on standard error. A failure to do so is ignored.
 pub fn say(message: &str) {
+    footer::erase();
     let _ = writeln!(std::io::stderr(), "{}", plain::line(message));
 }
 

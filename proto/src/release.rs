@@ -66,7 +66,7 @@ impl TryFrom<v1::ReleaseStep> for ReleaseStep {
 }
 
 impl From<ServiceProgress> for v1::ServiceProgress {
-    fn from(ServiceProgress { name, phase, text, details, cause }: ServiceProgress) -> Self {
+    fn from(ServiceProgress { name, phase, text, details, cause, is_due }: ServiceProgress) -> Self {
         let cause = cause.map(v1::FailureCause::from).unwrap_or_default();
         Self {
             name,
@@ -75,6 +75,7 @@ impl From<ServiceProgress> for v1::ServiceProgress {
             details,
             cause: cause.into(),
             hook: None,
+            is_due,
         }
     }
 }

@@ -36,6 +36,28 @@ pub fn stack_rollback_help(stack: &str) -> String {
 }
 
 impl v1::ServiceUpdate {
+    /// `None` if the phase is unknown. The revisions are not sent.
+    pub fn to_model(&self) -> Option<model::ServiceUpdate> {
+        let cause = match self.cause() {
+            v1::RolloutCause::Unspecified => None,
+            v1::RolloutCause::Requested => Some(model::RolloutCause::Requested),
+            v1::RolloutCause::TaskFailed => Some(model::RolloutCause::TaskFailed),
+            v1::RolloutCause::NoSuitableNode => Some(model::RolloutCause::NoSuitableNode),
+            v1::RolloutCause::NoProgress => Some(model::RolloutCause::NoProgress),
+            v1::RolloutCause::HookFailed => Some(model::RolloutCause::HookFailed),
+        };
+        Some(model::ServiceUpdate {
+            phase: self.phase.parse().ok()?,
+            message: self.message.clone(),
+            started_ms: self.started_ms,
+            ended_ms: Some(self.ended_ms).filter(|ms| *ms > 0),
+            cause,
+            started: None,
+            completed_after: None,
+            restore_rules: None,
+        })
+    }
+
     /// The phase, also from older managers, which send only Docker's name for it.
     pub fn rollout_phase(&self) -> v1::RolloutPhase {
         match self.state() {

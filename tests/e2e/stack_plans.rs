@@ -39,7 +39,9 @@ fn deploy_during_a_pause_does_not_skip_a_migration() {
         w.host(1).ctl("update --scheduling pause")?.ok()?;
         let text = "services:\n  migrate: {image: a, deploy: {mode: replicated-job}}\n  \
                     web: {image: a, depends_on: {migrate: {condition: service_completed_successfully}}}";
-        deploy(w, "", text)?.refused_naming(&[code::FAILED], &["shop_migrate", "scheduling is paused"])?;
+        let output = deploy(w, "", text)?;
+        ensure!(output.stderr.contains("scheduling is paused"), "{output}");
+        output.ok()?;
         let listed = w.host(1).ctl("service ls")?.ok()?;
         ensure!(listed.contains("shop_migrate") && !listed.contains("shop_web"), "{listed}");
         Ok(())

@@ -24,6 +24,8 @@ pub enum StackCommand {
     History(HistoryArgs),
     /// Return a stack to an earlier release, and wait for the rollout
     Rollback(RollbackArgs),
+    /// Follow the latest release of a stack, and exit with its result
+    Wait(WaitArgs),
     /// Remove one or more stacks and wait until they are gone; volumes are kept
     #[command(visible_aliases = ["remove", "down"])]
     Rm(StackRmArgs),
@@ -87,7 +89,7 @@ pub struct DeployArgs {
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     pub prune: bool,
-    /// Do not wait for services to converge, except for those that other services depend on
+    /// Return once the cluster has the release; `stack wait` follows it
     #[arg(short, long)]
     pub detach: bool,
     /// Describe the release in the stack's history
@@ -169,6 +171,13 @@ pub struct RollbackArgs {
     /// Send registry credentials from ~/.docker/config.json to the nodes
     #[arg(long)]
     pub with_registry_auth: bool,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
+}
+
+#[derive(Debug, Args)]
+pub struct WaitArgs {
     /// Stack name
     #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
     pub stack: String,

@@ -29,6 +29,10 @@ impl Client {
         Ok(tasks)
     }
 
+    pub async fn tasks_and_steps(&self) -> Result<Vec<v1::Task>, CliError> {
+        self.list_tasks("", true).await
+    }
+
     async fn list_tasks(&self, service: &str, with_steps: bool) -> Result<Vec<v1::Task>, CliError> {
         let request = v1::ListTasksRequest {
             service: service.to_owned(),
@@ -51,6 +55,12 @@ impl Client {
     pub async fn nodes(&self) -> Result<Vec<v1::Node>, CliError> {
         let list = |request| async move { self.control().list_nodes(request).await };
         Ok(self.read(v1::ListNodesRequest {}, list).await?.nodes)
+    }
+
+    /// Oldest first.
+    pub async fn releases(&self, stack: &str) -> Result<Vec<v1::Release>, CliError> {
+        let list = |request| async move { self.control().list_releases(request).await };
+        Ok(self.read(v1::ListReleasesRequest { stack: stack.to_owned() }, list).await?.releases)
     }
 
     /// Sends a request that changes nothing, and repeats it on another manager if this one is lost or has no quorum. `send` must call

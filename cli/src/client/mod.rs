@@ -4,9 +4,11 @@ pub mod contexts;
 mod failover;
 mod identity;
 mod lists;
+mod outage;
 mod target;
 
 pub use identity::Identity;
+pub use outage::OUTAGE_TIMEOUT;
 pub use target::Target;
 
 use crate::args::connection::{Host, LOCAL_SOCKET};

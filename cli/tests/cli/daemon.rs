@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
-use crate::{data, images, releases, routes, service_data};
+use crate::{data, images, release_runs, releases, routes, service_data};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -21,6 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 pub struct Daemon {
     pub dir: Arc<tempfile::TempDir>,
     pub images: Arc<Mutex<images::Store>>,
+    pub leader: Arc<Mutex<release_runs::Leader>>,
     state: Arc<Mutex<FakeState>>,
 }
 
@@ -87,7 +88,8 @@ impl Daemon {
             log: Err(Status::unimplemented("")),
             route_checks: Vec::new(),
         };
-        let daemon = Self { dir, images: Arc::default(), state: Arc::new(Mutex::new(state)) };
+        let daemon =
+            Self { dir, images: Arc::default(), leader: Arc::default(), state: Arc::new(Mutex::new(state)) };
         let listener = UnixListener::bind(daemon.socket()).unwrap();
         let serving = tonic::transport::Server::builder()
             .add_service(LocalServer::new(daemon.clone()))
@@ -438,6 +440,14 @@ answers! {
             }
             Ok(Response::new(ReceiverStream::new(stream)))
         }
+        async fn commit_release(
+            &self,
+            request: Request<Streaming<v1::CommitReleaseRequest>>,
+        ) -> Result<Response<v1::CommitReleaseResponse>, Status> {
+            let messages: Vec<_> = request.into_inner().collect::<Result<_, _>>().await?;
+            messages.iter().try_for_each(|message| self.record(message))?;
+            self.leader.lock().unwrap().commit(&messages).map(Response::new)
+        }
         async fn check_changes(
             &self,
             request: Request<Streaming<v1::PlannedChange>>,
@@ -614,6 +624,8 @@ answers! {
     };
     remove_image(RemoveImageRequest) -> RemoveImageResponse =
         |daemon, request| control_answer(daemon, v1::RemoveImageResponse { reference: request.image });
+    get_release_progress(GetReleaseProgressRequest) -> ReleaseProgress =
+        |daemon, _| control_answer(daemon, daemon.leader.lock().unwrap().progress());
     begin_release(BeginReleaseRequest) -> BeginReleaseResponse =
         |daemon, _| control_answer(daemon, v1::BeginReleaseResponse { number: 5 });
     fail_release(FailReleaseRequest) -> FailReleaseResponse = |daemon, _| control_answer(daemon, v1::FailReleaseResponse {});

@@ -11,6 +11,7 @@ mod failures;
 mod golden;
 mod images;
 mod inputs;
+mod release_runs;
 mod releases;
 mod routes;
 mod sandboxes;

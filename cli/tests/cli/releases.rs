@@ -65,12 +65,13 @@ async fn history_is_filtered_compared_and_trimmed() {
 }
 
 #[tokio::test]
-async fn rollback_is_a_release_with_tagged_changes() {
+async fn client_carries_out_a_rollback_for_older_managers() {
     let daemon = daemon();
+    let level = swarm_model::RELEASES_LEVEL;
+    daemon.change(|cluster| cluster.cluster.cluster.as_mut().unwrap().feature_level = level, None);
     let outcome = daemon.run("stack rollback -d --to 2 --message undo shop").await;
-    assert_eq!(
-        (outcome.code, outcome.out.as_str()),
-        (0, "~ service shop_web: image 1.4 → 1.3\n"),
+    assert!(
+        outcome.code == 0 && outcome.out.starts_with("~ service shop_web: image 1.4 → 1.3\n"),
         "{outcome:?}"
     );
     assert!(outcome.err.contains("release 5 "), "{outcome:?}");

@@ -14,6 +14,8 @@ pub struct ServiceProgress {
     pub details: String,
     /// Set if the service has failed the release, also while it rolls back.
     pub cause: Option<FailureCause>,
+    /// The leader is about to take its step, or one for a network, secret or config.
+    pub is_due: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

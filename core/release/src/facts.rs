@@ -85,7 +85,7 @@ impl ServiceFacts {
     }
 
     /// True if it can serve those that depend on it, in whichever version.
-    pub(crate) fn is_up(&self) -> bool {
+    pub fn is_up(&self) -> bool {
         if self.is_job {
             return self.is_scheduled || self.completed >= self.wanted;
         }

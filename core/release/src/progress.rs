@@ -23,7 +23,8 @@ pub fn progress(steps: &[ReleaseStep], facts: &StackFacts) -> Vec<ServiceProgres
             None => shown.push(standing),
         }
     }
-    shown.into_iter().map(|standing| describe(standing, facts)).collect()
+    let is_providing = steps.iter().any(|step| step.kind == StepKind::Provide && step.is_pending());
+    shown.into_iter().map(|standing| describe(standing, facts, is_providing)).collect()
 }
 
 fn gives_way(earlier: &Standing<'_>, later: &Standing<'_>) -> bool {
@@ -31,7 +32,7 @@ fn gives_way(earlier: &Standing<'_>, later: &Standing<'_>) -> bool {
     later.step.failure().is_some() || (is_over && later.step.kind != StepKind::Keep)
 }
 
-fn describe(standing: &Standing<'_>, facts: &StackFacts) -> ServiceProgress {
+fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> ServiceProgress {
     let step = standing.step;
     let line = |phase, text| ServiceProgress {
         name: step.name.clone(),
@@ -39,6 +40,7 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts) -> ServiceProgress {
         text,
         details: String::new(),
         cause: None,
+        is_due: is_providing || (step.is_pending() && matches!(standing.turn, Turn::Now)),
     };
     let counts = standing.service.map(counts).unwrap_or_default();
     let is_rolling_back = step.undo == Undo::Done && standing.service.is_some_and(ServiceFacts::is_in_update);

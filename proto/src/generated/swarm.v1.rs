@@ -838,6 +838,9 @@ pub struct RouteCheck {
     /// sentences
     #[prost(string, repeated, tag = "6")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the service's tasks are ready only after an HTTP response; false with an older node or feature level
+    #[prost(bool, tag = "7")]
+    pub is_probed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCertificatesRequest {}
@@ -1791,6 +1794,9 @@ pub struct RunOneOff {
     /// mounts the service's named volumes, which no task may be using
     #[prost(bool, tag = "4")]
     pub volumes: bool,
+    /// uses the service's spec in this release of its stack; needs feature level 12
+    #[prost(uint32, optional, tag = "5")]
+    pub release: ::core::option::Option<u32>,
 }
 /// Lets the container of a one-off task start, and carries its input and output. Only managers open it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3470,6 +3476,9 @@ pub struct AttemptEnd {
     /// it exited with 0, and runs again after a delay that its service has set
     #[prost(bool, tag = "5")]
     pub is_periodic: bool,
+    /// refines UNHEALTHY, which older releases know: the target port of a route did not respond
+    #[prost(bool, tag = "6")]
+    pub lacked_http_response: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5051,6 +5060,9 @@ pub struct Release {
     /// the object that has failed, or the service whose change by another command has superseded it
     #[prost(string, tag = "13")]
     pub culprit: ::prost::alloc::string::String,
+    /// those that an operator has rolled back from it, whoever carried it out
+    #[prost(string, repeated, tag = "16")]
+    pub undone_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Below feature level 12, a deploy calls this before its first change, and sends the number with the changes of services.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5115,8 +5127,12 @@ pub struct ListReleasesRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReleasesResponse {
+    /// oldest first
     #[prost(message, repeated, tag = "1")]
     pub releases: ::prost::alloc::vec::Vec<Release>,
+    /// the release to which a plain rollback returns; 0: none. Older managers omit it
+    #[prost(uint32, optional, tag = "2")]
+    pub rollback_target: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReleaseRequest {
@@ -5155,6 +5171,16 @@ pub struct ReleasedService {
     /// its pre_start steps have never succeeded
     #[prost(bool, tag = "4")]
     pub awaits_hook: bool,
+    /// how a rollback to this release scales it; absent: it keeps its current count
+    #[prost(message, optional, tag = "6")]
+    pub rollback_rescale: ::core::option::Option<Rescale>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rescale {
+    #[prost(uint32, tag = "1")]
+    pub from: u32,
+    #[prost(uint32, tag = "2")]
+    pub to: u32,
 }
 /// A secret or config of the stack. Its data stays on the managers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5199,7 +5225,7 @@ pub struct ReleasePart {
     /// the spec has run before, so no hook runs and there are no canaries
     #[prost(bool, tag = "2")]
     pub is_rollback: bool,
-    /// the new container starts without its hook; needs feature level 12
+    /// only for a restart of a container that has passed its hook; needs feature level 12
     #[prost(bool, tag = "3")]
     pub skips_hook: bool,
 }
@@ -5375,6 +5401,8 @@ pub struct ServiceProgress {
     /// one that runs, or has begun during the release
     #[prost(message, optional, tag = "6")]
     pub hook: ::core::option::Option<Hook>,
+    #[prost(bool, tag = "7")]
+    pub is_due: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6103,6 +6131,7 @@ pub struct ListEndpointsResponse {
 }
 /// Services are described by the documents of Docker's API, as JSON.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct CreateServiceRequest {
     /// ServiceSpec
     #[prost(string, tag = "1")]
@@ -6127,6 +6156,7 @@ pub struct CreateServiceResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct UpdateServiceRequest {
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,

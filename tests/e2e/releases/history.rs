@@ -23,8 +23,9 @@ fn first_release_is_restored_after_an_automatic_rollback() {
         shop.ctl("stack rollback --to 1 shop")?.ok()?;
         shop.wait_for_versions("1")?;
 
-        let releases = shop.wait_for_results(&["succeeded", "succeeded", "failed", "succeeded"])?;
-        ensure!(releases[0]["Message"] == "first" && releases[3]["RollbackTo"] == 1, "{releases:#?}");
+        let releases =
+            shop.wait_for_results(&["succeeded", "succeeded", "failed", "succeeded", "succeeded"])?;
+        ensure!(releases[0]["Message"] == "first" && releases[4]["RollbackTo"] == 1, "{releases:#?}");
         ensure_contains(&text(&releases[0], "User"), &["uid 0"])
     });
 }

@@ -4,9 +4,9 @@ mod access;
 mod canaries;
 mod history;
 mod hooks;
+mod leader;
 mod repairs;
 mod views;
-mod leader;
 
 use crate::services::form;
 use anyhow::{Result, ensure};

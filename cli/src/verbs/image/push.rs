@@ -115,7 +115,7 @@ async fn store(
         }
         progress.say(&format!("{}; retrying", error.without_help()));
         sleep(wait).await;
-        client.fail_over().await;
+        client.reconnect().await;
     }
 }
 

@@ -6,9 +6,9 @@ use crate::error::{CliError, with_details};
 use crate::verbs::service::poll::{Progress, poll};
 use crate::verbs::service::scale::find;
 use crate::verbs::service::stopping::is_active;
-use crate::verbs::service::wait::MAX_FAILURES;
 use swarm_model::duration;
 use swarm_proto::v1::{self, RunState, TaskState};
+use swarm_release::MAX_FAILURES;
 
 pub async fn run(target: &Target, args: JobArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;

@@ -3,15 +3,12 @@
 use super::scale::find;
 use super::stopping::grace_period;
 use super::wait::{POLL_INTERVAL, STALL_TIMEOUT};
-use crate::client::Client;
+use crate::client::{Client, OUTAGE_TIMEOUT};
 use crate::error::{CliError, exit};
 use crate::stdio::print;
 use crate::verbs::poller::Poller;
-use std::time::Duration;
 use swarm_proto::v1;
 
-/// How long the cluster may be unavailable.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const CONTINUES: &str = "only the wait has ended, and the cluster continues";
 
 /// The texts are printed when they change.

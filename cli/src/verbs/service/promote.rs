@@ -6,9 +6,10 @@ use crate::args::service::PromoteArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::render::gates::{awaits_promotion, promotable_since_ms};
+use crate::render::service::labels;
 use crate::stdio::print;
 use crate::verbs::level;
-use swarm_model::RELEASES_LEVEL;
+use swarm_model::{RELEASES_LEVEL, STACK_LABEL};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: PromoteArgs) -> Result<(), CliError> {
@@ -52,13 +53,35 @@ pub async fn promote(
     detach: bool,
 ) -> Result<(), CliError> {
     let watch = Watch::new(client, services).await?;
+    request_promotions(client, services, version).await?;
+    wait(watch, services, detach).await
+}
+
+/// Also names the services that the cluster has promoted with these, because they are in the same group.
+pub async fn request_promotions(
+    client: &Client,
+    services: &[v1::Service],
+    version: Option<u64>,
+) -> Result<(), CliError> {
+    let stack_of = |service: &v1::Service| labels(&service.document).remove(STACK_LABEL);
+    let stacks = Vec::from_iter(services.iter().filter_map(stack_of));
+    let mut others = client.services("").await?;
+    others.retain(|other| awaits_promotion(other) && services.iter().all(|named| named.id != other.id));
+    others.retain(|other| stack_of(other).is_some_and(|stack| stacks.contains(&stack)));
     for service in services {
-        let (reference, version) = (service.id.clone(), version.unwrap_or(service.version));
+        let reference = service.id.clone();
+        let version = version.unwrap_or(service.version);
         let request = v1::PromoteServiceRequest { reference, version, request_id: request_id()? };
         call(client.control().promote_service(request)).await?;
         print(&format!("{}   promoted version {version}\n", service.name))?;
     }
-    wait(watch, services, detach).await
+    for v1::Service { id, name, version, .. } in others {
+        let now = client.services(&id).await.unwrap_or_default().pop();
+        if now.is_some_and(|now| now.version == version && !awaits_promotion(&now)) {
+            print(&format!("{name}   promoted version {version} too, because it has the same image\n"))?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `service scale`, and what it shares with other commands that change services.
 
 use super::spec_of;
-use super::wait::{Goal, Watch, has_paused_update};
+use super::wait::{Watch, has_paused_update};
 use crate::args::service::ScaleArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit, list_help};
@@ -97,7 +97,7 @@ pub async fn wait(mut watch: Watch<'_>, services: &[v1::Service], detach: bool) 
     }
     services.iter().for_each(|service| watch.expect_hook(&service.name));
     for service in services {
-        watch.until(&service.name, Goal::Converged).await?;
+        watch.until_converged(&service.name).await?;
     }
     // Each failure was printed when it happened.
     if watch.has_failed() { Err(CliError::Reported(exit::FAILED)) } else { Ok(()) }

@@ -76,15 +76,6 @@ pub fn grace_period(service: &v1::Service) -> Duration {
     Duration::from_nanos(nanos.unwrap_or_default())
 }
 
-/// Whether a command waits for containers on nodes that are down.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum DownNodes {
-    Wait,
-    Warn,
-    /// The next step would start a second writer on their storage.
-    Fail,
-}
-
 /// Recognizes the containers of a stack's removed services.
 pub struct Leftovers {
     /// A task keeps its service's name, but not its labels.
@@ -110,12 +101,11 @@ impl Leftovers {
 }
 
 /// Waits until the containers of a stack's removed services have exited: those of `services`, and those that an earlier command has left.
-/// `down` applies only to `services`. Leftover containers on nodes that are down cause a warning and no wait.
+/// Leftover containers on nodes that are down cause a warning and no wait.
 pub async fn wait_until_removed(
     client: &Client,
     stack: &str,
     services: &[&v1::Service],
-    down: DownNodes,
 ) -> Result<(), CliError> {
     let leftovers = Leftovers::new(stack, &client.services("").await?);
     let hooks = services.iter().filter_map(|service| last_hook(service));
@@ -123,39 +113,16 @@ pub async fn wait_until_removed(
     let removed_ids: BTreeSet<&str> =
         services.iter().map(|service| &service.id).chain(step_jobs).map(String::as_str).collect();
     let is_removed_now = |task: &v1::Task| removed_ids.contains(task.service.as_str());
-    let select = |task: &v1::Task| {
-        if is_removed_now(task) { Some(down) } else { leftovers.contains(task).then_some(DownNodes::Warn) }
-    };
     let grace = services.iter().map(|service| grace_period(service)).max().unwrap_or_default();
-    wait_until_exited(client, grace, select).await
-}
-
-/// Waits until `select` returns `None` for all tasks. For the others, it says what happens if their node is down.
-pub async fn wait_until_exited(
-    client: &Client,
-    grace: Duration,
-    select: impl Fn(&v1::Task) -> Option<DownNodes>,
-) -> Result<(), CliError> {
     let timeout = STOP_TIMEOUT + grace;
     let (poller, mut next_report) = (Poller::every(POLL_INTERVAL), Duration::ZERO);
     let mut nodes = Nodes::read(client).await?;
     loop {
         let mut tasks = client.tasks("").await?;
         nodes.refresh(client).await?;
-        tasks.retain(|task| select(task).is_some());
-        let is_awaited =
-            |task: &&v1::Task| nodes.can_report(&task.node) || select(task) == Some(DownNodes::Wait);
+        tasks.retain(|task| is_removed_now(task) || leftovers.contains(task));
+        let is_awaited = |task: &&v1::Task| nodes.can_report(&task.node) || is_removed_now(task);
         let (awaited, unconfirmable): (Vec<_>, Vec<_>) = tasks.iter().partition(is_awaited);
-        if let Some(task) = unconfirmable.iter().find(|task| select(task) == Some(DownNodes::Fail)) {
-            let cause = format!(
-                "service \"{}\" may still write to shared storage on {}, because the node or its Docker engine is down",
-                task.service_name,
-                nodes.hostname(&task.node)
-            );
-            return Err(CliError::Failed(cause).with_help(
-                "bring that node back, or shut it down and remove it; then run this command again",
-            ));
-        }
         if awaited.is_empty() {
             warn_unconfirmed(&nodes, &unconfirmable);
             return Ok(());

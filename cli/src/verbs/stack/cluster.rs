@@ -41,6 +41,20 @@ impl Cluster {
         })
     }
 
+    /// Compares the specs of the stack's services, and which secrets, configs and networks it has.
+    pub fn has_same_stack(&self, other: &Self, stack: &str) -> bool {
+        self.outline(stack) == other.outline(stack)
+    }
+
+    fn outline(&self, stack: &str) -> Vec<String> {
+        let services = self.services_of(stack).map(|service| &service.document);
+        let files = self.files.values().filter(|file| stack_of(&file.document).as_deref() == Some(stack));
+        let networks = self.networks.values().flat_map(|network| &network.spec);
+        let networks =
+            networks.filter(|spec| spec.labels.get(STACK_LABEL).is_some_and(|owner| owner == stack));
+        services.chain(files.map(|file| &file.id)).chain(networks.map(|spec| &spec.name)).cloned().collect()
+    }
+
     pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &v1::Service> {
         self.services.values().filter(move |service| stack_of(&service.document).as_deref() == Some(stack))
     }

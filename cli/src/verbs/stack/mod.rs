@@ -3,6 +3,7 @@
 mod cluster;
 mod deploy;
 mod export;
+mod follow;
 mod history;
 mod logs;
 mod ls;
@@ -30,6 +31,7 @@ pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliE
         StackCommand::Logs(args) => logs::run(target, args).await,
         StackCommand::History(args) => history::run(target, args).await,
         StackCommand::Rollback(args) => deploy::rollback::run(target, args).await,
+        StackCommand::Wait(args) => follow::run(target, args).await,
         StackCommand::Rm(args) => rm::run(target, args).await,
         StackCommand::Export(args) => export::run(&args).await,
         StackCommand::Config(args) => read::print_config(&args),

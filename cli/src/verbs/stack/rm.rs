@@ -8,7 +8,7 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::{ErrorReport, print, print_error, say};
 use crate::verbs::service::data::warn_of_anonymous_volumes;
-use crate::verbs::service::stopping::{DownNodes, wait_until_removed};
+use crate::verbs::service::stopping::wait_until_removed;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind};
 use swarm_proto::v1::{self, planned_change::Request};
 use tonic::Code;
@@ -130,7 +130,7 @@ async fn remove(client: &Client, stack: &str) -> Result<(), CliError> {
         };
         print(&format!("- service {}\n", service.name))?;
     }
-    wait_until_removed(client, stack, &services, DownNodes::Wait).await?;
+    wait_until_removed(client, stack, &services).await?;
     if services.is_empty() && networks.is_empty() && files.is_empty() {
         return Err(super::not_found(stack));
     }

@@ -2,6 +2,7 @@
 
 use crate::args::service::LogFlags;
 use crate::error::CliError;
+use crate::footer;
 use crate::render::plain;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IsTerminal, Write};
@@ -44,6 +45,7 @@ impl Output {
     }
 
     pub(super) fn write(&self) -> io::Result<()> {
+        self.0.iter().for_each(|(_, text)| footer::make_way_for(text));
         self.0.iter().try_for_each(|(channel, text)| match channel {
             Channel::Stdout => io::stdout().write_all(text).and_then(|()| io::stdout().flush()),
             Channel::Stderr | Channel::Server => io::stderr().write_all(text),

@@ -2,10 +2,10 @@
 //!
 //! Such an exit is no failure, so outside a rollout nothing else would end the wait.
 
-use super::status::MAX_FAILURES;
 use crate::verbs::service::spec_of;
 use std::time::Duration;
 use swarm_proto::v1::{self, FailureReason, TaskState};
+use swarm_release::MAX_FAILURES;
 
 /// A program may exit a few times until the services that it needs are up.
 const PATIENCE: Duration = Duration::from_secs(40);

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::CliError;
+use crate::render::board::Entry;
 use crate::render::gates::running_step;
 use crate::stdio::{print, say};
 use crate::verbs::service::logs::step::{Printed, StepLog};
@@ -15,18 +16,19 @@ pub struct HookOutput {
     log: Option<StepLog>,
     /// Whether the user has seen the last log lines of the last finished step.
     pub has_last_lines: bool,
+    pub has_timestamps: bool,
 }
 
 impl HookOutput {
     /// Prints the rest of each step that has ended, and the next portion of the running one.
     pub async fn advance(&mut self, client: &Client, name: &str, hook: &v1::Hook) -> Result<(), CliError> {
         if self.started != hook.started {
-            *self = Self { started: hook.started, ..Self::default() };
+            *self = Self { started: hook.started, has_timestamps: self.has_timestamps, ..Self::default() };
         }
         while let Some(job) = hook.jobs.get(self.finished_steps) {
             let number = self.finished_steps + 1;
             if self.log.is_none() {
-                print(&format!("{name}   {}\n", running_step(hook, number)))?;
+                print(&format!("{}\n", self.title(name, &running_step(hook, number))))?;
             }
             let mut log = self.log.take().unwrap_or_else(|| StepLog::new(job));
             if hook.state() == HookState::Running && number == hook.jobs.len() {
@@ -43,5 +45,12 @@ impl HookOutput {
             (self.finished_steps, self.has_last_lines) = (number, printed == Printed::All);
         }
         Ok(())
+    }
+
+    fn title(&self, name: &str, step: &str) -> String {
+        match self.has_timestamps {
+            true => Entry::busy(name, "migrating", step).log_line(swarm_os::now_ms()),
+            false => format!("{name}   {step}"),
+        }
     }
 }

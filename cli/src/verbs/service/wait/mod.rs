@@ -2,7 +2,7 @@
 
 mod baseline;
 mod exit_loop;
-mod help;
+pub mod help;
 mod hook;
 mod paused;
 mod status;
@@ -18,10 +18,9 @@ use baseline::Baseline;
 use exit_loop::keeps_exiting;
 pub use help::undo_or_retry;
 use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
-use hook::HookOutput;
+pub use hook::HookOutput;
 pub use paused::has_paused_update;
-pub use status::MAX_FAILURES;
-use status::{Status, has_started, hide_running_hook, on_down_nodes, status, task_warnings};
+use status::{Status, hide_running_hook, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
@@ -33,29 +32,12 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// A missing volume does not return by itself, but a node needs a moment to notice an import.
 const MISSING_VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state that a wait requires of a service.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Goal {
-    /// One container of the current version runs.
-    Started,
-    Converged,
-}
-
-pub enum Outcome {
-    /// The service has reached the [`Goal`], whichever it was.
-    Converged,
-    Failed,
-    /// Scheduling is paused, so the service cannot reach the goal.
-    Deferred,
-}
-
 pub struct Watch<'c> {
     client: &'c Client,
     /// The last line printed for each service.
     last_printed: BTreeMap<String, String>,
     /// The services that have failed, so that each failure is reported once.
     failed: BTreeSet<String>,
-    converged: BTreeSet<String>,
     nodes: Nodes,
     /// The state of each service before the command, by service name.
     before: BTreeMap<String, Baseline>,
@@ -85,7 +67,6 @@ impl<'c> Watch<'c> {
             client,
             last_printed: BTreeMap::new(),
             failed: BTreeSet::new(),
-            converged: BTreeSet::new(),
             nodes: Nodes::read(client).await?,
             before,
             expected_hooks: BTreeSet::new(),
@@ -119,10 +100,10 @@ impl<'c> Watch<'c> {
         !self.failed.is_empty()
     }
 
-    /// Waits until the service has reached the goal or has failed.
-    pub async fn until(&mut self, name: &str, goal: Goal) -> Result<Outcome, CliError> {
+    /// Waits until the service has converged or has failed.
+    pub async fn until_converged(&mut self, name: &str) -> Result<(), CliError> {
         if self.failed.contains(name) {
-            return Ok(Outcome::Failed);
+            return Ok(());
         }
         let mut poller = Poller::every(POLL_INTERVAL);
         loop {
@@ -140,21 +121,19 @@ impl<'c> Watch<'c> {
             match status(&service, &tasks, &self.nodes, before) {
                 Status::Converged(text) => {
                     self.print_if_changed(name, text)?;
-                    // A deploy may wait for a service several times.
-                    if self.converged.insert(service.name.clone()) {
-                        self.warn(&service, &tasks, is_still_paused);
-                        self.warn_of_running_step(&service).await?;
-                    }
-                    return Ok(Outcome::Converged);
+                    self.warn(&service, &tasks, is_still_paused);
+                    return self.check_for_running_step(&service).await;
                 }
                 Status::Deferred => {
                     let text = "stored; takes effect after `swarmctl update --scheduling resume`";
                     self.print_if_changed(name, text.to_owned())?;
-                    return Ok(Outcome::Deferred);
+                    return Ok(());
                 }
-                Status::Failed(reason) => return Ok(self.fail(name, &reason, next_step(&service, &tasks))),
+                Status::Failed(reason) => {
+                    break self.fail(name, &reason, next_step(&service, &tasks));
+                }
                 Status::HookFailed { error, details } => {
-                    return Ok(self.fail_hook(&service, &error, &details));
+                    break self.fail_hook(&service, &error, &details);
                 }
                 // The managers enforce the timeout of a step.
                 Status::Waiting(text) if step.is_some() => {
@@ -168,12 +147,9 @@ impl<'c> Watch<'c> {
                         self.print_if_changed(name, text)?;
                     }
                 }
-                Status::Waiting(_) if goal == Goal::Started && has_started(&service, &tasks) => {
-                    return Ok(Outcome::Converged);
-                }
                 Status::Waiting(_) if keeps_exiting(&service, &tasks, self.started.elapsed()) => {
                     let reason = "its containers keep exiting with code 0 and restarting";
-                    return Ok(self.fail(name, reason, next_step(&service, &tasks)));
+                    break self.fail(name, reason, next_step(&service, &tasks));
                 }
                 Status::Waiting(text) => {
                     if self.print_if_changed(name, text.clone())? {
@@ -182,17 +158,18 @@ impl<'c> Watch<'c> {
                     if poller.waited() > MISSING_VOLUME_TIMEOUT
                         && let Some(help) = for_missing_volume(&tasks, &self.nodes)
                     {
-                        return Ok(self.fail(name, &text, help));
+                        break self.fail(name, &text, help);
                     }
                     let timeout = STALL_TIMEOUT + grace_period(&service);
                     if let Some(reason) = poller.stall_reason(timeout, &text) {
-                        return Ok(self.fail(name, &reason, next_step(&service, &tasks)));
+                        break self.fail(name, &reason, next_step(&service, &tasks));
                     }
                 }
             }
             self.print_other_hooks(name).await?;
             poller.pause().await;
         }
+        Ok(())
     }
 
     async fn fetch(&mut self, name: &str) -> Result<(v1::Service, Vec<v1::Task>), CliError> {
@@ -216,15 +193,9 @@ impl<'c> Watch<'c> {
         Ok(steps.into_iter().find(|task| is_active(task) && self.nodes.can_report(&task.node)))
     }
 
-    /// A rollback does not stop a migration, and an operator must not restore the database under it.
-    async fn warn_of_running_step(&self, service: &v1::Service) -> Result<(), CliError> {
+    async fn check_for_running_step(&self, service: &v1::Service) -> Result<(), CliError> {
         if service.gates.is_some() && self.running_step(service).await?.is_some_and(|step| step.wanted) {
-            let (name, command) = (&service.name, self.client.command());
-            say(&format!(
-                "warning: a pre_start step of service \"{name}\" is still running, and continues until it ends or times out"
-            ));
-            say(&format!("help: `{command} service logs --follow {name}` shows its output"));
-            say(&format!("help: `{command} job stop {name}` stops it"));
+            warn_of_running_step(&service.name, self.client.command());
         }
         Ok(())
     }
@@ -252,15 +223,8 @@ impl<'c> Watch<'c> {
     }
 
     fn warn(&self, service: &v1::Service, tasks: &[v1::Task], is_still_paused: bool) {
-        print_warnings(&task_warnings(service, tasks));
-        warn_unconfirmed(&self.nodes, &on_down_nodes(tasks, &self.nodes));
-        if promotable_since_ms(service).is_some() {
-            let name = &service.name;
-            say(&format!(
-                "note: the release is incomplete: the canaries of service \"{name}\" wait for promotion"
-            ));
-            print_help(&promote_or_undo(service, self.client.command()));
-        }
+        warn_of_tasks(service, tasks, &self.nodes);
+        note_promotion(service, self.client.command());
         if is_still_paused {
             say(&format!(
                 "warning: the last update of service \"{}\" failed and is still paused",
@@ -270,17 +234,16 @@ impl<'c> Watch<'c> {
         }
     }
 
-    fn fail_hook(&mut self, service: &v1::Service, error: &str, details: &str) -> Outcome {
+    fn fail_hook(&mut self, service: &v1::Service, error: &str, details: &str) {
         let has_last_lines = self.hooks.get(&service.name).is_some_and(|output| output.has_last_lines);
         let reason = if has_last_lines { error.to_owned() } else { with_details(error, details) };
         let help = after_failed_hook(service, self.client.command());
-        self.fail(&service.name, &reason, help)
+        self.fail(&service.name, &reason, help);
     }
 
-    fn fail(&mut self, name: &str, reason: &str, help: String) -> Outcome {
+    fn fail(&mut self, name: &str, reason: &str, help: String) {
         print_error(&CliError::Failed(format!("service \"{name}\": {reason}")).with_help(help));
         self.failed.insert(name.to_owned());
-        Outcome::Failed
     }
 
     /// Prints the text if it differs from the last one for this service. Returns true if it was printed.
@@ -291,6 +254,29 @@ impl<'c> Watch<'c> {
         print(&format!("{name}   {text}\n"))?;
         self.last_printed.insert(name.to_owned(), text);
         Ok(true)
+    }
+}
+
+pub fn warn_of_tasks(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) {
+    print_warnings(&task_warnings(service, tasks));
+    warn_unconfirmed(nodes, &on_down_nodes(tasks, nodes));
+}
+
+/// A rollback does not stop a migration, and an operator must not restore the database under it.
+pub fn warn_of_running_step(name: &str, command: &str) {
+    say(&format!(
+        "warning: a pre_start step of service \"{name}\" is still running, and continues until it ends or times out"
+    ));
+    say(&format!("help: `{command} service logs --follow {name}` shows its output"));
+}
+
+pub fn note_promotion(service: &v1::Service, command: &str) {
+    if promotable_since_ms(service).is_some() {
+        let name = &service.name;
+        say(&format!(
+            "note: the release is incomplete: the canaries of service \"{name}\" wait for promotion"
+        ));
+        print_help(&promote_or_undo(service, command));
     }
 }
 

@@ -2,15 +2,13 @@
 
 use super::baseline::Baseline;
 use crate::error::with_details;
-use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook, running_step};
+use crate::render::gates::{failed_hook, promotable_since_ms, running_hook, running_step};
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
 use std::collections::BTreeSet;
 use swarm_model::rfc3339;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
-
-/// A service that is not stable yet counts as failed once one of its tasks has failed this many times.
-pub const MAX_FAILURES: u32 = 4;
+use swarm_release::MAX_FAILURES;
 
 /// How far a service has converged. The strings are printed.
 #[derive(Debug, PartialEq, Eq)]
@@ -135,14 +133,6 @@ pub fn task_warnings(service: &v1::Service, tasks: &[v1::Task]) -> Vec<String> {
     let messages: BTreeSet<&str> =
         running.map(|status| status.message.as_str()).filter(|message| !message.is_empty()).collect();
     messages.into_iter().map(|message| format!("a task of service \"{}\": {message}", service.name)).collect()
-}
-
-/// Containers of an earlier version do not count: during an update, they run all the time.
-pub fn has_started(service: &v1::Service, tasks: &[v1::Task]) -> bool {
-    let runs =
-        |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running);
-    !awaits_hook(service)
-        && tasks.iter().any(|task| task.version == service.version && !task.is_held && runs(task))
 }
 
 fn is_job(service: &v1::Service) -> bool {

@@ -1,6 +1,6 @@
-use super::status::MAX_FAILURES;
 use super::*;
 use swarm_proto::v1::TaskState;
+use swarm_release::MAX_FAILURES;
 
 fn service() -> v1::Service {
     v1::Service { version: 5, wanted: 2, ..Default::default() }
@@ -42,13 +42,6 @@ fn periodic_task_counts_as_converged_between_runs() {
         Some(v1::AttemptEnd { is_periodic: true, ..Default::default() });
     let good = v1::Service { is_good: true, ..service() };
     assert_eq!(of(&good, &[idle, task(TaskState::Running, 0)]), Status::Converged("1 of 2 running".into()));
-}
-
-#[test]
-fn task_of_the_previous_version_does_not_count_as_started() {
-    let old = v1::Task { version: 4, ..task(TaskState::Running, 0) };
-    assert!(!has_started(&service(), &[old.clone(), task(TaskState::Starting, 0)]));
-    assert!(has_started(&service(), &[old, task(TaskState::Running, 0)]));
 }
 
 fn nodes(state: v1::NodeState) -> Nodes {
@@ -202,10 +195,9 @@ fn with_hook(started: u64, state: v1::HookState, is_current: bool) -> v1::Servic
 }
 
 #[test]
-fn running_hook_names_its_step_and_nothing_counts_as_started() {
+fn running_hook_names_its_step() {
     let service = with_hook(7, v1::HookState::Running, true);
     assert_eq!(of(&service, &[]), Status::Waiting("running pre_start step 1 of 2".into()));
-    assert!(!has_started(&service, &[task(TaskState::Running, 0)]));
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use crate::args::stack::DeployArgs;
 use crate::client::Client;
 use crate::error::CliError;
-use crate::stdio::{print_warnings, say};
+use crate::stdio::print_warnings;
 use crate::verbs::level;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
+use crate::verbs::stack::follow::Snapshot;
 use std::collections::BTreeSet;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, VolumeNotice};
 use swarm_proto::v1;
@@ -42,30 +43,24 @@ pub async fn renew(
     Ok(())
 }
 
-/// A failed request does not fail the deploy. `printed`: the warnings that the manager gave before it.
-pub async fn print_notices(client: &Client, plan: &Plan, printed: &BTreeSet<String>) {
-    let mut tasks = Vec::new();
+/// `printed`: the warnings that the manager gave before the deploy.
+pub fn print_notices(plan: &Plan, snapshot: &Snapshot, printed: &BTreeSet<String>) {
+    let mut warnings = BTreeSet::new();
     for step in plan.steps.iter().filter(|step| !step.is_release()) {
         let (Action::CreateService(spec) | Action::UpdateService { spec, .. }) = &step.action else {
             continue;
         };
-        let mut own = client.tasks(&step.name).await.unwrap_or_default();
-        own.retain(|task| task.wanted);
+        let Some(service) = snapshot.services.get(&step.name) else { continue };
+        let own = Vec::from_iter(snapshot.tasks_of(service).iter().filter(|task| task.wanted));
         // Nobody knows the volumes of a new image until a node has it.
         let paths = own.iter().flat_map(|task| &task.status).flat_map(|status| &status.anonymous_paths);
         for warning in hook_output_warnings(spec, paths).difference(printed) {
-            say(&format!("warning: {}: {warning}", step.object()));
+            warnings.insert(format!("{}: {warning}", step.object()));
         }
-        tasks.extend(own.into_iter().filter(|task| notices(task).next().is_some()));
-    }
-    if tasks.is_empty() {
-        return;
-    }
-    let nodes = client.nodes().await.unwrap_or_default();
-    let mut warnings = BTreeSet::new();
-    for task in &tasks {
-        let host = nodes.iter().find(|node| node.id == task.node).map_or(&task.node, |node| &node.hostname);
-        warnings.extend(notices(task).map(|notice| notice.describe(&task.service_name, host)));
+        for task in own {
+            let host = snapshot.nodes.hostname(&task.node);
+            warnings.extend(notices(task).map(|notice| notice.describe(&task.service_name, &host)));
+        }
     }
     print_warnings(&Vec::from_iter(warnings));
 }

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use crate::verbs::image::{Destination, LocalImage, platform, push};
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
+use crate::verbs::stack::follow::Display;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_images::Launch;
 use swarm_model::{Digest, ImageRef, Platform};
@@ -109,6 +110,8 @@ impl<'b> BuiltImages<'b> {
             let uses = builds.values().flatten().filter(|build| build.target == target);
             uses.flat_map(|build| build.launches.clone()).collect()
         };
+        // The build draws its own progress, so these lines stay above it.
+        Display::of_phase("building", name, builds.keys()).finish()?;
         let mut built =
             Self { buildx: Some(buildx), images: buildx.build(launches).await?, ..Self::default() };
         for service in &mut stack.services {
@@ -151,12 +154,14 @@ impl<'b> BuiltImages<'b> {
         Ok(reference)
     }
 
-    /// Frees each export after its uploads, and at the end removes the local images.
-    pub async fn upload(self, client: &Client, stack: &str) -> Result<(), CliError> {
-        for (target, mut image) in self.images {
+    /// Frees each export after its uploads, and at the end removes the local images. A second call does nothing.
+    pub async fn upload(&mut self, client: &Client, stack: &str) -> Result<(), CliError> {
+        for (target, mut image) in std::mem::take(&mut self.images) {
             for (name, _) in self.uploads.iter().filter(|(_, wanted)| *wanted == target) {
                 let destination = Destination { stack: Some(stack), name, is_kept: false };
-                push(client, &mut image, destination).await.map_err(|error| failed_for(name, error))?;
+                let mut display = Display::of_phase("uploading", stack, std::iter::once(name));
+                let pushed = display.during(push(client, &mut image, destination)).await;
+                pushed.map_err(|error| failed_for(name, error))?;
             }
         }
         if let Some(buildx) = self.buildx {

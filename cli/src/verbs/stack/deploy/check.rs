@@ -1,7 +1,8 @@
 //! Validates changes with a dry run on a manager.
 
+use super::invocation::Invocation;
 use super::requests::Requests;
-use crate::client::{Client, call_if_known, request_id};
+use crate::client::{Client, call_if_known};
 use crate::error::{CliError, exit};
 use crate::stdio::{print_error, say};
 use crate::verbs::stack::cluster::Cluster;
@@ -16,7 +17,7 @@ use swarm_stack::{Problem, Stack};
 use tonic::Code;
 
 /// Longer than the manager's own timeout for a dry run.
-const DEADLINE: Duration = Duration::from_secs(120);
+pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Returns one result for each change, or `None` if the manager is too old to check.
 pub async fn check_changes(
@@ -29,56 +30,88 @@ pub async fn check_changes(
     call_if_known(DEADLINE, client.control().check_changes(tokio_stream::iter(changes))).await
 }
 
-/// Prints the manager's errors and warnings with their positions in the files. Returns the warnings as the manager wrote them.
-pub async fn validate(
-    client: &Client,
-    plan: &Plan,
-    mut requests: Requests<'_>,
-    sources: &[String],
-    new_images: &[v1::PlannedImage],
-) -> Result<BTreeSet<String>, CliError> {
-    let (mut steps, mut changes) = (Vec::new(), Vec::<v1::PlannedChange>::new());
-    for step in plan.all_steps() {
-        let Some(request) = requests.of(step)? else { continue };
-        let new_images = if changes.is_empty() { new_images.to_vec() } else { Vec::new() };
-        let change = v1::PlannedChange { request: Some(request), file_id: request_id()?, new_images };
-        requests.note_created(step, &change.file_id);
-        steps.push(step);
-        changes.push(change);
+/// A manager's response to the changes of a plan.
+pub struct Validation<'p> {
+    plan: &'p Plan,
+    /// Those that change something.
+    steps: Vec<&'p Step>,
+    /// `None` if the manager is too old to check.
+    response: Option<v1::CheckChangesResponse>,
+}
+
+impl<'p> Validation<'p> {
+    pub async fn request(
+        client: &Client,
+        plan: &'p Plan,
+        mut requests: Requests<'_>,
+        new_images: &[v1::PlannedImage],
+    ) -> Result<Self, CliError> {
+        let mut steps = Vec::new();
+        let mut changes = Vec::new();
+        for step in plan.all_steps() {
+            let Some(change) = requests.planned_change(step)? else { continue };
+            steps.push(step);
+            changes.push(change);
+        }
+        if let Some(first) = changes.first_mut() {
+            first.new_images = new_images.to_vec();
+        }
+        Ok(Self { plan, steps, response: check_changes(client, changes).await? })
     }
-    let Some(response) = check_changes(client, changes).await? else {
-        say("warning: the manager runs an older release, which cannot validate the changes in advance");
-        return Ok(BTreeSet::new());
-    };
-    let results = || steps.iter().copied().zip(&response.results);
-    let mut rejected: Vec<_> = results().filter(|(_, result)| result.code != i32::from(Code::Ok)).collect();
-    // Services would only repeat that a rejected network, secret or config is missing.
-    if rejected.iter().any(|(step, _)| !is_service(step)) {
-        rejected.retain(|(step, _)| !is_service(step));
+
+    pub fn has_errors(&self) -> bool {
+        self.response
+            .iter()
+            .flat_map(|response| &response.results)
+            .any(|result| result.code != i32::from(Code::Ok))
     }
-    if !rejected.is_empty() {
-        for (step, result) in &rejected {
-            print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
-            if let Some(orphan) = plan.blocking_orphans.get(&step.name) {
-                say(&format!(
-                    "help: service \"{orphan}\" is {}; `--prune` removes it first",
-                    plan.orphan_reason()
-                ));
+
+    /// Prints the errors and warnings with their positions in the files. Returns the warnings as the manager wrote them.
+    pub fn print(
+        &self,
+        invocation: &Invocation<'_>,
+        sources: &[String],
+    ) -> Result<BTreeSet<String>, CliError> {
+        let Self { plan, steps, response } = self;
+        let Some(response) = response else {
+            say("warning: the manager runs an older release, which cannot validate the changes in advance");
+            return Ok(BTreeSet::new());
+        };
+        let results = || steps.iter().copied().zip(&response.results);
+        let mut rejected: Vec<_> =
+            results().filter(|(_, result)| result.code != i32::from(Code::Ok)).collect();
+        // Services would only repeat that a rejected network, secret or config is missing.
+        if rejected.iter().any(|(step, _)| !is_service(step)) {
+            rejected.retain(|(step, _)| !is_service(step));
+        }
+        // A service's later step would only repeat the error of its first.
+        let mut objects = BTreeSet::new();
+        rejected.retain(|(step, _)| objects.insert(step.object()));
+        if !rejected.is_empty() {
+            for (step, result) in &rejected {
+                print_error(&CliError::from_message(CliError::Failed, &locate(sources, step, &result.error)));
+                if let Some(orphan) = plan.blocking_orphans.get(&step.name) {
+                    say(&format!(
+                        "help: service \"{orphan}\" is {}; `--prune` removes it first",
+                        plan.orphan_reason()
+                    ));
+                }
             }
+            say("note: nothing was changed");
+            let is_denied =
+                rejected.iter().any(|(_, result)| result.code == i32::from(Code::PermissionDenied));
+            return Err(CliError::Reported(if is_denied { exit::NOT_PERMITTED } else { exit::FAILED }));
         }
-        say("note: nothing was changed");
-        let is_denied = rejected.iter().any(|(_, result)| result.code == i32::from(Code::PermissionDenied));
-        return Err(CliError::Reported(if is_denied { exit::NOT_PERMITTED } else { exit::FAILED }));
-    }
-    response.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
-    let mut warnings: BTreeSet<String> = response.warnings.iter().cloned().collect();
-    for (step, result) in results() {
-        for warning in &result.warnings {
-            say(&format!("warning: {}", locate(sources, step, warning)));
+        response.warnings.iter().for_each(|warning| invocation.say_once(&format!("warning: {warning}")));
+        let mut warnings: BTreeSet<String> = response.warnings.iter().cloned().collect();
+        for (step, result) in results() {
+            for warning in &result.warnings {
+                invocation.say_once(&format!("warning: {}", locate(sources, step, warning)));
+            }
+            warnings.extend(result.warnings.iter().cloned());
         }
-        warnings.extend(result.warnings.iter().cloned());
+        Ok(warnings)
     }
-    Ok(warnings)
 }
 
 /// Lets the manager reject a stack that is outside the deployer's scope, so that its audit log has the attempt. There is no plan for such a

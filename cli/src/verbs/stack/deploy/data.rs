@@ -1,19 +1,14 @@
-//! Reads where the services of a stack have their data, and holds back a new writer until the previous ones have exited.
+//! Reads where the services of a stack have their data.
 
 use crate::client::Client;
 use crate::error::CliError;
-use crate::render::gates::awaits_promotion;
-use crate::verbs::service::stopping::{
-    DownNodes, Leftovers, Nodes, grace_period, is_active, wait_until_exited,
-};
+use crate::verbs::service::stopping::{Nodes, is_active};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SLOTS_LEVEL;
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_spec::{ServiceSpec, TaskTemplate};
 use swarm_stack::Stack;
-use swarm_stack::plan::{
-    Action, Deployed, DeployedTask, NewWriter, Plan, PredecessorKind, services_to_inspect,
-};
+use swarm_stack::plan::{Deployed, DeployedTask, services_to_inspect};
 
 /// Adds the tasks and the nodes of volumes, if the plan needs them.
 pub async fn read(
@@ -79,54 +74,4 @@ fn deployed_task(task: &v1::Task, nodes: &Nodes) -> DeployedTask {
         is_unreachable: is_active(task) && !nodes.can_report(&task.node),
         anonymous_volumes: volumes.cloned().map(Into::into).collect(),
     }
-}
-
-/// Call this once the predecessors are removed or updated. The cluster forgets the mounts of a removed service, so all of the stack's
-/// count, including those that an interrupted deploy has removed.
-pub async fn wait_for_predecessors(client: &Client, plan: &Plan, writer: &NewWriter) -> Result<(), CliError> {
-    let may_be_shared = writer.storage.may_be_shared();
-    // On a local volume, the scheduler itself waits for the tasks of removed services.
-    if writer.predecessors.is_empty() && !may_be_shared {
-        return Ok(());
-    }
-    let services = client.services("").await?;
-    let mut holders = BTreeMap::new();
-    for other in writer.predecessors.iter().filter(|other| other.kind != PredecessorKind::Inactive) {
-        let Some(service) = services.iter().find(|service| service.name == other.service) else { continue };
-        if other.kind == PredecessorKind::Updated && awaits_promotion(service) {
-            let cause = format!(
-                "service \"{}\" cannot take over {} while the stable tasks of service \"{}\" use it",
-                writer.service, writer.storage, service.name
-            );
-            return Err(CliError::Failed(cause).with_help("promote the canaries, then deploy again"));
-        }
-        holders.insert(&service.id, service);
-    }
-    let leftovers = Leftovers::new(&plan.stack, &services);
-    // A service that is created again under its name is no different from one that fails over.
-    let is_removed = |task: &v1::Task| leftovers.contains(task) && task.service_name != writer.service;
-    let is_outgoing =
-        |task: &v1::Task| holders.get(&task.service).is_some_and(|holder| is_replaced(task, holder));
-    let down = |task: &v1::Task| if_node_is_down(plan, writer, &task.service_name);
-    let grace = holders.values().map(|service| grace_period(service)).max().unwrap_or_default();
-    wait_until_exited(client, grace, |task| (is_removed(task) || is_outgoing(task)).then(|| down(task))).await
-}
-
-/// A service that the plan creates again, as after `stack rm`, was not renamed to the writer.
-fn if_node_is_down(plan: &Plan, writer: &NewWriter, service: &str) -> DownNodes {
-    let is_predecessor = writer.predecessors.iter().any(|other| other.service == service);
-    let has_unknown_mounts = !plan
-        .steps
-        .iter()
-        .any(|step| step.name == service && matches!(step.action, Action::CreateService(_)));
-    if writer.storage.may_be_shared() && (is_predecessor || has_unknown_mounts) {
-        DownNodes::Fail
-    } else {
-        DownNodes::Warn
-    }
-}
-
-/// The run of a scheduled job continues through an update.
-fn is_replaced(task: &v1::Task, service: &v1::Service) -> bool {
-    is_active(task) && (!task.wanted || (service.schedule().is_some() && task.version != service.version))
 }

@@ -7,22 +7,20 @@ use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::render::gates::{awaits_hook, awaits_promotion, failed_hook};
 use crate::stdio::say;
-use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::SecretOrConfigKind;
 use swarm_proto::v1::{self, NodeState, RolloutPhase, TaskState, answer, planned_change::Request, question};
 use swarm_spec::{Driver, SecretOrConfigDocument, ServiceSpec};
-use swarm_stack::plan::{
-    Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume, spec_changes,
-};
+use swarm_stack::plan::{Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedVolume};
 use swarm_stack::{ContentData, Stack};
 use tokio::task::JoinSet;
 use tonic::Code;
 
 /// Limits the requests in a large cluster. The plan also detects changed volume options from the specs of the deployed services.
 const MAX_NODES_ASKED_FOR_VOLUMES: usize = 64;
+const MAX_PARALLEL_READS: usize = 8;
 
 pub async fn read(
     client: &Client,
@@ -62,38 +60,6 @@ pub async fn read(
     Ok(deployed)
 }
 
-/// Fails if the stack's services differ from those in `planned_for`. The plan would undo the change.
-pub async fn check_plan_is_current(
-    client: &Client,
-    stack: &str,
-    planned_for: &Cluster,
-) -> Result<(), CliError> {
-    let current = through_outage(|| Cluster::read(client)).await?;
-    let before = planned_for.services_of(stack).map(|service| &service.document);
-    if before.eq(current.services_of(stack).map(|service| &service.document)) {
-        return Ok(());
-    }
-    let cause =
-        format!("the services of stack \"{stack}\" changed during the upload, so the plan was not applied");
-    Err(CliError::Failed(cause).with_help("deploy again; the cluster already has the images"))
-}
-
-/// Fails if another command has changed a service during the deploy. The version that converged is then not the one in the files.
-pub async fn check_unchanged(client: &Client, stack: &Stack) -> Result<(), CliError> {
-    let services = services(&through_outage(|| Cluster::read(client)).await?)?;
-    for service in &stack.services {
-        let name = &service.name;
-        let removed = || CliError::NotFound(format!("service \"{name}\" was removed during the deploy"));
-        let changes = spec_changes(&services.get(name).ok_or_else(removed)?.spec, &service.spec);
-        if !changes.is_empty() {
-            let error =
-                CliError::Failed(format!("another command changed service \"{name}\" during the deploy"));
-            return Err(error.with_help(format!("deploying again would change: {}", Change::list(&changes))));
-        }
-    }
-    Ok(())
-}
-
 /// `data` starts as `Same`; [`compare_secrets_and_configs`] corrects it.
 fn file(listed: &v1::ServiceFile) -> DeployedSecretOrConfig {
     let document = SecretOrConfigDocument::parse(&listed.document).unwrap_or_default();
@@ -112,14 +78,24 @@ pub async fn read_rollback_targets(
     stack: &Stack,
     deployed: &mut Deployed,
 ) -> Result<(), CliError> {
-    for service in &stack.services {
-        if let Some(known) = deployed.services.get_mut(&service.name)
-            && let Some(target) = client.services(&known.id).await?.pop().and_then(|found| found.rollback)
-        {
-            known.previous = earlier_spec(&target.document, cluster);
+    let known = stack.services.iter().filter_map(|service| cluster.services.get(&service.name));
+    for batch in Vec::from_iter(known).chunks(MAX_PARALLEL_READS) {
+        let reads: JoinSet<_> =
+            batch.iter().map(|service| read_service(client.clone(), service.id.clone())).collect();
+        for found in reads.join_all().await {
+            if let Some(v1::Service { name, rollback: Some(target), .. }) = found?
+                && let Some(known) = deployed.services.get_mut(&name)
+            {
+                known.previous = earlier_spec(&target.document, cluster);
+            }
         }
     }
     Ok(())
+}
+
+async fn read_service(client: Client, reference: String) -> Result<Option<v1::Service>, CliError> {
+    let request = v1::ListServicesRequest { reference, page: None };
+    Ok(call(client.control().list_services(request)).await?.services.pop())
 }
 
 fn earlier_spec(document: &str, cluster: &Cluster) -> Option<ServiceSpec> {
@@ -148,6 +124,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             previous,
             has_unfinished_update: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::Paused)),
             is_gated: awaits_hook(service) || awaits_promotion(service),
+            is_start_held: service.gates.as_ref().is_some_and(|gates| gates.is_start_held),
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,

@@ -6,10 +6,12 @@ mod build_choice;
 mod buildx;
 mod built;
 mod check;
+mod commit;
 mod data;
 mod deployed;
-mod execute;
+mod drive;
 mod identity_files;
+mod invocation;
 mod project_files;
 mod record;
 mod requests;
@@ -24,7 +26,6 @@ use super::scope;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
-use crate::signals::Signals;
 use crate::verbs::image::expand_short;
 use crate::verbs::level;
 use crate::verbs::service::images::{Images, Lookup, check_login};
@@ -32,8 +33,9 @@ use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
 use apply::{Deployment, Options};
 use buildx::Buildx;
-use built::{BuiltImages, ServiceBuilds, keep_current_images, plan_builds};
+use built::{BuiltImages, keep_current_images, plan_builds};
 use identity_files::IdentitySearch;
+use invocation::{Attempt, Invocation};
 use project_files::Shipment;
 use std::collections::BTreeMap;
 use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
@@ -46,9 +48,10 @@ type ServiceLogins = BTreeMap<String, String>;
 
 /// The state of one run of the command.
 struct Deploy<'d> {
-    target: &'d Target,
-    args: DeployArgs,
-    client: Client,
+    invocation: &'d Invocation<'d>,
+    args: &'d DeployArgs,
+    /// As it was last read.
+    cluster: Cluster,
     stack: Stack,
     logins: ServiceLogins,
     files: Shipment,
@@ -56,86 +59,109 @@ struct Deploy<'d> {
 
 pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
     let stack_files = StackFiles::open(&args.files, target.is_remote())?;
-    let build_options = build_choice::options(&args);
-    let mut stack = stack_files.read(&args.stack, build_options.clone())?;
+    let stack = stack_files.read(&args.stack, build_choice::options(&args))?;
     let client = Client::connect(target).await?;
-    if args.message.is_some() {
-        level::require(&client, RELEASES_LEVEL, "`--message`").await?;
+    let invocation = Invocation::begin(&client, &args.stack).await?;
+    let prepared =
+        client.persist(|| Deploy::prepare(&invocation, target, &args, &stack_files, stack.clone()));
+    let mut buildx = None;
+    let result = invocation.interruptible(async { prepared.await?.build_and_apply(&mut buildx).await }).await;
+    if let Some(buildx) = buildx {
+        buildx.clean_up().await;
     }
-    let cluster = Cluster::read(&client).await?;
-    let reasons = build_choice::reasons(&client, &cluster, &stack, &args).await?;
-    if !reasons.is_empty() {
-        stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_options })?;
-    }
-    print_notes(&stack);
-    build_choice::warn_about_unused_flags(&stack, &args);
-    check_scope(&client, &args.stack, &stack, &cluster).await?;
-    let files = project_files::pack(&client, &cluster, &args.stack, &mut stack, target.is_remote()).await?;
-    // An older manager would store the labels, and update all tasks without running a step.
-    if stack.has_gates() {
-        level::require(&client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
-    }
-    anonymous::renew(&client, &args, &cluster, &mut stack).await?;
-    expand_short_images(&client, &mut stack).await?;
-    let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
-    keep_current_images(&mut stack, &cluster)?;
-    let has_builds = !stack.builds.is_empty();
-    if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
-        level::require(&client, IMAGES_LEVEL, "deploying images without a registry").await?;
-    }
-    let mut deploy = Deploy { target, args, client, stack, logins, files };
-    if has_builds { deploy.with_builds().await } else { deploy.apply(&cluster, BuiltImages::default()).await }
+    result
 }
 
-impl Deploy<'_> {
-    /// Removes the local images however the deploy ends.
-    async fn with_builds(&mut self) -> Result<(), CliError> {
-        let (bake, builds) = plan_builds(&self.stack, &self.client.nodes().await?)?;
-        let buildx = Buildx::new(bake)?;
-        let mut signals = Signals::catch_unless_ignored()?;
-        let result = tokio::select! {
-            result = self.build_and_apply(&buildx, &builds) => result,
-            _ = signals.next() => Err(CliError::Ended(exit::INTERRUPTED)),
-        };
-        buildx.clean_up().await;
-        result
+impl<'d> Deploy<'d> {
+    async fn prepare(
+        invocation: &'d Invocation<'d>,
+        target: &Target,
+        args: &'d DeployArgs,
+        stack_files: &StackFiles,
+        mut stack: Stack,
+    ) -> Result<Self, CliError> {
+        let client = invocation.client;
+        if args.message.is_some() {
+            level::require(client, RELEASES_LEVEL, "`--message`").await?;
+        }
+        let cluster = Cluster::read(client).await?;
+        let reasons = build_choice::reasons(client, &cluster, &stack, args).await?;
+        if !reasons.is_empty() {
+            stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_choice::options(args) })?;
+        }
+        print_notes(&stack);
+        build_choice::warn_about_unused_flags(&stack, args);
+        check_scope(client, &args.stack, &stack, &cluster).await?;
+        let files =
+            project_files::pack(client, &cluster, &args.stack, &mut stack, target.is_remote()).await?;
+        // An older manager would store the labels, and update all tasks without running a step.
+        if stack.has_gates() {
+            level::require(client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
+        }
+        anonymous::renew(client, args, &cluster, &mut stack).await?;
+        expand_short_images(client, &mut stack).await?;
+        let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
+        keep_current_images(&mut stack, &cluster)?;
+        let has_builds = !stack.builds.is_empty();
+        if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
+            level::require(client, IMAGES_LEVEL, "deploying images without a registry").await?;
+        }
+        Ok(Self { invocation, args, cluster, stack, logins, files })
     }
 
-    async fn build_and_apply(&mut self, buildx: &Buildx, builds: &ServiceBuilds) -> Result<(), CliError> {
-        let identities = IdentitySearch::start(&self.stack);
-        let built = BuiltImages::build(buildx, builds, &self.args.stack, &mut self.stack).await?;
-        identities.warn().await;
-        // The cluster may have changed during the build.
-        let cluster = Cluster::read(&self.client).await?;
-        self.apply(&cluster, built).await
+    /// The caller must clean up `buildx`, however the deploy ends.
+    async fn build_and_apply(mut self, buildx: &mut Option<Buildx>) -> Result<(), CliError> {
+        let invocation = self.invocation;
+        let client = invocation.client;
+        let mut built = BuiltImages::default();
+        if !self.stack.builds.is_empty() {
+            let (bake, builds) = plan_builds(&self.stack, &client.persist(|| client.nodes()).await?)?;
+            let buildx = buildx.insert(Buildx::new(bake)?);
+            let identities = IdentitySearch::start(&self.stack);
+            built = BuiltImages::build(buildx, &builds, &self.args.stack, &mut self.stack).await?;
+            identities.warn().await;
+            // The cluster may have changed during the build.
+            self.cluster = client.persist(|| Cluster::read(client)).await?;
+        }
+        let images = self.pin_images().await?;
+        invocation.until_current(async || self.attempt(&images, &mut built).await).await
     }
 
-    async fn apply(&mut self, cluster: &Cluster, built: BuiltImages<'_>) -> Result<(), CliError> {
-        let deployed = self.read_deployed(cluster).await?;
-        let Self { target, args, client, stack, logins, files } = &*self;
-        let DeployArgs { dry_run, prune, detach, .. } = *args;
+    async fn attempt(&mut self, images: &Images, built: &mut BuiltImages<'_>) -> Result<Attempt, CliError> {
+        let client = self.invocation.client;
+        self.cluster = client.persist(|| Cluster::read(client)).await?;
+        keep_current_images(&mut self.stack, &self.cluster)?;
+        let deployed = &client.persist(|| self.read_deployed(images)).await?;
+        let Self { invocation, args, cluster, stack, logins, files } = &*self;
+        let DeployArgs { dry_run, prune, detach, .. } = **args;
         let options = Options { name: &args.stack, dry_run, prune, detach, message: args.message.as_deref() };
-        let deployment =
-            Deployment { target, client, cluster, stack, deployed: &deployed, logins, files, options };
+        let deployment = Deployment { invocation, client, cluster, stack, deployed, logins, files, options };
         deployment.apply(&deployment.plan()?, built).await
     }
 
-    /// Pins the images to their digests, and collects what the plan needs to know about the cluster.
-    async fn read_deployed(&mut self, cluster: &Cluster) -> Result<Deployed, CliError> {
-        let Self { args, client, stack, logins, .. } = self;
+    async fn pin_images(&mut self) -> Result<Images, CliError> {
+        let client = self.invocation.client;
+        let Self { args, cluster, stack, logins, .. } = self;
         for service in stack.services.iter().filter(|service| service.source != ImageSource::Named) {
             logins.remove(&service.name);
         }
         let mut lookups = image_lookups(stack, cluster, logins, args.resolve_image);
         step_images::add_lookups(&mut lookups, stack, cluster, logins, args.resolve_image);
-        let images = Images::look_up(client, lookups, "--resolve-image never").await?;
+        let images =
+            client.persist(|| Images::look_up(client, lookups.clone(), "--resolve-image never")).await?;
         stack.services.iter_mut().for_each(|service| images.pin(&mut service.spec.task));
         stack.services.iter_mut().for_each(|service| images.pin_steps(&mut service.spec.labels));
+        Ok(images)
+    }
 
+    /// Collects what the plan needs to know about the cluster.
+    async fn read_deployed(&self, images: &Images) -> Result<Deployed, CliError> {
+        let client = self.invocation.client;
+        let Self { args, cluster, stack, logins, .. } = self;
         let mut deployed = deployed::read(client, cluster, stack, logins).await?;
         data::read(client, &args.stack, stack, &mut deployed).await?;
         if args.resolve_image != ResolveImage::Never {
-            for (image, login) in untried_logins(stack, &deployed, logins, &images) {
+            for (image, login) in untried_logins(stack, &deployed, logins, images) {
                 check_login(client, image, login).await?;
             }
         }

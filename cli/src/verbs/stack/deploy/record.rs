@@ -1,11 +1,28 @@
-//! Records a deploy as a release in the stack's history. The managers derive its result.
+//! Records a release that this client carries out in the stack's history.
 
 use crate::client::{Client, call, request_id};
 use crate::error::CliError;
 use crate::stdio::say;
+use crate::verbs::stack::follow::announce;
 use std::collections::BTreeSet;
 use swarm_proto::v1;
 use swarm_stack::plan::{Action, Plan, Removal};
+
+/// The history keeps 16 KiB, which must also hold the last line.
+const MAX_CHANGES_BYTES: usize = 15 << 10;
+
+pub fn bounded_changes(mut lines: Vec<String>) -> Vec<String> {
+    let mut bytes: usize = lines.iter().map(String::len).sum();
+    let mut omitted = 0;
+    while bytes > MAX_CHANGES_BYTES
+        && let Some(line) = lines.pop()
+    {
+        bytes -= line.len();
+        omitted += 1;
+    }
+    lines.extend((omitted > 0).then(|| format!("… and {omitted} more")));
+    lines
+}
 
 /// Returns the number of the new release.
 pub async fn begin(client: &Client, plan: &Plan, message: &str) -> Result<u32, CliError> {
@@ -23,15 +40,16 @@ pub async fn begin(client: &Client, plan: &Plan, message: &str) -> Result<u32, C
         stack: plan.stack.clone(),
         message: message.to_owned(),
         restores: plan.restores.unwrap_or_default(),
-        changes: plan.public_lines(),
+        changes: bounded_changes(plan.public_lines()),
         kept_services: kept.difference(&changed).cloned().collect(),
         changed_services: changed.into_iter().collect(),
         removed_services: removed.into_iter().collect(),
         orphaned_services: plan.orphans.clone(),
         request_id: request_id()?,
     };
-    let number = call(client.control().begin_release(request)).await?.number;
-    say(&format!("release {number} of stack \"{}\"", plan.stack));
+    let send = |request| async move { call(client.control().begin_release(request)).await };
+    let number = client.persist(|| send(request.clone())).await?.number;
+    announce(&plan.stack, number);
     Ok(number)
 }
 

@@ -54,6 +54,14 @@ impl<'d> Requests<'d> {
         }
     }
 
+    /// Like [`Self::of`], for a manager that gets all changes at once.
+    pub fn planned_change(&mut self, step: &Step) -> Result<Option<v1::PlannedChange>, CliError> {
+        let Some(request) = self.of(step)? else { return Ok(None) };
+        let file_id = request_id()?;
+        self.note_created(step, &file_id);
+        Ok(Some(v1::PlannedChange { request: Some(request), file_id, new_images: Vec::new() }))
+    }
+
     /// `None` if the step changes nothing.
     pub fn of(&self, step: &Step) -> Result<Option<Request>, CliError> {
         let request_id = request_id()?;
@@ -102,7 +110,7 @@ impl<'d> Requests<'d> {
                     is_redeploy: *is_redeploy,
                     knows_host_ip: true,
                     request_id,
-                    // The revision also changes with the progress of a rollout. A concurrent change is detected after the deploy.
+                    // The revision also changes with the progress of a rollout. A concurrent change supersedes the release.
                     if_revision: None,
                     rollback: false,
                     release: self.release_of(step),

@@ -2,65 +2,103 @@
 
 use super::apply::{Deployment, Options};
 use super::built::BuiltImages;
+use super::invocation::{Attempt, Invocation};
 use super::{ServiceLogins, Shipment, data, deployed, read_logins};
 use crate::args::stack::RollbackArgs;
 use crate::client::{Client, Target};
 use crate::error::CliError;
-use crate::stdio::{print_warnings, say};
+use crate::stdio::say;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::releases::{History, is_redacted};
 use swarm_model::ServiceMode;
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
+use swarm_stack::Stack;
+use swarm_stack::plan::Deployed;
 use swarm_stack::release::{Restored, recorded_stack, restore};
 
 pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let (client, name) = (&Client::connect(target).await?, args.stack.as_str());
-    let history = History::read(client, target, name).await?;
+    let invocation = &Invocation::begin(client, name).await?;
+    let history = client.persist(|| History::read(client, target, name)).await?;
     let number = choose(&history, &args)?;
     warn_of_target(&history, &args, number)?;
-    let response = history.fetch(number).await?;
+    let attempts = invocation.until_current(async || attempt(invocation, &args, &history, number).await);
+    invocation.interruptible(attempts).await
+}
+
+/// Reads the release each time, because the response compares its secrets with the current ones.
+async fn attempt(
+    invocation: &Invocation<'_>,
+    args: &RollbackArgs,
+    history: &History<'_>,
+    number: u32,
+) -> Result<Attempt, CliError> {
+    let client = invocation.client;
+    let name = args.stack.as_str();
+    let cluster = &client.persist(|| Cluster::read(client)).await?;
+    let response = client.persist(|| history.fetch(number)).await?;
     check_restorable(&response, number).map_err(|error| error.with_help(history.list_help()))?;
     let unmigrated = response.services.iter().filter(|service| service.awaits_hook);
     let unmigrated: Vec<String> = unmigrated.map(|service| service.name.clone()).collect();
     let release = history.parse(number, response)?;
 
-    let cluster = &Cluster::read(client).await?;
     let recorded = recorded_stack(&release);
     let logins = &if args.with_registry_auth { read_logins(&recorded)? } else { ServiceLogins::new() };
-    let mut deployed = deployed::read(client, cluster, &recorded, logins).await?;
-    deployed::read_rollback_targets(client, cluster, &recorded, &mut deployed).await?;
-    data::read(client, name, &recorded, &mut deployed).await?;
+    let deployed = client.persist(|| read_deployed(client, cluster, name, &recorded, logins)).await?;
     let Restored { mut stack, notes, warnings } = restore(&release, &deployed);
     for name in unmigrated {
-        say(&format!(
+        invocation.say_once(&format!(
             "note: service \"{name}\" is not rolled back, because it had no replicas, and so never ran its pre_start steps"
         ));
         stack.leave_out(name);
     }
-    notes.iter().for_each(|note| say(&format!("note: {note}")));
+    notes.iter().for_each(|note| invocation.say_once(&format!("note: {note}")));
 
-    let RollbackArgs { dry_run, prune, detach, .. } = args;
+    let RollbackArgs { dry_run, prune, detach, .. } = *args;
     let options = Options { name, dry_run, prune, detach, message: args.message.as_deref() };
     let files = &Shipment::default();
-    let deployment =
-        Deployment { target, client, cluster, stack: &stack, deployed: &deployed, logins, files, options };
+    let deployment = Deployment {
+        invocation,
+        client,
+        cluster,
+        stack: &stack,
+        deployed: &deployed,
+        logins,
+        files,
+        options,
+    };
     let plan = deployment.plan()?;
     if plan.has_changes() {
-        say(&format!(
+        invocation.say_once(&format!(
             "{} stack \"{name}\" to release {number}",
             if dry_run { "would roll back" } else { "rolling back" }
         ));
-        print_warnings(&warnings);
-        return deployment.apply(&plan, BuiltImages::default()).await;
+        warnings.iter().for_each(|warning| invocation.say_once(&format!("warning: {warning}")));
+    } else {
+        invocation.say_once(&format!(
+            "note: stack \"{name}\" already runs release {number}, so no service is changed"
+        ));
+        if let Some(earlier) = history.last_success_before(number) {
+            let command = format!("{} stack rollback --to {earlier} {name}", client.command());
+            invocation.say_once(&format!("help: `{command}` returns to the successful release before it"));
+        }
     }
-    deployment.print_plan(&plan)?;
-    say(&format!("note: stack \"{name}\" already runs release {number}, so nothing was changed"));
-    if let Some(earlier) = history.last_success_before(number) {
-        let command = format!("{} stack rollback --to {earlier} {name}", target.command);
-        say(&format!("help: `{command}` returns to the successful release before it"));
-    }
-    Ok(())
+    // Even without changes, it supersedes an open release.
+    deployment.apply(&plan, &mut BuiltImages::default()).await
+}
+
+async fn read_deployed(
+    client: &Client,
+    cluster: &Cluster,
+    name: &str,
+    recorded: &Stack,
+    logins: &ServiceLogins,
+) -> Result<Deployed, CliError> {
+    let mut deployed = deployed::read(client, cluster, recorded, logins).await?;
+    deployed::read_rollback_targets(client, cluster, recorded, &mut deployed).await?;
+    data::read(client, name, recorded, &mut deployed).await?;
+    Ok(deployed)
 }
 
 fn choose(history: &History<'_>, args: &RollbackArgs) -> Result<u32, CliError> {

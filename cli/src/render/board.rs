@@ -1,0 +1,160 @@
+//! Renders the progress of a deploy: as a table for a terminal, and as one line for each change for a pipe.
+
+use super::plain;
+use swarm_model::{duration, rfc3339};
+use swarm_proto::v1::{self, ServicePhase};
+
+/// That of `rolling back`.
+const PHASE_WIDTH: usize = 12;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    name: String,
+    phase: &'static str,
+    text: String,
+    /// Its clock runs.
+    is_busy: bool,
+}
+
+impl Entry {
+    pub fn busy(name: &str, phase: &'static str, text: &str) -> Self {
+        Self { name: plain::line(name), phase, text: plain::line(text), is_busy: true }
+    }
+
+    pub fn of(line: &v1::ServiceProgress) -> Self {
+        let (phase, is_busy) = match line.phase() {
+            ServicePhase::Unspecified => ("deploying", true),
+            ServicePhase::Waiting => ("waiting", true),
+            ServicePhase::Pulling => ("pulling", true),
+            ServicePhase::Migrating => ("migrating", true),
+            ServicePhase::Starting => ("starting", true),
+            ServicePhase::Stopping => ("stopping", true),
+            ServicePhase::RollingBack => ("rolling back", true),
+            ServicePhase::AwaitingPromotion => ("canary", false),
+            ServicePhase::Done => ("done", false),
+            ServicePhase::Unchanged => ("unchanged", false),
+            ServicePhase::Removed => ("removed", false),
+            ServicePhase::Failed => ("failed", false),
+            ServicePhase::Skipped => ("skipped", false),
+            ServicePhase::RolledBack => ("rolled back", false),
+            ServicePhase::Halted => ("halted", false),
+        };
+        let text = match line.details.lines().next_back() {
+            _ if line.phase() == ServicePhase::AwaitingPromotion => {
+                format!("{}, waiting for promotion", line.text)
+            }
+            // The error at the end has the details of a failure.
+            Some(last) if line.cause() == v1::FailureCause::Unspecified => format!("{}: {last}", line.text),
+            _ => line.text.clone(),
+        };
+        Self { is_busy, ..Self::busy(&line.name, phase, &text) }
+    }
+
+    pub fn log_line(&self, now_ms: u64) -> String {
+        let Self { name, phase, text, .. } = self;
+        format!("{} {phase:PHASE_WIDTH$} {name}   {text}", rfc3339(now_ms)).trim_end().to_owned()
+    }
+}
+
+struct Row {
+    entry: Entry,
+    busy_ms: u64,
+}
+
+#[derive(Default)]
+pub struct Board {
+    rows: Vec<Row>,
+    steady_ms: u64,
+}
+
+impl Board {
+    /// `steady_ms` counts from the board's creation.
+    pub fn advance(&mut self, steady_ms: u64) {
+        for row in self.rows.iter_mut().filter(|row| row.entry.is_busy) {
+            row.busy_ms += steady_ms.saturating_sub(self.steady_ms);
+        }
+        self.steady_ms = steady_ms;
+    }
+
+    /// Returns false if the board had this entry already.
+    pub fn set(&mut self, entry: &Entry) -> bool {
+        match self.rows.iter_mut().find(|row| row.entry.name == entry.name) {
+            Some(row) if row.entry == *entry => return false,
+            Some(row) => row.entry.clone_from(entry),
+            None => self.rows.push(Row { entry: entry.clone(), busy_ms: 0 }),
+        }
+        true
+    }
+
+    pub fn table(&self) -> Vec<String> {
+        self.fitted(usize::MAX, usize::MAX)
+    }
+
+    /// If the services do not all fit, the busy ones come first.
+    pub fn fitted(&self, width: usize, height: usize) -> Vec<String> {
+        let mut shown = Vec::from_iter(&self.rows);
+        if shown.len() > height {
+            shown.sort_by_key(|row| !row.entry.is_busy);
+            shown.truncate(height.saturating_sub(1));
+        }
+        let longest = self.rows.iter().map(|row| row.entry.name.chars().count()).max().unwrap_or_default();
+        let lines = shown.iter().map(|row| row.line(longest.min(width / 2)));
+        let hidden = self.rows.len() - shown.len();
+        let rest = (hidden > 0).then(|| format!("… and {hidden} more"));
+        lines.chain(rest).take(height).map(|line| shorten(line.trim_end(), width)).collect()
+    }
+}
+
+impl Row {
+    fn line(&self, name_width: usize) -> String {
+        let Entry { name, phase, text, .. } = &self.entry;
+        let time = if self.busy_ms < 1_000 { String::new() } else { duration::age_ms(self.busy_ms) };
+        format!("{:name_width$}  {phase:PHASE_WIDTH$} {time:>6}  {text}", shorten(name, name_width))
+    }
+}
+
+fn shorten(text: &str, width: usize) -> String {
+    if text.chars().count() <= width {
+        return text.to_owned();
+    }
+    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn board() -> Board {
+        let mut board = Board::default();
+        board.set(&Entry::busy("db", "starting", ""));
+        board.set(&Entry::busy("web", "waiting", "waiting for db"));
+        board.advance(2_000);
+        board.set(&Entry { is_busy: false, ..Entry::busy("db", "done", "1 of 1 running") });
+        board.advance(15_000);
+        board
+    }
+
+    #[test]
+    fn columns_align_and_a_finished_service_keeps_its_time() {
+        let expected =
+            ["db   done             2s  1 of 1 running", "web  waiting         15s  waiting for db"];
+        assert_eq!(board().table(), expected);
+    }
+
+    #[test]
+    fn small_terminal_shows_the_busy_services() {
+        let mut board = board();
+        board.set(&Entry::busy("api", "pulling", ""));
+        assert_eq!(board.fitted(13, 2), ["web  waiting…", "… and 2 more"]);
+        assert!(board.fitted(1, 0).is_empty());
+    }
+
+    #[test]
+    fn pipe_gets_each_change_once_without_control_characters() {
+        let mut board = board();
+        let entry = Entry::busy("web", "starting", "a\n\x1b[2J");
+        assert!(board.set(&entry));
+        assert!(!board.set(&entry));
+        assert_eq!(entry.log_line(1), r"1970-01-01T00:00:00.001Z starting     web   a\n\u{1b}[2J");
+    }
+}
