@@ -70,15 +70,15 @@ pub fn after_rejection(steps: &[ReleaseStep], index: usize, reason: String) -> S
 
 fn results(all: &[Standing<'_>], patience: &mut Patience) -> Vec<Action> {
     let has_own_change = all.iter().any(|standing| standing.step.kind != StepKind::Keep);
-    let may_leave = has_own_change
-        && patience.age_ms() >= ADOPTED_MS
-        && !all.iter().any(|standing| standing.step.is_pending());
+    let may_leave = has_own_change && patience.age_ms() >= ADOPTED_MS;
     let mut actions = Vec::new();
     for standing in all {
         let state = match (&standing.health, &standing.turn) {
             (Some(Health::Done), _) => Some(StepState::Done),
             (Some(Health::Failed(failure)), _) => Some(StepState::Failed(failure.clone())),
-            (Some(Health::Working(_)), _) if may_leave && is_bystander(standing) => {
+            (Some(Health::Working(_)), _)
+                if may_leave && is_bystander(standing) && !is_needed(standing, all) =>
+            {
                 Some(StepState::Unchanged)
             }
             (Some(Health::Working(work)), _) => after_limit(standing.index, work, patience),
@@ -97,6 +97,21 @@ fn results(all: &[Standing<'_>], patience: &mut Patience) -> Vec<Action> {
 fn is_bystander(standing: &Standing<'_>) -> bool {
     standing.step.kind == StepKind::Keep
         && standing.service.is_some_and(|service| !service.is_in_update() && !service.is_step_running)
+}
+
+/// True if a pending step may be waiting for the kept service, also through another kept one. Unless it is a job, it may be the
+/// replacement of a service that is to be pruned.
+fn is_needed(kept: &Standing<'_>, all: &[Standing<'_>]) -> bool {
+    let name = &kept.step.name;
+    let is_job = kept.service.is_some_and(|service| service.is_job);
+    let steps = || all.iter().skip(kept.index + 1).map(|standing| standing.step);
+    let mut waiting = steps().filter(|step| step.is_pending() || step.kind == StepKind::Keep);
+    let needs = |step: &ReleaseStep| {
+        step.is_of_service(name)
+            || step.after.iter().any(|wait| wait.service == *name)
+            || (step.kind == StepKind::Prune && !is_job)
+    };
+    steps().any(ReleaseStep::is_pending) && waiting.any(needs)
 }
 
 fn after_limit(index: usize, work: &Work, patience: &mut Patience) -> Option<StepState> {
@@ -159,9 +174,11 @@ fn is_busy(standing: &Standing<'_>) -> bool {
     let step = standing.step;
     let may_roll_back = step.undo == Undo::Done
         || step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
+    // A restart can turn a rollback into an update with canaries.
+    let is_moving = |service: &ServiceFacts| service.is_in_update() && !service.is_promotable;
     matches!(standing.health, Some(Health::Working(_)))
         || (step.is_pending() && matches!(standing.turn, Turn::AfterExit(_) | Turn::AfterRecovery(..)))
-        || (may_roll_back && standing.service.is_some_and(ServiceFacts::is_in_update))
+        || (may_roll_back && standing.service.is_some_and(is_moving))
 }
 
 fn failed(step: &ReleaseStep, error: &str) -> Next {

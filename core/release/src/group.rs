@@ -54,7 +54,10 @@ pub fn consequence<'r>(
 
 /// Set if the step has prepared a service that no later step will start.
 fn abandoned_for<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r str> {
-    if step.kind != StepKind::Prepare || step.state != StepState::Running {
+    // Without replicas, a preparation is done at once.
+    let is_open =
+        step.state == StepState::Running || (step.state == StepState::Done && step.undo == Undo::Possible);
+    if step.kind != StepKind::Prepare || !is_open {
         return None;
     }
     let last = steps.iter().rfind(|other| other.is_of_service(&step.name))?;

@@ -23,6 +23,8 @@ mod health;
 mod patience;
 mod progress;
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod turn;
 
 pub use decide::{Action, Next, after_rejection, next};

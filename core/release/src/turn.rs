@@ -64,8 +64,8 @@ struct Pass<'r> {
 
 impl<'r> Pass<'r> {
     fn add(&mut self, index: usize, step: &'r ReleaseStep) {
-        let is_judged =
-            step.state == StepState::Running || (step.state == StepState::Done && step.undo == Undo::Done);
+        let is_undone = step.state == StepState::Done && step.undo == Undo::Done && !step.is_removal();
+        let is_judged = step.state == StepState::Running || is_undone;
         let health = is_judged.then(|| health(step, self.facts));
         let turn = if step.is_pending() || step.kind == StepKind::Keep { self.turn(step) } else { Turn::Now };
         let service = self.facts.services.get(&step.name).filter(|_| step.kind != StepKind::Provide);

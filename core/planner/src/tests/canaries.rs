@@ -188,7 +188,7 @@ fn rollback_while_waiting_replaces_only_the_canary() {
 #[test]
 fn rollback_of_a_stack_has_no_canary_stage() {
     let mut cluster = awaiting_promotion();
-    cluster.deploy_as(staged("v0"), ReleasePart { number: None, is_rollback: true });
+    cluster.deploy_as(staged("v0"), ReleasePart { is_rollback: true, ..ReleasePart::default() });
     cluster.run_for(MINUTE_MS);
     assert_eq!(cluster.images(), "v0 v0 v0");
 }

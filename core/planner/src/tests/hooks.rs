@@ -421,7 +421,7 @@ fn rollback_runs_no_hook() {
     cluster.pass_hook();
     cluster.change(1, ServiceChange::Back);
     assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (0, "v1 v1 v1"));
-    cluster.deploy_as(hooked("v0"), ReleasePart { number: None, is_rollback: true });
+    cluster.deploy_as(hooked("v0"), ReleasePart { is_rollback: true, ..ReleasePart::default() });
     assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (0, "v0 v0 v0"));
 }
 

@@ -48,10 +48,12 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
 pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part: ReleasePart) {
     let container = service.container();
     let has_not_run = before.gates.awaiting_hook.contains(&container) || !is_in_use(state, before, container);
+    // A service without replicas is prepared without its hook, which then runs when it is scaled up.
+    let skips_hook = part.skips_hook && (!before.gates.is_start_held || before.has_run_steps());
     service.gates.is_start_held = part.holds_start && has_not_run;
     if service.gates.is_start_held {
         service.gates.awaiting_hook.insert(container);
-    } else if part.skips_hook || (before.gates.is_start_held && service.has_run_steps()) {
+    } else if skips_hook || (before.gates.is_start_held && service.has_run_steps()) {
         service.gates.awaiting_hook.remove(&container);
     }
 }

@@ -28,6 +28,7 @@ mod ports;
 mod properties;
 mod quota;
 mod readiness;
+mod release_runs;
 mod releases;
 mod roles;
 mod rollbacks;

@@ -33,7 +33,7 @@ pub fn new_release(changed: &[&str], kept: &[&str]) -> NewRelease {
 }
 
 /// The service `s{n}` with the image `tag`.
-fn app(n: u64, tag: u32) -> StoredSpec {
+pub fn app(n: u64, tag: u32) -> StoredSpec {
     StoredSpec { template: format!("{{\"image\":{tag}}}").into(), ..in_stack(0, n, 2) }
 }
 
