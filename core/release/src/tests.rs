@@ -58,6 +58,7 @@ fn failed() -> StepState {
 fn update(phase: UpdatePhase) -> Option<ServiceUpdate> {
     let message = "".into();
     Some(ServiceUpdate {
+        restore_rules: None,
         phase,
         message,
         started_ms: 0,

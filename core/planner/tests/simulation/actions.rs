@@ -27,7 +27,7 @@ impl World {
         if self.state.has_slots() && self.percent(4) {
             self.random_data_action()?;
         }
-        if self.percent(6) {
+        if !self.has_releases() && self.percent(6) {
             self.random_gate_action()?;
         }
         let is_new_leader = self.percent(2);
@@ -36,6 +36,9 @@ impl World {
             self.schedules.clear();
         }
         self.lead(is_new_leader && self.state.has_slots())?;
+        if self.has_releases() {
+            self.lead_release_with_faults(is_new_leader)?;
+        }
         // A host may be slower than the leader.
         (0..HOSTS).try_for_each(|number| if self.percent(80) { self.work(number) } else { Ok(()) })
     }
@@ -44,6 +47,7 @@ impl World {
         let (kind, host) = (self.pick(&KINDS), self.below(HOSTS));
         let deployed = self.apps.iter().find(|(_, app)| app.kind == kind).map(|(id, app)| (*id, app.clone()));
         match (self.below(100), deployed) {
+            (0..60, _) if self.has_releases() => self.random_release_action(),
             (0..60, None) => self.create(kind),
             (0..60, Some((id, app))) => self.change(id, app),
             (60..72, _) => {
@@ -78,7 +82,7 @@ impl World {
         Ok(())
     }
 
-    fn raise_level(&mut self) -> Checked {
+    pub fn raise_level(&mut self) -> Checked {
         self.note("level raised".into());
         self.seen.insert("level raised".into());
         self.ask(Command::SetFeatureLevel { level: FEATURE_LEVEL, leader_records: None }).map(drop)
@@ -178,7 +182,7 @@ impl World {
         self.update(id, ServiceChange::To(Box::new(spec)), is_redeploy)
     }
 
-    fn update(&mut self, service: ServiceId, change: ServiceChange, is_redeploy: bool) -> Checked {
+    pub fn update(&mut self, service: ServiceId, change: ServiceChange, is_redeploy: bool) -> Checked {
         let versions = self.state.service(&service).unwrap().versions();
         let same_container = versions
             .filter(|(_, known)| matches!(&change, ServiceChange::To(spec) if is_same_container(known, spec)))
@@ -276,8 +280,7 @@ impl World {
         Ok(())
     }
 
-    /// Repairs everything. Then all services must run, and nothing may be written anymore.
-    pub fn converge(&mut self) -> Checked {
+    pub fn repair_hosts(&mut self) -> Checked {
         self.note("repairs".into());
         self.raise_level()?;
         for number in 0..HOSTS {
@@ -286,6 +289,12 @@ impl World {
             }
             self.set_availability(number, Availability::Active)?;
         }
+        Ok(())
+    }
+
+    /// Repairs everything. Then all services must run, and nothing may be written anymore.
+    pub fn converge(&mut self) -> Checked {
+        self.repair_hosts()?;
         for (id, app) in self.apps.clone() {
             let (behavior, tag, replicas) =
                 (App::good_behavior(app.kind), self.now_ms + 1, app.replicas.min(2));
@@ -299,7 +308,7 @@ impl World {
         self.check_at_rest()
     }
 
-    fn come_to_rest(&mut self) -> Checked {
+    pub fn come_to_rest(&mut self) -> Checked {
         for _ in 0..2_000 {
             let revision = self.state.revision();
             self.promote_beside_failing_tasks()?;

@@ -1,7 +1,8 @@
 //! The services that operators deploy, and how their containers behave.
 
+use crate::releases::STACK;
 use serde_json::{Value, json};
-use swarm_model::{CANARY_LABEL, PRE_START_LABEL};
+use swarm_model::{CANARY_LABEL, PRE_START_LABEL, STACK_LABEL};
 use swarm_services::TaskTemplate;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,16 +156,25 @@ impl App {
         !self.steps.is_empty() || self.canaries > 0
     }
 
+    pub fn image(&self) -> String {
+        format!("{}:{}", self.behavior.name(), self.tag)
+    }
+
     /// The image of a step ends in `:TAG.INDEX`, so that its container shows which step it is.
+    pub fn step_image(&self, index: usize) -> String {
+        format!("{}:{}.{index}", self.steps[index].name(), self.tag)
+    }
+
     fn labels(&self) -> Value {
-        let step = |(index, behavior): (usize, &Behavior)| {
-            let image = format!("{}:{}.{index}", behavior.name(), self.tag);
+        let step = |index| {
+            let image = self.step_image(index);
             json!({ "image": image, "command": ["migrate"], "x-timeout": STEP_TIMEOUT })
         };
-        let steps: Value = self.steps.iter().enumerate().map(step).collect();
+        let steps: Value = (0..self.steps.len()).map(step).collect();
         let hook = (!self.steps.is_empty()).then(|| (PRE_START_LABEL, steps.to_string()));
         let canaries = (self.canaries > 0).then(|| (CANARY_LABEL, self.canaries.to_string()));
-        hook.into_iter().chain(canaries).collect()
+        let stack = self.name.starts_with(STACK).then(|| (STACK_LABEL, STACK.to_string()));
+        hook.into_iter().chain(canaries).chain(stack).collect()
     }
 
     /// Docker's `ServiceSpec`.
@@ -181,7 +191,7 @@ impl App {
             |action| json!({ "Parallelism": self.parallelism, "Order": self.order, "FailureAction": action });
         let template = json!({
             "ContainerSpec": {
-                "Image": format!("{}:{}", self.behavior.name(), self.tag),
+                "Image": self.image(),
                 "Mounts": self.data.mounts(),
             },
             "Placement": { "Constraints": Vec::from_iter(self.constraint), "MaxReplicas": self.max_per_node },

@@ -92,7 +92,7 @@ impl World {
         Ok(is_accepted)
     }
 
-    fn promotable(&self) -> Vec<Service> {
+    pub fn promotable(&self) -> Vec<Service> {
         self.state.services().filter(|service| service.promotable_since_ms().is_some()).cloned().collect()
     }
 

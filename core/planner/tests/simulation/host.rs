@@ -20,6 +20,7 @@ pub struct SimContainer {
     pub slot: u32,
     pub image: String,
     pub data: Data,
+    pub started_ms: u64,
     /// When it exits, and with which code.
     pub exit: Option<(u64, i32)>,
     /// True if the managers could not reach it at some time, so that they may have replaced it without waiting.
@@ -170,6 +171,7 @@ impl Host {
                                     slot: task.slot,
                                     image: image.clone(),
                                     data,
+                                    started_ms: now_ms,
                                     exit: behavior
                                         .exit(self.number)
                                         .map(|(after_ms, code)| (now_ms + after_ms, code)),

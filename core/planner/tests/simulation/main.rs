@@ -1,10 +1,10 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 of
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 and R1 to R6 of
 //! `docs/development/invariants.md`.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
 //! and clocks are models. A seed always gives the same run.
 //!
-//! `SIM_SEEDS=n` runs seeds 0 to n-1 (default 150). `SIM_SEED=s` runs only that seed. A failure prints the events that led to it.
+//! `SIM_SEEDS=n` runs seeds 0 to n-1 (default 150, and 16 for releases). `SIM_SEED=s` runs only that seed. A failure prints the events that led to it.
 #![cfg(test)]
 
 mod actions;
@@ -16,11 +16,12 @@ mod drains;
 mod gates;
 mod host;
 mod rebalance;
+mod releases;
 mod world;
 
 use std::collections::BTreeMap;
 use std::thread;
-use world::World;
+use world::{Checked, World};
 
 /// Steps with operator actions and faults. After them, the cluster must come to rest.
 const STEPS: usize = 400;
@@ -62,9 +63,20 @@ fn number(variable: &str) -> Option<u64> {
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text:?} is not a number")))
 }
 
-fn run(seed: u64) -> Result<Vec<String>, (u64, String)> {
+fn change_services(world: &mut World) -> Checked {
+    (0..STEPS).try_for_each(|_| world.random_step())?;
+    world.converge()
+}
+
+fn release_stack(world: &mut World) -> Checked {
+    world.begin_releases()?;
+    (0..STEPS).try_for_each(|_| world.random_step())?;
+    world.converge_releases()
+}
+
+fn run(seed: u64, scenario: fn(&mut World) -> Checked) -> Result<Vec<String>, (u64, String)> {
     let mut world = World::new(seed);
-    match (0..STEPS).try_for_each(|_| world.random_step()).and_then(|()| world.converge()) {
+    match scenario(&mut world) {
         Ok(()) => Ok(world.seen.into_iter().chain(world.gate_ledger.outcomes).collect()),
         Err(problem) => Err((seed, format!("{}\nseed {seed}: {problem}", world.recent_events()))),
     }
@@ -72,9 +84,21 @@ fn run(seed: u64) -> Result<Vec<String>, (u64, String)> {
 
 #[test]
 fn every_seed_keeps_the_invariants() {
-    let seeds = number("SIM_SEED").map_or(0..number("SIM_SEEDS").unwrap_or(150), |seed| seed..seed + 1);
+    run_seeds(change_services, 150, &EXPECTED);
+}
+
+#[test]
+fn every_seed_keeps_the_invariants_of_releases() {
+    run_seeds(release_stack, 16, &releases::EXPECTED);
+}
+
+fn run_seeds(scenario: fn(&mut World) -> Checked, default_seeds: u64, expected: &[&str]) {
+    let seeds =
+        number("SIM_SEED").map_or(0..number("SIM_SEEDS").unwrap_or(default_seeds), |seed| seed..seed + 1);
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let run_share = |core| seeds.clone().skip(core).step_by(cores).map(run).collect::<Result<Vec<_>, _>>();
+    let run_share = |core| {
+        seeds.clone().skip(core).step_by(cores).map(|seed| run(seed, scenario)).collect::<Result<Vec<_>, _>>()
+    };
     let shares: Vec<_> = thread::scope(|scope| {
         let threads: Vec<_> = (0..cores).map(|core| scope.spawn(move || run_share(core))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
@@ -87,6 +111,9 @@ fn every_seed_keeps_the_invariants() {
         *counts.entry(event).or_default() += 1;
     }
     println!("{counts:#?}");
-    let missing = EXPECTED.into_iter().find(|what| !counts.contains_key(*what));
-    assert!(seeds.count() < 100 || missing.is_none(), "over all seeds this never happened: {missing:?}");
+    let missing = expected.iter().copied().find(|what| !counts.contains_key(*what));
+    assert!(
+        seeds.end - seeds.start < default_seeds || missing.is_none(),
+        "over all seeds this never happened: {missing:?}"
+    );
 }

@@ -6,6 +6,7 @@ use crate::data::DataLedger;
 use crate::drains::DrainLedger;
 use crate::gates::GateLedger;
 use crate::host::Host;
+use crate::releases::Releases;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,7 @@ pub struct World {
     pub data_ledger: DataLedger,
     pub drain_ledger: DrainLedger,
     pub gate_ledger: GateLedger,
+    pub releases: Releases,
     pub seen: BTreeSet<String>,
     events: Vec<String>,
 }
@@ -59,6 +61,7 @@ impl World {
             data_ledger: DataLedger::default(),
             drain_ledger: DrainLedger::default(),
             gate_ledger: GateLedger::default(),
+            releases: Releases::default(),
             seen: BTreeSet::new(),
             events: Vec::new(),
         };
@@ -136,6 +139,9 @@ impl World {
         let before = self.state.clone();
         let entry = Entry { request: None, now_ms: self.wall_ms(), command };
         let Applied { reply, events } = apply(&mut self.state, before.revision() + 1, &entry);
+        if self.has_releases() {
+            self.follow_versions(&before);
+        }
         self.check_change(&before, &entry.command, &events)?;
         self.count_hook_result(&before, &entry.command);
         self.note_reported_data(&before, &entry.command);
@@ -215,13 +221,18 @@ impl World {
     pub fn work(&mut self, number: usize) -> Checked {
         let (node, is_connected) = (self.hosts[number].node, self.hosts[number].is_connected);
         self.note_finished_steps(number);
+        self.note_inspection(number);
         if is_connected {
             self.hosts[number].assign(self.state.assigned(&node).tasks);
         }
         for attempt in self.hosts[number].work(self.now_ms) {
             self.check_attempt(number, &attempt)?;
             self.check_data(number, &attempt)?;
-            self.check_gates(number, &attempt)?;
+            if self.has_releases() {
+                self.check_migrations(&attempt)?;
+            } else {
+                self.check_gates(number, &attempt)?;
+            }
         }
         let tasks = self.hosts[number].reports(self.state.feature_level());
         if is_connected && !tasks.is_empty() {
