@@ -89,7 +89,8 @@ fn every_seed_keeps_the_invariants() {
 
 #[test]
 fn every_seed_keeps_the_invariants_of_releases() {
-    run_seeds(release_stack, 16, &releases::EXPECTED);
+    let rare: &[_] = if number("SIM_SEEDS") >= Some(100) { &releases::RARE } else { &[] };
+    run_seeds(release_stack, 16, &[&releases::EXPECTED, rare].concat());
 }
 
 fn run_seeds(scenario: fn(&mut World) -> Checked, default_seeds: u64, expected: &[&str]) {

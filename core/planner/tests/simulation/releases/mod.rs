@@ -20,17 +20,14 @@ pub const STACK: &str = "shop";
 /// Several steps in a row may each stall for ten minutes.
 const END_MS: u64 = 45 * 60_000;
 
-/// These events must occur in a run of many seeds.
-pub const EXPECTED: [&str; 20] = [
+/// These events must occur with the default seeds.
+pub const EXPECTED: [&str; 17] = [
     "commit repeated",
-    "group promoted",
     "group rolled back",
     "late step rejected",
     "older deploy rejected",
     "open release joined",
-    "outdated plan rejected",
     "release failed: HookFailed",
-    "release failed: RolledBack",
     "release failed: TaskFailed",
     "release overtaken",
     "release superseded",
@@ -43,6 +40,8 @@ pub const EXPECTED: [&str; 20] = [
     "took Prune",
     "took Remove",
 ];
+/// These must occur too in a run of many seeds.
+pub const RARE: [&str; 3] = ["group promoted", "outdated plan rejected", "release failed: RolledBack"];
 
 #[derive(Default)]
 pub struct Releases {
