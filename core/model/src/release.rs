@@ -29,6 +29,9 @@ pub struct StackHistory {
     pub files: Vec<ReleasedFile>,
     /// The estimated size, which counts against the cluster's limit.
     pub bytes: usize,
+    /// When the last deploy began that needed no new release. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmed_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

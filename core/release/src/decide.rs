@@ -177,7 +177,7 @@ fn is_busy(standing: &Standing<'_>) -> bool {
     // A restart can turn a rollback into an update with canaries.
     let is_moving = |service: &ServiceFacts| service.is_in_update() && !service.is_promotable;
     matches!(standing.health, Some(Health::Working(_)))
-        || (step.is_pending() && matches!(standing.turn, Turn::AfterExit(_) | Turn::AfterRecovery(..)))
+        || (step.is_pending() && matches!(standing.turn, Turn::AfterCluster(_) | Turn::AfterRecovery(..)))
         || (may_roll_back && standing.service.is_some_and(is_moving))
 }
 

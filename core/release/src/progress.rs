@@ -78,7 +78,9 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
 
 fn why_waiting(turn: &Turn) -> String {
     match turn {
-        Turn::AfterStep(reason) | Turn::AfterExit(reason) | Turn::AfterRecovery(_, reason) => reason.clone(),
+        Turn::AfterStep(reason) | Turn::AfterCluster(reason) | Turn::AfterRecovery(_, reason) => {
+            reason.clone()
+        }
         Turn::Now | Turn::Unsafe(_) | Turn::Never(_) => String::new(),
     }
 }

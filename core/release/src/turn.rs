@@ -25,7 +25,8 @@ pub struct Standing<'r> {
 pub enum Turn {
     Now,
     AfterStep(String),
-    AfterExit(String),
+    /// Containers have to exit, or scheduling has to resume.
+    AfterCluster(String),
     /// The unchanged service of the step at this position does not run.
     AfterRecovery(usize, String),
     Unsafe(StepFailure),
@@ -91,6 +92,10 @@ impl<'r> Pass<'r> {
                     && self.earlier.iter().any(|other| other.step.is_pending()) =>
             {
                 Turn::AfterStep("waiting for the changes before it".into())
+            }
+            // The service that takes its place could not start.
+            Turn::Now if step.kind == StepKind::Remove && self.facts.is_scheduling_paused => {
+                Turn::AfterCluster("waiting until scheduling resumes".into())
             }
             Turn::Now => self.after_exits(step),
             turn => turn,
@@ -173,7 +178,7 @@ impl<'r> Pass<'r> {
         let Some(takeover) = step.takeover.as_ref().filter(|_| step.is_pending()) else { return Turn::Now };
         match outgoing(takeover, self.steps, self.facts) {
             Ok(tasks) if tasks.is_empty() => Turn::Now,
-            Ok(tasks) => Turn::AfterExit(format!("waiting for {} to exit", describe(&tasks))),
+            Ok(tasks) => Turn::AfterCluster(format!("waiting for {} to exit", describe(&tasks))),
             Err(error) => Turn::Unsafe(failure(FailureCause::NodeDown, error)),
         }
     }

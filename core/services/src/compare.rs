@@ -7,7 +7,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, NetworkId, Revision, SecretOrConfigRef, Service, ServicePort, StoredSpec, has_read_socket,
+    BackendProtocol, DnsName, HttpRoute, NetworkId, Revision, RouteAction, SecretOrConfigRef, Service,
+    ServicePort, StoredSpec, has_read_socket,
 };
 use swarm_spec::{
     Field, HookStep, MountType, ServiceSpec, Style, TaskTemplate, capability_name, hook_steps, image, path,
@@ -21,7 +22,7 @@ pub fn is_same_container(a: &StoredSpec, b: &StoredSpec) -> bool {
         && has_read_socket(&a.labels) == has_read_socket(&b.labels)
         && networks(a) == networks(b)
         && ports(a) == ports(b)
-        && a.route_ports() == b.route_ports()
+        && route_targets(a) == route_targets(b)
         && files(a) == files(b)
         && steps(a) == steps(b)
         && is_same_template(a, b)
@@ -67,6 +68,16 @@ fn ports(spec: &StoredSpec) -> Vec<ServicePort> {
     let mut ports = spec.ports.clone();
     ports.sort_by_key(|port| (port.target, port.published, port.protocol, port.mode, port.ip));
     ports
+}
+
+/// The protocol counts, because only a new container has to show that it responds.
+fn route_targets(spec: &StoredSpec) -> BTreeSet<(u16, BackendProtocol)> {
+    spec.routes.iter().filter_map(route_target).collect()
+}
+
+fn route_target(route: &HttpRoute) -> Option<(u16, BackendProtocol)> {
+    let RouteAction::Forward { target, backend, .. } = route.action else { return None };
+    Some((target, backend))
 }
 
 fn files(spec: &StoredSpec) -> BTreeMap<&str, SecretOrConfigRef> {

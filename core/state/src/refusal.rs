@@ -419,7 +419,7 @@ pub enum Refusal {
     #[error("stack \"{0}\" has changed since the deploy was planned; deploy again")]
     PlanOutdated(String),
     #[error(
-        "release {number} of stack \"{stack}\" began later than this deploy, and takes its place; to replace it, deploy again"
+        "a deploy that began later has asked for release {number} of stack \"{stack}\"; to replace that release, deploy again"
     )]
     NewerRelease { stack: String, number: u32 },
     #[error("the release has changed since its step was decided")]

@@ -132,6 +132,9 @@ pub fn has_other_container(before: &ServiceSpec, now: &ServiceSpec, changes: &[C
 
 impl Change {
     fn is_in_container(&self) -> bool {
+        if let Self::RouteChanged { keys, .. } = self {
+            return keys.contains(&"backend");
+        }
         matches!(
             self,
             Self::Image { .. }

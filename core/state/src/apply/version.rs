@@ -38,6 +38,7 @@ fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Ref
     let mut service =
         roll_back(step, before, target, "manually requested rollback", RolloutCause::Requested)?;
     capacity::check_replicas(step.state, &service.spec, Some(before))?;
+    releases::check_no_handover(step, before, &service.spec)?;
     let undone = Some(as_earlier(before));
     if step.state.has_slots() {
         // An automatic rollback must never return to a version that was not stable.
@@ -73,6 +74,7 @@ fn change_to(
     let files = secrets_and_configs::choose_versions(step, &spec.files, kept_versions)?;
     let spec = Arc::new(StoredSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
+    releases::check_no_handover(step, before, &spec)?;
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
     let is_scaling = !update.is_redeploy && only_scales(&before.spec, &spec);
@@ -158,7 +160,7 @@ fn with_spec(
         service.update = rollout();
     }
     // After several bad versions, a rollback still finds the last stable one.
-    if before.is_good || before.previous.is_none() {
+    if before.is_good || (before.previous.is_none() && !before.gates.is_start_held) {
         service.previous = Some(as_earlier(before));
     }
     service.last_changed = step.state.has_slots().then(|| as_earlier(before));
@@ -309,6 +311,7 @@ pub fn update_services_using(
         let files = before.spec.files.iter().map(renew).collect();
         let spec = Arc::new(StoredSpec { files, ..(*before.spec).clone() });
         let mut service = with_spec(step, &before, spec, &[])?;
+        rollbacks::choose_rules(step.state, &before, &mut service, ReleasePart::default());
         gates::follow_spec(step.state, &before, &mut service, Intent::Change);
         let part = ReleasePart { holds_start: before.gates.is_start_held, ..ReleasePart::default() };
         gates::follow_hold(step.state, &before, &mut service, part);

@@ -16,7 +16,7 @@ use swarm_proto::{parse, parse_all, required, v1};
 use swarm_raft::MAX_COMMAND_BYTES;
 use swarm_state::{
     ChangeHistory, Command, CommitRelease, HistoryChange, MAX_RELEASE_STEPS, MAX_STAGED_BYTES, NewRelease,
-    NoteImport, PlanBasis, Reply, StageSteps, StagedStep, State,
+    NoteImport, PlanBasis, Reply, STACK_QUOTA_DIVISOR, StageSteps, StagedStep, State,
 };
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
@@ -35,7 +35,8 @@ pub async fn commit(
 ) -> Result<v1::CommitReleaseResponse, Status> {
     let (permit, mut requests) = permit.split();
     let first = timeout(DEADLINE, requests.message()).await.map_err(|_| too_slow())??;
-    let header = required("header", first.and_then(|first| first.header))?;
+    let header =
+        required("header", first.filter(|first| first.step.is_none()).and_then(|first| first.header))?;
     let stack = required_stack(&header.stack)?;
     object.set("stack", stack);
     ctx.replica.read(|state| permit.scope().history(state, stack).map(drop)).map_err(|e| refusal(&e))?;
@@ -167,12 +168,13 @@ impl<'r> Rehearsal<'r> {
         copy.state.check_basis(&header.stack, &commit.basis, commit.requested_ms).map_err(|e| refusal(&e))?;
         let mut rehearsal =
             Self { ctx, stack: &header.stack, copy, prepared: BTreeSet::new(), imports: Vec::new() };
+        let limit = MAX_STAGED_BYTES / permit.scope().grants().map_or(1, |_| STACK_QUOTA_DIVISOR);
         let mut steps = Vec::new();
         let mut bytes = 0;
         while let Some(request) = requests.message().await? {
             let step = rehearsal.try_step(request).await?;
             bytes += step.bytes();
-            if steps.len() == MAX_RELEASE_STEPS || bytes > MAX_STAGED_BYTES {
+            if steps.len() == MAX_RELEASE_STEPS || bytes > limit {
                 return Err(Status::resource_exhausted("the release is too large; split the stack"));
             }
             steps.push(step);
@@ -189,6 +191,9 @@ impl<'r> Rehearsal<'r> {
     }
 
     async fn try_step(&mut self, request: v1::CommitReleaseRequest) -> Result<StagedStep, Status> {
+        if request.header.is_some() || request.change.iter().any(|change| !change.new_images.is_empty()) {
+            return Err(Status::invalid_argument("a step cannot have a header or new_images"));
+        }
         let step = ReleaseStep::try_from(required("step", request.step)?)?;
         let depends_on = request.depends_on.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
         let command = request.change.map(|change| self.command_for(&step, change)).transpose()?;

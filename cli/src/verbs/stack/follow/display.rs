@@ -78,7 +78,9 @@ impl Display {
                 phase => phase == ServicePhase::Waiting && line.is_due,
             };
             let entry = Entry::of(line);
-            if (self.is_live || !is_noise) && self.board.set(&entry) && !self.is_live {
+            if self.is_live {
+                self.board.set(&entry);
+            } else if !is_noise && self.board.set(&entry) {
                 print(&format!("{}\n", entry.log_line(now_ms())))?;
             }
         }

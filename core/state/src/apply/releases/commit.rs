@@ -7,12 +7,16 @@ use crate::limits::{
 };
 use crate::{CommitRelease, Refusal, Reply, Stage, StageSteps, StagedStep, State};
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     EarlierVersion, ReleaseResult, ReleaseRun, ReleaseStep, Service, ServiceMode, StackHistory, StepKind,
     StepState, StoredSpec, Undo,
 };
+
+/// Two managers may have timed the two deploys that are compared.
+const CLOCK_SKEW_MS: u64 = 1_000;
 
 pub fn stage(step: &mut Step<'_>, stack: &str, steps: &StageSteps) -> Result<Reply, Refusal> {
     let stage = extended(step, stack, steps)?;
@@ -75,13 +79,18 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
     step.state.check_basis(stack, &commit.basis, commit.requested_ms)?;
     let mut stage = Stage { staged_ms: None, ..extended(step, stack, &commit.last_steps)? };
     if let Some(number) = repeated(step.state, &history, &stage, commit) {
+        confirm(step, stack, commit);
         return Ok(Reply::Release(number));
     }
     let run = new_run(step, &mut stage, commit);
     let has_succeeded =
         history.releases.last().is_none_or(|latest| latest.result == Some(ReleaseResult::Succeeded));
     if has_succeeded && run.steps.iter().all(|step| step.state == StepState::Unchanged) {
+        confirm(step, stack, commit);
         return Ok(Reply::Done);
+    }
+    if stage.steps.iter().any(|staged| staged.command.is_some()) {
+        check_not_confirmed(step, &history, commit)?;
     }
     for open in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         Arc::make_mut(open).end(ReleaseResult::Superseded);
@@ -101,6 +110,30 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
     trim::make_room_for_stack(step.state, stack);
     store(step.state, history);
     Ok(Reply::Release(number))
+}
+
+/// A deploy that reverts a commit finds nothing to change while the deploy of that commit is still building, and must outrank it too.
+fn confirm(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) {
+    let now_ms = step.wall_ms;
+    if let Some(history) = step.state.tables.histories.get_mut(stack).map(Arc::make_mut) {
+        history.confirmed_ms = history.confirmed_ms.filter(|ms| *ms <= now_ms).max(Some(commit.requested_ms));
+    }
+}
+
+/// A time in the future is from a wrong clock, and must not block deploys.
+fn check_not_confirmed(
+    step: &Step<'_>,
+    history: &StackHistory,
+    commit: &CommitRelease,
+) -> Result<(), Refusal> {
+    let later = commit.requested_ms.saturating_add(CLOCK_SKEW_MS)..=step.wall_ms;
+    if history.confirmed_ms.is_some_and(|ms| later.contains(&ms)) {
+        return Err(Refusal::NewerRelease {
+            stack: String::from(&*history.stack),
+            number: history.last_number,
+        });
+    }
+    Ok(())
 }
 
 /// The number of the open release, if the new one only asks for its remainder.

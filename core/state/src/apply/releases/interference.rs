@@ -7,11 +7,12 @@ use super::open_run;
 use crate::apply::Step;
 use crate::spec_edits::{is_same_program, with_replicas};
 use crate::{Command, Refusal, ReleasePart, ServiceChange, State};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use swarm_model::{
     RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseStep, RequestId, RolloutCause, Service, StepKind, StepState,
-    UpdatePhase,
+    StoredSpec, UpdatePhase,
 };
 
 /// Call this for a service that is about to be stored with a change.
@@ -77,6 +78,22 @@ pub fn note_removal(step: &mut Step<'_>, service: &Service) {
         run.overtaken_at = Some(name.into());
         *result = Some(ReleaseResult::Superseded);
     }
+}
+
+/// Rejects a change that would supersede a release after it has removed a service, and before it has started the replacement.
+pub fn check_no_handover(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
+    let is_stopping = |own: &&ReleaseStep| own.kind == StepKind::Remove && own.state == StepState::Running;
+    if !step.is_of_release
+        && let Some((release, run)) = step.state.release_involving(before)
+        && let Some(removal) = run.steps.iter().find(is_stopping)
+        && !is_same_program(&before.spec, spec)
+    {
+        return Err(Refusal::Invalid(format!(
+            "release {} is replacing service \"{}\"; try again when its containers have exited, or roll the stack back",
+            release.number, removal.name
+        )));
+    }
+    Ok(())
 }
 
 /// Stops an older client whose release has given way to a later one.

@@ -12,7 +12,7 @@ mod result;
 mod trim;
 
 pub use advance::advance;
-pub use interference::{check_not_superseded, note_change, note_removal};
+pub use interference::{check_no_handover, check_not_superseded, note_change, note_removal};
 pub use promotion::promote;
 
 use super::Step;
@@ -92,6 +92,7 @@ fn history_for(state: &State, stack: &str, new: &NewRelease) -> Result<StackHist
         releases: Vec::new(),
         files: Vec::new(),
         bytes: 0,
+        confirmed_ms: None,
     }))
 }
 
