@@ -182,10 +182,7 @@ fn deployment_that_another_one_overtakes_fails() {
             deploy("shop", 2, "true")?.ok()?;
             first.join().expect("the deployment does not panic")
         })?;
-        first.refused_naming(
-            &[code::FAILED],
-            &["changed service \"shop_web\" during the deploy", "environment RELEASE"],
-        )?;
+        first.refused_naming(&[code::FAILED], &["release 1 was superseded", "stack wait shop"])?;
         deploy("Shop", 2, "true")?
             .refused_naming(&[code::FAILED], &["stack \"shop\" already exists"])
             .map(drop)

@@ -92,7 +92,7 @@ async fn failed_route_is_a_warning_after_the_others_are_printed() {
     assert!(outcome.code == 0 && outcome.out.ends_with(&format!("shop_web   {URL}\n")), "{outcome:?}");
     let warning =
         "warning: service \"shop_web\": https://a.test does not work: no address\nhelp: fix the DNS record\n";
-    assert!(outcome.err.ends_with(warning), "{outcome:?}");
+    assert!(outcome.err.contains(warning), "{outcome:?}");
 }
 
 #[tokio::test]

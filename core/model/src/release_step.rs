@@ -156,7 +156,7 @@ pub enum FailureCause {
     MissingVolume,
     /// A node cannot confirm that a container has exited.
     NodeDown,
-    /// The release has left the service unchanged, and another one needs it.
+    /// An unchanged service that another one needs is down, or a hook cannot run.
     DependencyDown,
     /// An operator has rolled the service back.
     RolledBack,

@@ -17,14 +17,21 @@ fn members<'r>(
     steps.iter().filter(move |other| group.is_some() && other.group == group)
 }
 
-/// A failure counts for the group unless the service tolerates it, or the release has no part in it.
-pub fn failed_member<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r ReleaseStep> {
-    members(steps, step).find(|member| member.failure().is_some_and(|failure| spreads(member, failure.cause)))
+/// The object whose failure stops the step's group: a member, or one for which a member was skipped.
+pub fn culprit<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r str> {
+    members(steps, step).find_map(|member| culprit_of(steps, member))
 }
 
-fn spreads(member: &ReleaseStep, cause: FailureCause) -> bool {
-    cause != FailureCause::SomeTasksFailed
-        && (member.kind != StepKind::Keep || member.undo != Undo::Impossible)
+fn culprit_of<'r>(steps: &'r [ReleaseStep], member: &'r ReleaseStep) -> Option<&'r str> {
+    let failed = match &member.state {
+        StepState::Skipped(name) => {
+            steps.iter().find(|other| other.name == *name && other.failure().is_some())?
+        }
+        // The release has no part in this failure.
+        _ if member.kind == StepKind::Keep && member.undo == Undo::Impossible => return None,
+        _ => member,
+    };
+    (failed.failure()?.cause != FailureCause::SomeTasksFailed).then_some(&failed.name)
 }
 
 pub fn consequence<'r>(
@@ -41,7 +48,7 @@ pub fn consequence<'r>(
             Consequence::Halt(failed)
         });
     }
-    let failed = &failed_member(steps, step)?.name;
+    let failed = culprit(steps, step)?;
     if can_undo && members(steps, step).any(takes_group_back) && follows(step, service) {
         return Some(Consequence::RollBack(failed));
     }

@@ -70,7 +70,7 @@ pub fn health(step: &ReleaseStep, facts: &StackFacts) -> Health {
         Health::Promotable
     } else if service.awaits_hook && service.is_step_running {
         working(ServicePhase::Migrating, running_step(service))
-    } else if has_converged(service) {
+    } else if has_converged(step, service) {
         after_stopping(step, service)
     } else {
         Health::Working(starting(service))
@@ -118,8 +118,7 @@ fn hook_failure(service: &ServiceFacts, is_undone: bool) -> Option<StepFailure> 
     let hook = service.hook.as_ref()?;
     let HookState::Failed(failed) = &hook.state else { return None };
     let cause = service.update.as_ref().and_then(|update| update.cause);
-    let counts =
-        (hook.is_current && service.wanted > 0) || (is_undone && cause == Some(RolloutCause::HookFailed));
+    let counts = hook.is_current || (is_undone && cause == Some(RolloutCause::HookFailed));
     counts.then(|| StepFailure {
         details: failed.details.clone(),
         ..failure(FailureCause::HookFailed, &failed.error)
@@ -159,13 +158,13 @@ fn will_not_run(service: &ServiceFacts, status: &TaskStatus) -> bool {
     }
 }
 
-fn has_converged(service: &ServiceFacts) -> bool {
+fn has_converged(step: &ReleaseStep, service: &ServiceFacts) -> bool {
     if service.is_in_update() {
         return false;
     }
     // A global service wants no task while no node can run it.
     if service.wanted == 0 {
-        return service.obstacle.is_none() || !service.is_job;
+        return service.obstacle.is_none() || !(service.is_job || step.kind == StepKind::Prepare);
     }
     if service.is_job {
         return service.completed >= service.wanted;

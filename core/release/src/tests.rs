@@ -181,3 +181,41 @@ fn adopted_job_delays_only_the_steps_that_need_it() {
     stack.service("import").is_job = false;
     assert_eq!(stack.at(60_000), Next::Watch);
 }
+
+#[test]
+fn scaling_to_zero_does_not_pass_for_a_migration() {
+    let mut stack = Stack::default();
+    stack.add("web", Deploy, Done);
+    stack.add("worker", Deploy, Pending).after = after("web", Until::Migrated);
+    *stack.service("web") = ServiceFacts { awaits_hook: true, ..ServiceFacts::default() };
+    assert_eq!(stack.failure_at(0), Some(FailureCause::DependencyDown));
+}
+
+#[test]
+fn global_successor_without_a_node_is_not_prepared() {
+    let mut stack = Stack::default();
+    stack.add("new", Prepare, Running);
+    stack.add("old", Remove, Pending).after = after("new", Until::Converged);
+    let obstacle = Some("no suitable node".into());
+    *stack.service("new") =
+        ServiceFacts { awaits_hook: true, awaits_start: true, obstacle, ..ServiceFacts::default() };
+    assert_eq!(stack.at(0), Next::Watch);
+    assert_eq!(stack.failure_at(STALL_MS), Some(FailureCause::NoSuitableNode));
+}
+
+#[test]
+fn skipped_member_stops_its_group() {
+    let mut stack = Stack::default();
+    stack.add("cache", Deploy, failed());
+    stack.add_member("web", GroupRollback::Asks, Running);
+    stack.add("worker", Deploy, Skipped("cache".into())).group = Some(0);
+    assert_eq!(stack.at(0), only(Action::RollBack(1, "cache".into())));
+}
+
+#[test]
+fn nothing_makes_way_while_scheduling_is_paused() {
+    let mut stack = Stack::default();
+    stack.add("old", Remove, Pending);
+    stack.facts.is_scheduling_paused = true;
+    assert_eq!(stack.at(0), Next::Wait(ReleaseWait::SchedulingPaused));
+}

@@ -124,10 +124,8 @@ impl<'r> Pass<'r> {
             **wait == own || !removals.iter().any(|removal| removal.after.contains(wait))
         });
         let turn = open.map(|(wait, other)| self.after(step, wait, other)).fold(Turn::Now, Turn::and);
-        match group::failed_member(self.steps, step) {
-            Some(failed) if removals.is_empty() && step.kind != StepKind::Keep => {
-                Turn::Never(failed.name.clone())
-            }
+        match group::culprit(self.steps, step) {
+            Some(failed) if removals.is_empty() && step.kind != StepKind::Keep => Turn::Never(failed.into()),
             _ => turn,
         }
     }
@@ -143,6 +141,10 @@ impl<'r> Pass<'r> {
                     other.index,
                     format!("waiting for {}, which is unchanged and down", wait.service),
                 )
+            }
+            StepState::Done if wait.until == Until::Migrated && other.service.is_some_and(cannot_migrate) => {
+                let error = format!("{} has no replicas, so its pre_start steps have not run", wait.service);
+                Turn::Unsafe(failure(FailureCause::DependencyDown, error))
             }
             StepState::Running if self.has_reached(other, wait.until) => Turn::Now,
             _ => after_end(other.step, &reason(wait, other.step)),
@@ -182,6 +184,10 @@ impl<'r> Pass<'r> {
             Err(error) => Turn::Unsafe(failure(FailureCause::NodeDown, error)),
         }
     }
+}
+
+fn cannot_migrate(service: &ServiceFacts) -> bool {
+    service.wanted == 0 && service.awaits_hook && !service.awaits_start
 }
 
 /// The turn of a step that waits for the end of `other`.

@@ -2,7 +2,7 @@
 
 use super::{Action, Step};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{StepWait, Until};
+use swarm_model::{GroupRollback, StepWait, Until};
 
 /// A step's position before sorting.
 pub type StepId = usize;
@@ -106,6 +106,11 @@ impl Graph {
                 step.group.get_or_insert(group);
             }
         }
+    }
+
+    /// Keeps a service from rolling back with its group, because a port or route that it has taken over would close.
+    pub fn keep_on_failure(&mut self, id: StepId) {
+        self.steps.entry(id).and_modify(|step| step.rollback = GroupRollback::Never);
     }
 
     /// Keeps the order, except that a step moves ahead of the first one that waits for it.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use swarm_model::ImageRef;
 use swarm_spec::image;
 
-/// A hook that is due.
+/// The hook of a version that is being rolled out. It may have run already.
 pub struct Hook<'r> {
     pub owner: &'r Rollout<'r>,
     /// The other services that roll out its code.
@@ -19,7 +19,7 @@ pub struct Hook<'r> {
 pub fn hooks<'r>(rollouts: &'r [Rollout<'r>], stack: &Stack, graph: &Graph) -> Vec<Hook<'r>> {
     let under_way = Vec::from_iter(rollouts.iter().filter(|rollout| rollout.is_under_way()));
     let mut hooks = Vec::new();
-    for owner in rollouts.iter().filter(|rollout| rollout.is_hook_due()) {
+    for owner in rollouts.iter().filter(|rollout| rollout.has_hook() && rollout.is_under_way()) {
         let needed = graph.needed_by(owner.id);
         let mut followers = under_way.clone();
         followers.retain(|other| other.id != owner.id && shares_code(owner, other, stack));

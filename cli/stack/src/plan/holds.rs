@@ -8,7 +8,7 @@ use super::rollout::Rollout;
 use super::{Deployed, Step, prepare};
 use crate::{Problem, Stack};
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{PRE_START_LABEL, Until};
+use swarm_model::{RELEASE_RUNS_LEVEL, Until};
 
 /// Some services should start only when another one has got far enough. Each is given by its last step.
 struct Hold {
@@ -26,14 +26,17 @@ pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, 
     let due = if is_rollback { Vec::new() } else { groups::hooks(&rollouts, stack, &graph) };
     let (hooks, idle): (Vec<_>, Vec<_>) = due.into_iter().partition(|hook| hook.owner.has_replicas());
     let groups = groups::merge(&hooks);
-    let promotions = groups.iter().flat_map(|group| until_promoted(group, &rollouts));
+    let hooks = Vec::from_iter(hooks.into_iter().filter(|hook| hook.owner.is_hook_due()));
+    // Below that level, nobody would take a step after the promotion.
+    let promoted = groups.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
+    let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts));
     let holds = Vec::from_iter(hooks.iter().map(until_migrated).chain(promotions));
 
     let delayed = delayed(&holds, &graph);
     for rollout in &rollouts {
         let is_successor = graph.removals_for(rollout.id).next().is_some();
         // A preparation runs the hook, which a rollback must not do.
-        let skips_hook = is_rollback && rollout.spec.labels.contains_key(PRE_START_LABEL);
+        let skips_hook = is_rollback && rollout.has_hook();
         if (is_successor && !skips_hook) || (delayed.contains(&rollout.id) && rollout.is_hook_due()) {
             prepare::split(&mut graph, rollout, deployed);
         }
@@ -42,8 +45,13 @@ pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, 
         graph.hold_back(&hold.held, hold.awaited_step(&graph), hold.until);
     }
     make_way_late(&mut graph, &rollouts, &holds);
-    for (number, group) in (1..).zip(groups) {
-        group.into_iter().for_each(|member| graph.set_group(member, number));
+    for (number, group) in (1..).zip(&groups) {
+        group.iter().for_each(|member| graph.set_group(*member, number));
+    }
+    for member in rollouts.iter().filter(|rollout| groups.iter().any(|group| group.contains(&rollout.id))) {
+        if deployed.services.values().any(|holder| member.takes_from(holder)) {
+            graph.keep_on_failure(member.id);
+        }
     }
     let warnings = hooks.iter().chain(&idle).flat_map(|hook| early_starts(hook, &graph)).collect();
     (graph.into_steps(), warnings)
@@ -65,12 +73,22 @@ fn until_migrated(hook: &Hook<'_>) -> Hold {
 
 fn until_promoted(group: &BTreeSet<StepId>, rollouts: &[Rollout<'_>]) -> Vec<Hold> {
     let members = rollouts.iter().filter(|rollout| group.contains(&rollout.id));
-    let (with_canaries, others): (Vec<_>, Vec<_>) = members.partition(|member| member.has_canaries());
+    let (with_canaries, mut others): (Vec<_>, Vec<_>) = members.partition(|member| member.has_canaries());
+    // A port or route that its holder has given up must not stay closed until a promotion.
+    others.retain(|member| holders(member, rollouts).next().is_none());
     let held = starting(&others);
     with_canaries
         .iter()
         .map(|member| Hold { held: held.clone(), target: member.id, until: Until::Promoted })
         .collect()
+}
+
+/// The remaining services whose ports or routes the taker gets.
+fn holders(taker: &Rollout<'_>, rollouts: &[Rollout<'_>]) -> impl Iterator<Item = StepId> {
+    rollouts
+        .iter()
+        .filter(|other| other.known.is_some_and(|known| taker.takes_from(known)))
+        .map(|holder| holder.id)
 }
 
 /// The services that the holds make wait longer than their dependencies do.
@@ -96,7 +114,9 @@ fn make_way_late(graph: &mut Graph, rollouts: &[Rollout<'_>], holds: &[Hold]) {
         }
     }
     for hold in holds {
-        let making_way = Vec::from_iter(hold.held.iter().flat_map(|id| graph.making_way_for(*id)));
+        let mut making_way = Vec::from_iter(hold.held.iter().flat_map(|id| graph.making_way_for(*id)));
+        let takers = rollouts.iter().filter(|rollout| hold.held.contains(&rollout.id));
+        making_way.extend(takers.flat_map(|taker| holders(taker, rollouts)).filter(|id| *id != hold.target));
         graph.hold_back(&making_way, hold.awaited_step(graph), hold.until);
     }
 }

@@ -47,7 +47,7 @@ fn of_all<'s>(stack: &'s Stack, writers: &[NewWriter]) -> Vec<Prerequisites<'s>>
     let holders: BTreeSet<&String> = predecessors.map(|other| &other.service).collect();
     let mut all = Vec::new();
     for service in &stack.services {
-        // The dependencies of a rollback are a guess, which must not cause a cycle.
+        // Nobody can edit the dependencies of a rollback, so they must not cause a cycle.
         let goes_first = stack.restores.is_some() && holders.contains(&service.name);
         let mut waits = if goes_first { Vec::new() } else { depends_on(service, stack) };
         for (holder, _) in data::predecessors(writers, &service.name, PredecessorKind::Updated) {

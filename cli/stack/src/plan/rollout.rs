@@ -1,6 +1,7 @@
 //! Predicts what the step of a service will do: whether it starts containers, runs a hook or waits at canaries.
 
 use super::changes::{Change, comparable, exact_changes, has_other_container};
+use super::claims::ports_and_routes;
 use super::graph::{Graph, StepId};
 use super::{Action, Deployed, DeployedService};
 use crate::StackService;
@@ -67,7 +68,18 @@ impl<'s> Rollout<'s> {
 
     /// The hook runs only if the service has replicas.
     pub fn is_hook_due(&self) -> bool {
-        self.spec.labels.contains_key(PRE_START_LABEL) && self.is_gated()
+        self.has_hook() && self.is_gated()
+    }
+
+    pub fn has_hook(&self) -> bool {
+        self.spec.labels.contains_key(PRE_START_LABEL)
+    }
+
+    /// True if the step gives the service a published port or a route that this other one has.
+    pub fn takes_from(&self, holder: &DeployedService) -> bool {
+        let had = self.known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
+        let gained = &ports_and_routes(&self.spec) - &had;
+        !gained.is_empty() && !gained.is_disjoint(&ports_and_routes(&holder.spec))
     }
 
     pub fn has_canaries(&self) -> bool {

@@ -51,6 +51,7 @@ fn deployer_past_its_quota_is_told_the_limit_and_can_scale_down() {
     assert!(matches!(log.ask(service(1, in_stack(0, 1, 9_000))), Reply::Service { .. }));
     let updated = |replicas| change(1, StoredSpec { template: "new".into(), ..in_stack(0, 1, replicas) });
     log.ask_as_deployer(0, updated(9_000)).unwrap();
+    log.end_rollout(1, Verdict::Good);
     log.ask_as_deployer(0, updated(8_000)).unwrap();
     for command in [updated(8_001), back(1)] {
         assert!(matches!(log.ask_as_deployer(0, command), Err(Refusal::StackQuota { .. })));

@@ -147,3 +147,39 @@ fn prepared_service_keeps_a_hook_that_has_not_run() {
     let service = log.state.service(&id(1)).unwrap();
     assert!(service.awaits_hook() && !service.gates.is_start_held);
 }
+
+#[test]
+fn deploy_without_changes_outranks_an_older_one() {
+    let mut log = stack();
+    log.ask(log.planned(1, vec![deploy(1, app(1, 2))]));
+    log.now_ms += 10_000;
+    assert_eq!(log.ask(log.planned(5_000, vec![deploy(1, app(1, 2))])), Reply::Release(1));
+    assert!(matches!(
+        log.refused(log.planned(2_000, vec![deploy(1, app(1, 3))])),
+        Refusal::NewerRelease { .. }
+    ));
+    assert_eq!(log.ask(log.planned(6_000, vec![deploy(1, app(1, 3))])), Reply::Release(2));
+}
+
+#[test]
+fn unproven_service_needs_no_further_release_after_a_success() {
+    let mut log = stack();
+    log.ask(service(3, app(3, 1)));
+    assert_eq!(log.ask(log.planned(1, vec![keep(3)])), Reply::Release(1));
+    log.ask(log.decided(RunStep::End(ReleaseResult::Succeeded)));
+    assert_eq!(log.ask(log.planned(2, vec![keep(3)])), Reply::Done);
+}
+
+#[test]
+fn other_commands_do_not_interrupt_a_handover() {
+    let mut log = stack();
+    log.ask(service(3, app(3, 1)));
+    let step = ReleaseStep::new("s3".into(), StepKind::Remove);
+    let removal =
+        StagedStep { step, command: Some(Command::RemoveService { service: id(3) }), depends_on: Vec::new() };
+    log.ask(log.planned(1, vec![removal, deploy(1, app(1, 2)), keep(2)]));
+    log.ask(log.taking(0));
+    assert!(log.refused(change(1, app(1, 3))).to_string().contains("is replacing service \"s3\""));
+    log.ask(Command::RemoveService { service: id(2) });
+    assert!(log.open_run().steps[1].is_pending());
+}

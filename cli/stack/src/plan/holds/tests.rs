@@ -73,6 +73,31 @@ fn hook_runs_before_the_canaries_and_its_service_starts_after_them() {
 }
 
 #[test]
+fn group_outlasts_its_hook() {
+    let text = file(1, &[("a", HOOK), ("b", "")]);
+    let mut deployed = cluster_with(&text);
+    deployed.services.values_mut().for_each(|known| known.has_unfinished_update = true);
+    assert_eq!(show(&pruning(&text, &deployed)), "Keep a*, Keep b*");
+}
+
+#[test]
+fn older_cluster_holds_nothing_until_a_promotion() {
+    let services = [("a", &*format!("{HOOK}{CANARY}")), ("b", "")];
+    let older = Deployed { feature_level: 11, ..cluster_with(&file(1, &services)) };
+    assert_eq!(show(&pruning(&file(2, &services), &older)), "Deploy a*, Deploy b* a:Migrated");
+}
+
+#[test]
+fn moved_port_is_not_closed_for_a_hook_a_promotion_or_a_rollback() {
+    let gated = format!("{HOOK}{CANARY}");
+    let before = file(1, &[("a", &gated), ("b", "")]) + "  proxy: {image: p, ports: ['80:80']}";
+    let after = file(2, &[("a", &gated), ("b", "ports: ['80:80']")]) + "  proxy: {image: p}";
+    let plan = pruning(&after, &cluster_with(&before));
+    assert_eq!(show(&plan), "Deploy a*, Deploy proxy a:Migrated, Deploy b* proxy:Converged a:Migrated");
+    assert_eq!(outlines(&plan)[2].rollback, GroupRollback::Never);
+}
+
+#[test]
 fn new_image_that_cannot_wait_for_the_hook_gets_a_warning() {
     for (keys, words) in [("depends_on: [b]", "`depends_on`"), ("deploy: {replicas: 0}", "0 replicas")] {
         let plan = upgrade(&[("a", &format!("{HOOK}{keys}")), ("b", "")]);

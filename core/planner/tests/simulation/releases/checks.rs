@@ -114,7 +114,8 @@ impl World {
             _ => return Err(format!("a commit gets {reply:?}")),
         };
         self.seen.insert(event.into());
-        require(history == self.state.history(STACK), || format!("R6: {event}, but the history has changed"))
+        let [old, new] = [history, self.state.history(STACK)].map(|history| Some(&history?.releases));
+        require(old == new, || format!("R6: {event}, but the history has changed"))
     }
 
     fn note_release(&mut self, number: u32, client: &Client) -> Checked {

@@ -83,9 +83,7 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
         return Ok(Reply::Release(number));
     }
     let run = new_run(step, &mut stage, commit);
-    let has_succeeded =
-        history.releases.last().is_none_or(|latest| latest.result == Some(ReleaseResult::Succeeded));
-    if has_succeeded && run.steps.iter().all(|step| step.state == StepState::Unchanged) {
+    if is_needless(step.state, &history, &run) {
         confirm(step, stack, commit);
         return Ok(Reply::Done);
     }
@@ -110,6 +108,17 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
     trim::make_room_for_stack(step.state, stack);
     store(step.state, history);
     Ok(Reply::Release(number))
+}
+
+/// After a success, only a rollout in progress makes a release without changes wait. That success has left the other services alone too.
+fn is_needless(state: &State, history: &StackHistory, run: &ReleaseRun) -> bool {
+    let mut awaited = run.steps.iter().filter(|step| step.state != StepState::Unchanged);
+    let Some(latest) = history.releases.last() else { return awaited.next().is_none() };
+    let is_updating = |step: &ReleaseStep| {
+        state.service_of_stack(&history.stack, &step.name).is_some_and(Service::is_in_update)
+    };
+    latest.result == Some(ReleaseResult::Succeeded)
+        && awaited.all(|step| step.kind == StepKind::Keep && !is_updating(step))
 }
 
 /// A deploy that reverts a commit finds nothing to change while the deploy of that commit is still building, and must outrank it too.

@@ -11,8 +11,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use swarm_model::{
-    RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseStep, RequestId, RolloutCause, Service, StepKind, StepState,
-    StoredSpec, UpdatePhase,
+    RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId, RolloutCause, Service, StepKind,
+    StepState, StoredSpec, UpdatePhase,
 };
 
 /// Call this for a service that is about to be stored with a change.
@@ -64,12 +64,15 @@ fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
     }
 }
 
-/// A kept service counts too, so that no release goes on creating services after `stack rm`.
+/// A kept service counts too, so that no release goes on creating services after `stack rm`. It does not interrupt a handover.
 pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     let index = step.index;
     let name = service.spec.name.as_str();
     let stack = service.stack.as_deref().filter(|_| !step.is_of_release);
     let Some((run, result)) = stack.and_then(|stack| open_run(step, stack)) else { return };
+    if handover(run).is_some() && !run.involves(name) {
+        return;
+    }
     let Some(own) = run.steps.iter_mut().rfind(|own| own.is_of_service(name)) else { return };
     run.disturbed = index;
     if own.kind == StepKind::Prune {
@@ -80,12 +83,16 @@ pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     }
 }
 
+/// The removal of a service whose containers are making way for its replacement.
+fn handover(run: &ReleaseRun) -> Option<&ReleaseStep> {
+    run.steps.iter().find(|step| step.kind == StepKind::Remove && step.state == StepState::Running)
+}
+
 /// Rejects a change that would supersede a release after it has removed a service, and before it has started the replacement.
 pub fn check_no_handover(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
-    let is_stopping = |own: &&ReleaseStep| own.kind == StepKind::Remove && own.state == StepState::Running;
     if !step.is_of_release
         && let Some((release, run)) = step.state.release_involving(before)
-        && let Some(removal) = run.steps.iter().find(is_stopping)
+        && let Some(removal) = handover(run)
         && !is_same_program(&before.spec, spec)
     {
         return Err(Refusal::Invalid(format!(
