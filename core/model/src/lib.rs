@@ -174,14 +174,13 @@ pub use read_socket::{SOCKET_LABEL, has_read_socket};
 pub use reference::{Purpose, ShortPrefix};
 pub use release::{
     AwaitedService, MAX_RELEASE_MESSAGE_BYTES, MAX_RELEASES, Release, ReleaseResult, ReleasedFile,
-    ReleasedService, StackHistory,
+    ReleasedService, Rescale, StackHistory,
 };
 pub use release_progress::{ServicePhase, ServiceProgress};
 pub use release_step::{
     FailureCause, GroupRollback, ReleaseRun, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState,
     StepWait, Takeover, Undo, Until,
 };
-pub use rescale::Rescale;
 pub use revision::Revision;
 pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};

@@ -3,8 +3,8 @@
 //! A release has everything that a rollback needs, because the stack's services, secrets and networks may be gone by then.
 
 use crate::{
-    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Rescale, Revision, SecretOrConfigData,
-    SecretOrConfigId, SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
+    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Revision, SecretOrConfigData, SecretOrConfigId,
+    SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -117,6 +117,13 @@ pub enum ReleaseResult {
     Failed(String),
     /// A later change came before it had a result.
     Superseded,
+}
+
+/// A change of a service's replica count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rescale {
+    pub from: u32,
+    pub to: u32,
 }
 
 impl StackHistory {

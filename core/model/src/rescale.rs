@@ -1,14 +1,6 @@
 //! Reads from a stack's history which replica counts a rollback undoes.
 
-use crate::{DnsName, ServiceMode, StackHistory};
-use serde::{Deserialize, Serialize};
-
-/// A change of a service's replica count.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rescale {
-    pub from: u32,
-    pub to: u32,
-}
+use crate::{DnsName, Rescale, ServiceMode, StackHistory};
 
 impl Rescale {
     /// `None` unless both modes are replicated, and their counts differ.
