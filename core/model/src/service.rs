@@ -334,6 +334,10 @@ pub struct Service {
     /// Since `RELEASES_LEVEL`.
     #[serde(default, skip_serializing_if = "Gates::is_unused")]
     pub gates: Gates,
+    /// For each route that another service still had when this one got it, the revision of that change. Of the services with a route, the
+    /// one that has had it longest serves it. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub route_claims: BTreeMap<String, Revision>,
 }
 
 impl Service {

@@ -5228,6 +5228,9 @@ pub struct ReleasePart {
     /// only for a restart of a container that has passed its hook; needs feature level 12
     #[prost(bool, tag = "3")]
     pub skips_hook: bool,
+    /// it may get routes that another service of its stack has yet to give up; needs feature level 12
+    #[prost(bool, tag = "4")]
+    pub queues_routes: bool,
 }
 /// Present if the service has steps or canaries, or has had a hook.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6375,6 +6378,9 @@ pub struct Service {
     pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "27")]
     pub gates: ::core::option::Option<Gates>,
+    /// by host and path: those that another service still serves
+    #[prost(string, repeated, tag = "31")]
+    pub queued_routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// only if the request names the service; absent: none, a viewer asks, or an older release
     #[prost(message, optional, tag = "30")]
     pub rollback: ::core::option::Option<RollbackTarget>,

@@ -77,6 +77,21 @@ mod slow {
     use crate::code;
 
     #[test]
+    fn renamed_service_keeps_its_route_until_the_successor_works() {
+        scenario(Setup::hosts(1), |w| {
+            let cluster = Cluster::form(w, 1)?;
+            cluster.deploy(&WEB.yaml())?.ok()?;
+            let renamed = WEB.yaml().replace("web:", "app:");
+            let crashing = renamed.replace("http-echo, '8000', v1", "busybox, 'false'");
+            cluster.deploy_with("--prune", &crashing)?.refused_naming(&[code::FAILED], &["shop_app"])?;
+            ensure!(cluster.site(w.host(1))?.version()? == "v1", "the old service must serve");
+            cluster.deploy_with("--prune", &renamed.replace("'8000', v1", "'8000', v2"))?.ok()?;
+            ensure!(cluster.site(w.host(1))?.version()? == "v2", "the successor must serve");
+            Ok(())
+        });
+    }
+
+    #[test]
     fn version_on_localhost_fails_while_the_old_one_serves() {
         scenario(Setup::hosts(1), |w| {
             let cluster = Cluster::form(w, 1)?;

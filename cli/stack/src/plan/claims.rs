@@ -3,6 +3,7 @@
 use super::Deployed;
 use crate::route_labels;
 use std::collections::BTreeSet;
+use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_spec::{Port, PortProtocol, ServiceSpec};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +30,13 @@ impl Claim {
 pub fn ports_and_routes(spec: &ServiceSpec) -> BTreeSet<Claim> {
     let names = route_labels::of_labels(&spec.labels).map(|route| Claim::Route(route.name()));
     spec.endpoint.ports.iter().filter_map(Claim::of_port).chain(names).collect()
+}
+
+/// The claims that a holder must give up before another service can get them. For routes, see `route_moves`.
+pub fn exclusive(spec: &ServiceSpec, deployed: &Deployed) -> BTreeSet<Claim> {
+    let mut claims = ports_and_routes(spec);
+    claims.retain(|claim| !matches!(claim, Claim::Route(_)) || deployed.feature_level < RELEASE_RUNS_LEVEL);
+    claims
 }
 
 /// The proxy's ports, if the service has routes. Others must give them up first, although the service does not take them.

@@ -51,6 +51,8 @@ pub struct DeployedService {
     pub outdated_files: BTreeSet<String>,
     /// The cluster has no routes for it. It may still have route labels, if an older release has stored them.
     pub is_unrouted: bool,
+    /// The names of its routes that another service still serves.
+    pub queued_routes: BTreeSet<String>,
     pub is_rollout_paused: bool,
     /// The hook of its current container has failed.
     pub has_failed_hook: bool,

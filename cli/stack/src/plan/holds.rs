@@ -5,6 +5,7 @@
 use super::graph::{Graph, StepId};
 use super::groups::{self, Hook};
 use super::rollout::Rollout;
+use super::route_moves::RouteMove;
 use super::{Deployed, Step, prepare};
 use crate::{Problem, Stack};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +18,13 @@ struct Hold {
     until: Until,
 }
 
-/// Takes the steps of the services. Returns them with warnings about the services that start before their migration.
-pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, Vec<Problem>) {
+/// Takes the steps of the services. Returns them with warnings about the waits that were left out.
+pub fn add(
+    steps: Vec<Step>,
+    stack: &Stack,
+    deployed: &Deployed,
+    moves: &[RouteMove<'_>],
+) -> (Vec<Step>, Vec<Problem>) {
     let mut graph = Graph::new(steps);
     let rollouts =
         Vec::from_iter(stack.services.iter().filter_map(|service| Rollout::of(service, &graph, deployed)));
@@ -30,7 +36,8 @@ pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, 
     // Below that level, nobody would take a step after the promotion.
     let promoted = groups.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
     let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts));
-    let holds = Vec::from_iter(hooks.iter().map(until_migrated).chain(promotions));
+    let handovers = moves.iter().filter_map(|moved| until_taken(moved, &graph));
+    let holds = Vec::from_iter(hooks.iter().map(until_migrated).chain(handovers).chain(promotions));
 
     let delayed = delayed(&holds, &graph);
     for rollout in &rollouts {
@@ -38,7 +45,7 @@ pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, 
         // A preparation runs the hook, which a rollback must not do.
         let skips_hook = is_rollback && rollout.has_hook();
         if (is_successor && !skips_hook) || (delayed.contains(&rollout.id) && rollout.is_hook_due()) {
-            prepare::split(&mut graph, rollout, deployed);
+            prepare::split(&mut graph, rollout, deployed, moves);
         }
     }
     for hold in &holds {
@@ -49,11 +56,17 @@ pub fn add(steps: Vec<Step>, stack: &Stack, deployed: &Deployed) -> (Vec<Step>, 
         group.iter().for_each(|member| graph.set_group(*member, number));
     }
     for member in rollouts.iter().filter(|rollout| groups.iter().any(|group| group.contains(&rollout.id))) {
-        if deployed.services.values().any(|holder| member.takes_from(holder)) {
+        if deployed
+            .services
+            .iter()
+            .any(|(name, holder)| graph.last_step(name).is_some() && member.takes_from(holder))
+        {
             graph.keep_on_failure(member.id);
         }
     }
-    let warnings = hooks.iter().chain(&idle).flat_map(|hook| early_starts(hook, &graph)).collect();
+    let gaps = moves.iter().filter(|moved| has_gap(moved, &graph)).map(RouteMove::warn_of_gap);
+    let warnings =
+        hooks.iter().chain(&idle).flat_map(|hook| early_starts(hook, &graph)).chain(gaps).collect();
     (graph.into_steps(), warnings)
 }
 
@@ -69,6 +82,18 @@ fn starting(members: &[&Rollout<'_>]) -> Vec<StepId> {
 
 fn until_migrated(hook: &Hook<'_>) -> Hold {
     Hold { held: starting(&hook.followers), target: hook.owner.id, until: Until::Migrated }
+}
+
+/// `None` if the holder is pruned, which happens last anyway.
+fn until_taken(moved: &RouteMove<'_>, graph: &Graph) -> Option<Hold> {
+    let (holder, _) = graph.last_step(moved.holder)?;
+    let (taker, _) = graph.last_step(&moved.taker.name)?;
+    Some(Hold { held: vec![holder], target: taker, until: Until::Finished })
+}
+
+fn has_gap(moved: &RouteMove<'_>, graph: &Graph) -> bool {
+    until_taken(moved, graph)
+        .is_some_and(|hold| hold.held.iter().any(|holder| !graph.needed_by(*holder).contains(&hold.target)))
 }
 
 fn until_promoted(group: &BTreeSet<StepId>, rollouts: &[Rollout<'_>]) -> Vec<Hold> {
@@ -99,7 +124,7 @@ fn delayed(holds: &[Hold], graph: &Graph) -> BTreeSet<StepId> {
         let earlier = graph.needed_by(*target);
         for &id in held.iter().filter(|id| !earlier.contains(id)) {
             let waits_anyway = needed.entry(id).or_insert_with(|| graph.needed_by(id)).contains(target);
-            delayed.extend((*until == Until::Promoted || !waits_anyway).then_some(id));
+            delayed.extend((*until != Until::Migrated || !waits_anyway).then_some(id));
         }
     }
     delayed

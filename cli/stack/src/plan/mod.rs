@@ -21,6 +21,7 @@ mod outline;
 mod prepare;
 mod prerequisites;
 mod rollout;
+mod route_moves;
 mod services;
 mod unused;
 mod warnings;
@@ -38,7 +39,7 @@ pub use unused::{ObjectKind, UnusedObject};
 
 use crate::{At, Contents, Problem, Stack, StackSecretOrConfig};
 use orphans::Pruned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{GroupRollback, NetworkSpec, SecretOrConfigKind, StepWait};
 use swarm_spec::ServiceSpec;
 
@@ -51,6 +52,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Removes the pruned services that block no other service. Runs last, and only if nothing has failed.
     pub cleanup: Vec<Step>,
+    /// The services that get a route while another one still serves it.
+    pub route_takers: BTreeSet<String>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
     /// For each service that needs a port or route of an orphan, the name of that orphan.
@@ -150,10 +153,13 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let mut steps: Vec<Step> = networks.chain(files).collect();
     let unlisted = orphans::find(name, stack, deployed);
     let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
-    let mut pruned = Pruned::new(if prune { unlisted } else { BTreeMap::new() }, &data.new_writers);
+    let removed = if prune { unlisted } else { BTreeMap::new() };
+    let moves = route_moves::find(name, stack, deployed);
+    let route_takers = route_moves::takers(&moves, stack, deployed, &removed.keys().copied().collect())?;
+    let mut pruned = Pruned::new(removed, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
-    let (services, early_starts) =
-        holds::add(services::steps(turns, stack, deployed, &mut pruned), stack, deployed);
+    let (services, order_warnings) =
+        holds::add(services::steps(turns, stack, deployed, &mut pruned), stack, deployed, &moves);
     steps.extend(services);
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
@@ -168,6 +174,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         restores: stack.restores,
         steps,
         cleanup,
+        route_takers,
         blocking_orphans: orphans::blocking(&orphans, stack, deployed),
         orphans,
         inactive,
@@ -175,7 +182,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         warnings: [
             warnings::find(name, stack, deployed),
             data::warnings(&data, stack, deployed),
-            early_starts,
+            order_warnings,
         ]
         .concat(),
         new_writers: data.new_writers,

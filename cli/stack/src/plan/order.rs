@@ -3,7 +3,7 @@
 //!
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
-use super::claims::{Claim, blocking_routes_of, ports_and_routes};
+use super::claims::{Claim, blocking_routes_of, exclusive};
 use super::graph::required;
 use super::prerequisites::Prerequisites;
 use super::{Deployed, DeployedService};
@@ -113,8 +113,8 @@ fn graph<'s>(sorted: Vec<Prerequisites<'s>>, deployed: &'s Deployed) -> BTreeMap
     let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, Prerequisites { service, waits: dependencies }) in sorted.into_iter().enumerate() {
         let known = deployed.services.get(&service.name);
-        let had = known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
-        let wanted = ports_and_routes(&service.spec);
+        let had = known.map(|known| exclusive(&known.spec, deployed)).unwrap_or_default();
+        let wanted = exclusive(&service.spec, deployed);
         for claim in had.difference(&wanted).cloned() {
             dropped_by.entry(claim).or_default().push(index);
         }

@@ -1,9 +1,9 @@
 //! Finds the services that are no longer in the files, and decides when `--prune` removes them.
 //!
-//! They keep serving until the deploy has succeeded. The exception is a service whose published port, route or writable mount another
+//! They keep serving until the deploy has succeeded. The exception is a service whose published port or writable mount another
 //! one takes over, as after a rename. It is removed right before that service starts.
 
-use super::claims::{Claim, blocking_routes_of, ports_and_routes};
+use super::claims::{Claim, blocking_routes_of, exclusive, ports_and_routes};
 use super::graph::required;
 use super::{Action, Deployed, DeployedService, Removal, Step, data};
 use crate::{Stack, StackService};
@@ -49,8 +49,8 @@ fn devices(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
     spec.task.container.mounts.iter().filter(is_device).map(|mount| Claim::Mount(mount.source.clone()))
 }
 
-fn claims(spec: &ServiceSpec) -> BTreeSet<Claim> {
-    ports_and_routes(spec).into_iter().chain(devices(spec)).collect()
+fn claims(spec: &ServiceSpec, deployed: &Deployed) -> BTreeSet<Claim> {
+    exclusive(spec, deployed).into_iter().chain(devices(spec)).collect()
 }
 
 fn claims_in_use(known: &DeployedService) -> BTreeSet<Claim> {
@@ -85,7 +85,7 @@ impl<'d> Pruned<'d> {
         after: &mut Vec<StepWait>,
     ) -> Vec<Step> {
         let had = deployed.services.get(&service.name).map(claims_in_use).unwrap_or_default();
-        let wanted = claims(&service.spec);
+        let wanted = claims(&service.spec, deployed);
         let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
         let holders = needed.filter_map(|claim| self.holders.get(&claim)).flatten();
         let writers = data::predecessors(self.writers, &service.name, PredecessorKind::Pruned);

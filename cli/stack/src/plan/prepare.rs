@@ -2,16 +2,19 @@
 //!
 //! A renamed service is prepared while its predecessor still serves. Its hook may then use their volume, as in any update.
 
-use super::claims::ports_and_routes;
+use super::claims::{Claim, ports_and_routes};
 use super::graph::Graph;
 use super::rollout::Rollout;
+use super::route_moves::RouteMove;
 use super::services::without;
 use super::{Action, Change, Deployed, Part, Step};
+use crate::route_labels;
+use std::collections::BTreeSet;
 use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_spec::{DataKind, ServiceSpec};
 
 /// Does nothing if the start of the service cannot be held.
-pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed) {
+pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed, moves: &[RouteMove<'_>]) {
     if deployed.feature_level < RELEASE_RUNS_LEVEL || rollout.spec.mode.is_job() || !rollout.has_replicas() {
         return;
     }
@@ -19,10 +22,18 @@ pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed) {
     let predecessors = Vec::from_iter(removed.map(|known| &known.spec));
     if let Some(prepared) = prepared_spec(rollout, &predecessors)
         && let Some((id, step)) = graph.last_step(&rollout.service.name)
-        && let Some((prepare, start)) = halves(step, prepared)
+        && let Some((prepare, start)) = halves(step, with_given_routes(prepared, moves))
     {
         graph.split(id, prepare, start);
     }
+}
+
+/// The old tasks serve these until the service starts.
+fn with_given_routes(mut spec: ServiceSpec, moves: &[RouteMove<'_>]) -> ServiceSpec {
+    for moved in moves.iter().filter(|moved| *moved.holder == spec.name) {
+        route_labels::add_to(&mut spec.labels, &moved.route);
+    }
+    spec
 }
 
 /// `None` if no task can be held next to those of the predecessors.
@@ -31,7 +42,10 @@ fn prepared_spec(rollout: &Rollout<'_>, predecessors: &[&ServiceSpec]) -> Option
         return Some(rollout.spec.clone());
     }
     let before = rollout.known.map(|known| &known.spec);
-    let new_claims = &ports_and_routes(&rollout.spec) - &before.map(ports_and_routes).unwrap_or_default();
+    let mut new_claims = &ports_and_routes(&rollout.spec) - &before.map(ports_and_routes).unwrap_or_default();
+    // It queues for the routes of its predecessors, so that requests wait for it once they are gone.
+    let inherited = BTreeSet::from_iter(predecessors.iter().copied().flat_map(ports_and_routes));
+    new_claims.retain(|claim| !(matches!(claim, Claim::Route(_)) && inherited.contains(claim)));
     let mut spec = without(&rollout.spec, &new_claims);
     spec.task.resources.reservations.nano_cpus = 0;
     spec.task.resources.reservations.memory_bytes = 0;

@@ -53,7 +53,8 @@ fn prune_does_not_name_the_certificate_of_an_inactive_service() {
 }
 
 #[test]
-fn moved_route_is_given_up_before_it_is_taken() {
+fn older_cluster_gives_a_route_up_before_it_is_taken() {
+    let cluster_with = |text: &str| Deployed { feature_level: ROUTES_LEVEL, ..cluster_with(text) };
     let file = |a: &str, b: &str| {
         format!("services: {{a: {{image: a, x-ports: [{a}]}}, b: {{image: b, x-ports: [{b}]}}}}")
     };
@@ -100,6 +101,7 @@ fn pruned_service_goes_first_only_if_it_blocks_a_route() {
         [("x-ports: ['a.test:80']", true), ("ports: ['443:443']", true), ("x-ports: ['b.test:80']", false)]
     {
         let mut deployed = cluster_with(&format!("services: {{old: {{image: o, {keys}}}}}"));
+        deployed.feature_level = ROUTES_LEVEL;
         deployed.proxy_ports = vec![80, 443];
         let pruned = plan("shop", &one(&web("'a.test:80'")), &deployed, true).unwrap();
         assert_eq!(pruned.lines()[0].starts_with("- service shop_old"), goes_first, "{keys}");

@@ -4,9 +4,24 @@ use super::ports;
 use crate::{Refusal, State};
 use alloc::string::ToString;
 use swarm_model::{
-    HostPort, HttpRoute, HttpSettings, MAX_ROUTES, Protocol, Scheme, SecretOrConfigKind, Service, ServiceId,
-    SiteName,
+    HostPort, HttpRoute, HttpSettings, MAX_ROUTES, Protocol, Revision, Scheme, SecretOrConfigKind, Service,
+    ServiceId, SiteName,
 };
+
+/// Lets a service wait for those of its new routes that another one has, if `since` is set. Call this before [`check_service`].
+pub fn queue(state: &State, service: &mut Service, since: Option<Revision>) {
+    let Service { id, spec, route_claims, .. } = service;
+    route_claims.retain(|name, _| spec.routes.iter().any(|route| route.name() == *name));
+    let Some(since) = since else { return };
+    let new =
+        spec.routes.iter().filter(|route| !state.service(id).is_some_and(|stored| has_route(stored, route)));
+    let taken = new.filter(|route| state.routed_services().any(|other| has_route(other, route)));
+    route_claims.extend(taken.map(|route| (route.name(), since)));
+}
+
+fn has_route(service: &Service, route: &HttpRoute) -> bool {
+    service.spec.routes.iter().any(|own| own.has_same_match(route))
+}
 
 /// Checks a service as it is about to be stored.
 pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
@@ -28,7 +43,7 @@ pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
     check_ports_are_free(state, &settings, Some(service.id))?;
     for (position, route) in routes.iter().enumerate() {
         routes.iter().take(position).try_for_each(|own| check_own_pair(route, own, service))?;
-        others().try_for_each(|other| check_against(route, service, other))?;
+        others().try_for_each(|other| check_against(state, route, service, other))?;
         check_certificate(state, route, others().chain([service]))?;
     }
     Ok(())
@@ -78,7 +93,12 @@ fn routes_of<'s>(service: &'s Service, host: &'s SiteName) -> impl Iterator<Item
     service.spec.routes.iter().filter(move |route| route.host == *host)
 }
 
-fn check_against(route: &HttpRoute, service: &Service, other: &Service) -> Result<(), Refusal> {
+fn check_against(
+    state: &State,
+    route: &HttpRoute,
+    service: &Service,
+    other: &Service,
+) -> Result<(), Refusal> {
     for theirs in routes_of(other, &route.host) {
         if other.stack != service.stack {
             return Err(Refusal::HostOfOtherStack {
@@ -86,7 +106,11 @@ fn check_against(route: &HttpRoute, service: &Service, other: &Service) -> Resul
                 service: other.spec.name.clone(),
             });
         }
-        check_pair(route, theirs, other)?;
+        let is_in_queue = service.route_claims.contains_key(&route.name())
+            || state.service(&service.id).is_some_and(|stored| has_route(stored, route));
+        if !is_in_queue {
+            check_pair(route, theirs, other)?;
+        }
     }
     Ok(())
 }

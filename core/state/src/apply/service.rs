@@ -67,12 +67,14 @@ pub fn create_with_files(
         had_deployer: false,
         private_aliases: BTreeSet::new(),
         gates: Gates::default(),
+        route_claims: BTreeMap::new(),
     };
     releases::check_not_superseded(step.state, service.stack.as_deref(), *release)?;
     service.gates.is_start_held = release.holds_start;
     if release.holds_start || (service.spec.hook_steps > 0 && !release.is_rollback) {
         service.gates.awaiting_hook.insert(service.container());
     }
+    routes::queue(step.state, &mut service, release.queues_routes.then_some(step.index));
     routes::check_service(step.state, &service)?;
     job::follow_spec(step, None, &mut service);
     capacity::check_spec_bytes(step.state, &service, None)?;

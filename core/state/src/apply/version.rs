@@ -93,6 +93,7 @@ fn change_to(
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
+    routes::queue(step.state, &mut service, update.release.queues_routes.then_some(step.index));
     routes::check_service(step.state, &service)?;
     if update.is_redeploy && !service.is_scheduled() && slot::retry_given_up(step, &service) {
         // The new tasks have to pass `monitor`, as the first ones had to.
@@ -163,7 +164,9 @@ fn with_spec(
     if before.is_good || (before.previous.is_none() && !before.gates.is_start_held) {
         service.previous = Some(as_earlier(before));
     }
-    service.last_changed = step.state.has_slots().then(|| as_earlier(before));
+    if !before.gates.is_start_held {
+        service.last_changed = step.state.has_slots().then(|| as_earlier(before));
+    }
     service.spec = spec;
     Ok(service)
 }
@@ -246,7 +249,9 @@ pub fn roll_back(
     choose_version(step, &mut service, &spec, Some(before.container_of(version)));
     service.update =
         (!spec.mode.is_job()).then(|| new_rollout(step, UpdatePhase::RollingBack, message, cause));
-    let service = Service { previous: None, last_changed: None, spec, ..service };
+    let mut service = Service { previous: None, last_changed: None, spec, ..service };
+    // A route that the release has just handed over must not keep a failed version running.
+    routes::queue(step.state, &mut service, step.state.release_involving(before).map(|_| step.index));
     routes::check_service(step.state, &service)?;
     Ok(service)
 }

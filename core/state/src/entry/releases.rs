@@ -126,19 +126,22 @@ pub struct ReleasePart {
     pub number: Option<u32>,
     /// The spec has run before, so it has no hook and no canaries to pass.
     pub is_rollback: bool,
-    /// See [`swarm_model::Gates::is_start_held`]. This field and the next exist since `RELEASE_RUNS_LEVEL`.
+    /// See [`swarm_model::Gates::is_start_held`]. This field and those below exist since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub holds_start: bool,
     /// The new container starts without its hook.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub skips_hook: bool,
+    /// The service may get routes that another one of its stack has yet to give up.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub queues_routes: bool,
 }
 
 impl ReleasePart {
     pub(super) fn level(&self) -> u32 {
         highest_level(&[
             (!self.is_none(), RELEASES_LEVEL),
-            (self.holds_start || self.skips_hook, RELEASE_RUNS_LEVEL),
+            (self.holds_start || self.skips_hook || self.queues_routes, RELEASE_RUNS_LEVEL),
         ])
     }
 

@@ -39,14 +39,24 @@ impl State {
         self.indices.routed_services.iter().filter_map(|id| self.service(id))
     }
 
-    /// Sorted by host and path.
+    /// Each with the service that serves it. Sorted by host and path.
     pub fn routes(&self) -> Vec<(&HttpRoute, &Service)> {
         let mut routes = Vec::new();
         for service in self.routed_services() {
             routes.extend(service.spec.routes.iter().map(|route| (route, service)));
         }
-        routes.sort_by_key(|&(route, _)| (&route.host, &route.path));
+        routes.sort_by_cached_key(|&(route, service)| {
+            (&route.host, &route.path, service.route_claims.get(&route.name()))
+        });
+        routes.dedup_by(|(later, _), (first, _)| later.has_same_match(first));
         routes
+    }
+
+    /// True if the service gets this route of its spec only when another one gives it up.
+    pub fn is_queued(&self, service: &Service, route: &HttpRoute) -> bool {
+        let mut served = self.edge.iter().flat_map(|edge| &edge.routes);
+        !service.route_claims.is_empty()
+            && served.any(|one| one.route.has_same_match(route) && one.service != service.id)
     }
 
     /// A service's route as edge nodes serve it: with `https` if any route of its host has that.

@@ -252,3 +252,20 @@ fn deployer_cannot_use_up_the_routes_of_the_cluster() {
     let refusal = log.ask_as_deployer(1, with_hundred(3)).unwrap_err();
     assert!(matches!(refusal, Refusal::StackQuota { wanted: 300, quota: 250, .. }), "{refusal}");
 }
+
+#[test]
+fn queued_route_is_served_once_its_holder_gives_it_up() {
+    let mut log = Log::new();
+    let spec = |n| routed(0, n, &["a.test:80"]);
+    let release = ReleasePart { queues_routes: true, ..ReleasePart::default() };
+    let queued = |n, spec| Command::CreateService(Box::new(CreateService { id: id(n), spec, release }));
+    let servers = |log: &Log| Vec::from_iter(log.state.routes().iter().map(|(_, service)| service.id));
+    accept(&mut log, service(2, spec(2)));
+    accept(&mut log, queued(1, spec(1)));
+    accept(&mut log, change(2, StoredSpec { template: "new".into(), ..spec(2) }));
+    assert_eq!(servers(&log), [id(2)]);
+    accept(&mut log, change(2, routed(0, 2, &[])));
+    assert_eq!(servers(&log), [id(1)]);
+    assert!(matches!(log.refused(change(2, spec(2))), Refusal::RouteConflict { .. }));
+    assert!(matches!(log.refused(queued(3, routed(1, 3, &["a.test:80"]))), Refusal::HostOfOtherStack { .. }));
+}

@@ -8,7 +8,7 @@ use crate::rpc::failure::refusal;
 use crate::rpc::unhealthy_services::has_earlier_container;
 use std::sync::Arc;
 use swarm_deployer::StackScope;
-use swarm_model::{Purpose, Service, ServiceId, SlotResult, StoredSpec, is_step_job};
+use swarm_model::{HttpRoute, Purpose, Service, ServiceId, SlotResult, StoredSpec, is_step_job};
 use swarm_os::now_ms;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
@@ -148,6 +148,12 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
         has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),
         outdated_files: state.outdated_files(service).map(|file| file.to_string()).collect(),
         gates: gates::to_message(state, service, has_details),
+        queued_routes: spec
+            .routes
+            .iter()
+            .filter(|route| state.is_queued(service, route))
+            .map(HttpRoute::name)
+            .collect(),
         urls: routes::urls(state, service),
         ..v1::Service::default()
     }

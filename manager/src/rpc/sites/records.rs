@@ -106,7 +106,12 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
     let spec = &service.spec;
     RoutedService {
         name: spec.name.to_string(),
-        routes: spec.routes.iter().map(|route| state.as_served(route).clone()).collect(),
+        routes: spec
+            .routes
+            .iter()
+            .filter(|route| !state.is_queued(service, route))
+            .map(|route| state.as_served(route).clone())
+            .collect(),
         wanted: count_wanted(state, service, now_ms),
         ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task)).collect(),
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),

@@ -183,7 +183,12 @@ impl Deployment<'_> {
         if !self.options.detach {
             invocation.stage.set(Stage::CheckingRoutes);
             let mut released = self.stack.clone();
-            released.services.retain(|service| !is_left_out(&progress, &service.name));
+            let is_queued = |name: &str| {
+                snapshot.services.get(name).is_some_and(|service| !service.queued_routes.is_empty())
+            };
+            released
+                .services
+                .retain(|service| !is_left_out(&progress, &service.name) && !is_queued(&service.name));
             until_planned_routes_work(client, &released, plan).await?;
             say(&format!("total time: {:.1} s", invocation.began.elapsed().as_secs_f64()));
         }

@@ -129,6 +129,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,
             outdated_files: service.outdated_files.iter().cloned().collect(),
+            queued_routes: service.queued_routes.iter().cloned().collect(),
             is_unrouted: service.urls.is_empty(),
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             has_failed_hook: failed_hook(service).is_some_and(|hook| hook.is_current),

@@ -20,6 +20,8 @@ pub struct Requests<'d> {
     kept_services: BTreeSet<String>,
     /// The services that have a hook or canaries, and whose current container has passed them.
     past_gates: BTreeSet<String>,
+    /// As in [`Plan`].
+    route_takers: BTreeSet<String>,
     /// The number is 0 until the release has begun.
     pub release: v1::ReleasePart,
 }
@@ -39,11 +41,16 @@ impl<'d> Requests<'d> {
             .filter(|(_, known)| deployed.feature_level >= RELEASES_LEVEL && has_passed(known));
         Self {
             past_gates: passed.map(|(name, _)| name.clone()).collect(),
+            route_takers: plan.route_takers.clone(),
             file_ids,
             logins,
             new_services: creations.map(|step| step.name.clone()).collect(),
             kept_services: kept.map(|step| step.name.clone()).collect(),
-            release: v1::ReleasePart { number: 0, is_rollback: plan.restores.is_some(), skips_hook: false },
+            release: v1::ReleasePart {
+                number: 0,
+                is_rollback: plan.restores.is_some(),
+                ..Default::default()
+            },
         }
     }
 
@@ -123,7 +130,8 @@ impl<'d> Requests<'d> {
 
     /// The history records only the last change of each service.
     fn release_of(&self, step: &Step) -> Option<v1::ReleasePart> {
-        let mut part = self.release;
+        let mut part =
+            v1::ReleasePart { queues_routes: self.route_takers.contains(&step.name), ..self.release };
         if step.is_release() {
             // The step gives the running program other ports. Canaries would keep the old ones from the next service.
             part.is_rollback = self.past_gates.contains(&step.name);

@@ -98,6 +98,29 @@ fn moved_port_is_not_closed_for_a_hook_a_promotion_or_a_rollback() {
 }
 
 #[test]
+fn route_stays_with_its_holder_until_the_taker_is_stable() {
+    const ROUTE: &str = "x-ports: ['a.test:80'],";
+    let mut deployed = cluster_with(&file(1, &[("a", ROUTE)]));
+    let dependent = format!("{ROUTE} depends_on: [a]");
+    for (services, expected, gaps) in [
+        (&[("b", ROUTE)][..], "Deploy b, Prune a", 0),
+        (&[("a", ""), ("b", ROUTE)], "Deploy b, Deploy a b:Finished", 0),
+        (&[("a", HOOK), ("b", ROUTE)], "Prepare a*, Deploy b* a:Migrated, Deploy a* b:Finished", 0),
+        (&[("a", ""), ("b", &dependent)], "Deploy a, Deploy b a:Started", 1),
+    ] {
+        let plan = pruning(&file(2, services), &deployed);
+        assert_eq!((show(&plan).as_str(), plan.warnings.len()), (expected, gaps));
+        assert!(plan.route_takers.contains("shop_b"));
+    }
+    let renamed = file(2, &[("b", ROUTE)]);
+    let first = pruning(&renamed, &deployed);
+    execute(&mut deployed, &first.steps[0]);
+    service(&mut deployed, "shop_b").queued_routes.insert("a.test".into());
+    assert!(plan("shop", &one(&renamed), &deployed, false).unwrap_err()[0].text.contains("`--prune`"));
+    assert!(plan("shop", &one(&file(1, &[("a", ROUTE)])), &deployed, false).is_ok());
+}
+
+#[test]
 fn new_image_that_cannot_wait_for_the_hook_gets_a_warning() {
     for (keys, words) in [("depends_on: [b]", "`depends_on`"), ("deploy: {replicas: 0}", "0 replicas")] {
         let plan = upgrade(&[("a", &format!("{HOOK}{keys}")), ("b", "")]);

@@ -1,0 +1,85 @@
+//! Moves a route between services without a gap. From `RELEASE_RUNS_LEVEL`, the new service queues for the route, and the old one gives it
+//! up once the new one is stable.
+
+use super::{Deployed, DeployedService};
+use crate::{Problem, Stack, StackService, route_labels};
+use std::collections::BTreeSet;
+use swarm_model::{HttpRoute, RELEASE_RUNS_LEVEL};
+use swarm_spec::ServiceSpec;
+
+pub struct RouteMove<'s> {
+    /// As the holder has it.
+    pub route: HttpRoute,
+    pub holder: &'s String,
+    pub taker: &'s StackService,
+}
+
+fn has_route(spec: &ServiceSpec, route: &HttpRoute) -> bool {
+    route_labels::of_labels(&spec.labels).any(|own| own.has_same_match(route))
+}
+
+fn served_routes(known: &DeployedService) -> impl Iterator<Item = HttpRoute> {
+    route_labels::of_labels(&known.spec.labels).filter(|route| !known.queued_routes.contains(&route.name()))
+}
+
+/// The routes that a service of the stack serves, and that the files give to another one.
+pub fn find<'s>(name: &str, stack: &'s Stack, deployed: &'s Deployed) -> Vec<RouteMove<'s>> {
+    let mut moves = Vec::new();
+    if deployed.feature_level < RELEASE_RUNS_LEVEL {
+        return moves;
+    }
+    for (holder, known) in deployed.services.iter().filter(|(_, known)| known.stack() == Some(name)) {
+        for route in served_routes(known) {
+            let takers =
+                stack.services.iter().filter(|taker| taker.name != *holder && has_route(&taker.spec, &route));
+            moves.extend(takers.map(|taker| RouteMove { route: route.clone(), holder, taker }));
+        }
+    }
+    moves
+}
+
+/// Returns the services that may queue. Fails if one of them would stay in the queue, because another service keeps one of its routes.
+pub fn takers(
+    moves: &[RouteMove<'_>],
+    stack: &Stack,
+    deployed: &Deployed,
+    pruned: &BTreeSet<&String>,
+) -> Result<BTreeSet<String>, Vec<Problem>> {
+    let is_listed = |name: &String| stack.services.iter().any(|service| service.name == *name);
+    let staying = deployed.services.iter().filter(|(name, _)| !is_listed(name) && !pruned.contains(name));
+    let listed = stack.services.iter().map(|service| (&service.name, &service.spec));
+    let afterward = listed.chain(staying.map(|(name, known)| (name, &known.spec)));
+    for RouteMove { taker, .. } in moves {
+        for route in route_labels::of_labels(&taker.spec.labels) {
+            if let Some((other, _)) =
+                afterward.clone().find(|(name, spec)| **name != taker.name && has_route(spec, &route))
+            {
+                let is_in_files = is_listed(other) || stack.inactive_services.contains(other);
+                let fix = if is_in_files {
+                    "give it to only one of them"
+                } else {
+                    "`--prune` removes that service"
+                };
+                let text = format!(
+                    "route \"{}\" of service \"{}\" conflicts with service \"{other}\"; {fix}",
+                    route.name(),
+                    taker.name
+                );
+                return Err(vec![Problem::new(taker.at, text)]);
+            }
+        }
+    }
+    Ok(moves.iter().map(|moved| moved.taker.name.clone()).collect())
+}
+
+impl RouteMove<'_> {
+    pub fn warn_of_gap(&self) -> Problem {
+        let Self { route, holder, taker } = self;
+        let text = format!(
+            "route \"{}\" is down until service \"{}\" has started, which has to wait for service \"{holder}\"",
+            route.name(),
+            taker.name
+        );
+        Problem::new(taker.at, text)
+    }
+}
