@@ -103,7 +103,7 @@ fn find_failure(step: &ReleaseStep, service: &ServiceFacts) -> Option<StepFailur
         return Some(failure);
     }
     match &service.update {
-        Some(update) if is_undone || update.phase.is_paused() => Some(rollout_failure(update)),
+        Some(update) if is_undone || update.phase.is_paused() => Some(rollout_failure(service, update)),
         None if is_undone => Some(failure(FailureCause::RolledBack, "it was rolled back")),
         Some(update) if update.phase.is_open() || service.is_good || service.wanted == 0 => None,
         Some(_) if step.kind != StepKind::Keep => {
@@ -125,7 +125,7 @@ fn hook_failure(service: &ServiceFacts, is_undone: bool) -> Option<StepFailure> 
     })
 }
 
-fn rollout_failure(update: &ServiceUpdate) -> StepFailure {
+fn rollout_failure(service: &ServiceFacts, update: &ServiceUpdate) -> StepFailure {
     let cause = match update.cause {
         Some(RolloutCause::Requested) => FailureCause::RolledBack,
         Some(RolloutCause::NoSuitableNode) => FailureCause::NoSuitableNode,
@@ -134,7 +134,16 @@ fn rollout_failure(update: &ServiceUpdate) -> StepFailure {
         Some(RolloutCause::TaskFailed) | None => FailureCause::TaskFailed,
     };
     let (error, details) = update.split_cause();
-    StepFailure { cause, error: error.into(), details: details.into() }
+    // The details begin with the task's error. Only the task's status says whether viewers may read that.
+    let mut reasons = service.tasks.iter().map(|task| task.status.without_details().describe_failure());
+    match reasons.find_map(|reason| Some((details.strip_prefix(reason.as_str())?, reason))) {
+        Some((rest, reason)) => StepFailure {
+            cause,
+            error: format!("{error}: {reason}"),
+            details: rest.trim_start_matches("; ").into(),
+        },
+        None => StepFailure { cause, error: error.into(), details: details.into() },
+    }
 }
 
 /// Applies outside of a rollout.

@@ -8,8 +8,10 @@ use swarm_model::{Release, ReleaseResult, StoredSpec};
 pub fn rollback_target(releases: &[Arc<Release>]) -> Option<u32> {
     let (latest, earlier) = releases.split_last()?;
     let has_succeeded = latest.result == Some(ReleaseResult::Succeeded);
-    // Another attempt must not return to the release that the first one was leaving.
-    if !has_succeeded && latest.restores.is_some() && latest.restores == rollback_target(earlier) {
+    // A script may repeat its rollback. That must neither return to the release that an unfinished one was leaving, nor go further back
+    // after one that has left a failed release.
+    let can_be_undone = has_succeeded && earlier.last().is_some_and(|left| left.is_rollback_target());
+    if !can_be_undone && latest.restores.is_some() && latest.restores == rollback_target(earlier) {
         return latest.restores;
     }
     // A rollback can differ from its target, because it leaves jobs and added services alone.

@@ -9,8 +9,8 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigRef, StoredSpec,
-    is_secret_or_config_name,
+    Revision, SecretOrConfig, SecretOrConfigData, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigRef,
+    Service, StoredSpec, is_derived_job, is_secret_or_config_name,
 };
 
 pub fn create(step: &mut Step<'_>, create: &CreateFile) -> Result<Reply, Refusal> {
@@ -67,7 +67,8 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
         quota::check_new_data(step, file.id, data.0.len())?;
         file.earlier.insert(before.version, Arc::clone(&before.data));
         file.data = Arc::clone(data);
-        file.version = step.index;
+        file.version = restored_version(step, &before, data).unwrap_or(step.index);
+        file.earlier.remove(&file.version);
     }
     let latest = file.version;
     if file != *before {
@@ -80,6 +81,20 @@ pub fn update(step: &mut Step<'_>, update: &UpdateFile) -> Result<Reply, Refusal
         forget_unused_versions(step);
     }
     Ok(Reply::File(before.id))
+}
+
+/// A release that restores data gives it its former version, so that services which still have it keep their tasks. That is impossible
+/// if a service stays on a higher one, because a history takes the highest version for the current one.
+fn restored_version(step: &Step<'_>, file: &SecretOrConfig, data: &SecretOrConfigData) -> Option<Revision> {
+    let (&version, _) =
+        file.earlier.iter().rfind(|(_, earlier)| step.is_of_release && ***earlier == *data)?;
+    let is_ahead = |service: &&Service| {
+        service.spec.files.iter().any(|used| used.file == file.id && used.version > version)
+    };
+    let follows = |service: &Service| {
+        is_derived_job(&service.spec.labels) || step.state.release_involving(service).is_some()
+    };
+    step.state.services().filter(is_ahead).all(follows).then_some(version)
 }
 
 fn check_size(kind: SecretOrConfigKind, data: &SecretOrConfigData) -> Result<(), Refusal> {

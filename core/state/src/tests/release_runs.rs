@@ -2,6 +2,7 @@
 
 use super::builders::*;
 use super::releases::{app, history_change, new_release};
+use super::secrets_and_configs::{file, used};
 use super::services::*;
 use crate::*;
 use alloc::string::ToString;
@@ -182,4 +183,30 @@ fn other_commands_do_not_interrupt_a_handover() {
     assert!(log.refused(change(1, app(1, 3))).to_string().contains("is replacing service \"s3\""));
     log.ask(Command::RemoveService { service: id(2) });
     assert!(log.open_run().steps[1].is_pending());
+}
+
+#[test]
+fn group_of_a_superseded_release_is_not_promoted() {
+    let mut log = stack_with_canaries();
+    log.ask(change(2, app(2, 3)));
+    assert!(log.refused(log.promotion(1)).to_string().contains("another command has changed s2"));
+}
+
+#[test]
+fn restored_secret_is_current_for_a_service_that_still_has_it() {
+    let mut log = stack();
+    log.ask(file(5, SecretOrConfigKind::Secret, "key", 1));
+    log.ask(change(1, StoredSpec { files: [used(SecretOrConfigKind::Secret, 5)].into(), ..app(1, 1) }));
+    for (request, data, outdated) in [(1, b"y", 1), (2, b"x", 0)] {
+        let data = Some(SecretOrConfigData(data.to_vec()).into());
+        let update =
+            UpdateFile { file: id(5), document: "{}".into(), data, if_revision: None, deferred: vec![id(1)] };
+        let step = ReleaseStep::new("key".into(), StepKind::Provide);
+        log.ask(log.planned(
+            request,
+            vec![StagedStep { step, command: Some(Command::UpdateFile(update)), depends_on: Vec::new() }],
+        ));
+        log.ask(log.taking(0));
+        assert_eq!(log.state.outdated_files(log.state.service(&id(1)).unwrap()).count(), outdated);
+    }
 }

@@ -128,3 +128,14 @@ fn stack_rollback_follows_rollback_config_and_keeps_start_first() {
         assert_eq!(stored(&log).is_restoring(), restores.is_some());
     }
 }
+
+#[test]
+fn second_rollback_after_a_failed_release_goes_no_further() {
+    let mut log = deployed(&[app(1, 1), app(2, 1)]);
+    begin(&mut log, None);
+    log.ask(history_change(HistoryChange::Fail { number: 3, reason: "failed".into() }));
+    begin(&mut log, Some(2));
+    update(&mut log, app(2, 1), |update| update.release.number = Some(4));
+    assert_eq!(log.state.history("stack0").unwrap().releases[3].result, Some(ReleaseResult::Succeeded));
+    assert_eq!(target(&log), Some(2));
+}

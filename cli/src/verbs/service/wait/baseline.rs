@@ -1,7 +1,7 @@
 //! Remembers a service as it was before a command, so that an earlier failure is not reported as a new one.
 
 use super::paused::{PausedSlots, has_paused_update};
-use crate::render::gates::{failed_hook, last_hook, promotable_since_ms};
+use crate::render::gates::{failed_hook, is_start_held, last_hook, promotable_since_ms};
 use crate::verbs::service::stopping::is_active;
 use std::collections::BTreeMap;
 use swarm_proto::v1::{self, TaskState};
@@ -15,7 +15,7 @@ pub struct Baseline {
     /// The state and the number of failures of each task, by its ID. Empty for a stable service.
     tasks: BTreeMap<String, (TaskState, u32)>,
     paused: Option<PausedSlots>,
-    /// The slots of a service whose canaries were waiting for promotion.
+    /// The slots of a service whose canaries were waiting for promotion, or whose start was held.
     pub promotable: Option<PausedSlots>,
     /// The revision at which the last hook began.
     hook_started: Option<u64>,
@@ -27,7 +27,8 @@ pub struct Baseline {
 impl Baseline {
     pub fn new(service: &v1::Service, tasks: Vec<v1::Task>) -> Self {
         let paused = has_paused_update(service).then(|| PausedSlots::new(service, &tasks));
-        let promotable = promotable_since_ms(service).map(|_| PausedSlots::new(service, &tasks));
+        let is_waiting = promotable_since_ms(service).is_some() || is_start_held(service);
+        let promotable = is_waiting.then(|| PausedSlots::new(service, &tasks));
         let mut states = BTreeMap::new();
         for task in tasks {
             if let Some(status) = task.status {

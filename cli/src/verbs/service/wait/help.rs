@@ -5,7 +5,7 @@ use crate::render::gates::{awaits_hook, is_start_held};
 use crate::verbs::service::rollback::has_earlier_container;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::Nodes;
-use swarm_model::ImageRef;
+use swarm_model::{ImageRef, stack_name};
 use swarm_proto::v1::task_status::MissingData;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
 
@@ -54,12 +54,12 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
 pub fn after_failed_hook(service: &v1::Service, command: &str) -> String {
     let name = &service.name;
     let serving = if service.running > 0 { " while the old tasks keep serving" } else { "" };
-    // A forced update would run the hook of the version that the rollback has restored.
-    let retry = match awaits_hook(service) {
-        true if is_start_held(service) => "deploy again".to_owned(),
-        true => format!("deploy again or run `{command} service update --force {name}`"),
-        false => "repeat the deploy or update, which was rolled back".to_owned(),
-    };
+    // A forced update would run the hook of a restored version, and would leave out the stack's services that were skipped.
+    let retry =
+        match awaits_hook(service) && spec_of(service).is_ok_and(|spec| stack_name(&spec.labels).is_none()) {
+            true => format!("run `{command} service update --force {name}`"),
+            false => "deploy again, or repeat the update".to_owned(),
+        };
     // After a rollback, only the history has the failed version.
     let release = if awaits_hook(service) { "" } else { "[--release NUMBER] " };
     format!(

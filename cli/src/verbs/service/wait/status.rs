@@ -2,7 +2,7 @@
 
 use super::baseline::Baseline;
 use crate::error::with_details;
-use crate::render::gates::{failed_hook, promotable_since_ms, running_hook, running_step};
+use crate::render::gates::{failed_hook, is_start_held, promotable_since_ms, running_hook, running_step};
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
 use std::collections::BTreeSet;
@@ -82,6 +82,12 @@ fn gate_status(
     }
     if let Some(hook) = running_hook(service).filter(|hook| hook.is_current) {
         return Some(Status::Waiting(running_step(hook, hook.jobs.len())));
+    }
+    if is_start_held(service) {
+        // Without an earlier version, its slots stay empty.
+        let slots = before.promotable.as_ref().filter(|_| !service.previous.is_empty());
+        let stored = || Status::Converged("stored; a deploy of its stack starts the tasks".to_owned());
+        return Some(slots.map_or_else(stored, |slots| slots.status(service, tasks, nodes)));
     }
     promotable_since_ms(service)?;
     let canaries = service.gates.as_ref()?.canaries;

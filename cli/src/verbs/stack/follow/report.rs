@@ -28,6 +28,9 @@ impl Report<'_> {
         let failed =
             Vec::from_iter(progress.services.iter().filter(|line| line.cause() != FailureCause::Unspecified));
         failed.iter().for_each(|line| self.print_failure(line));
+        if !failed.is_empty() {
+            self.warn_of_removals();
+        }
         for line in progress.services.iter().filter(|line| line.phase() == ServicePhase::Skipped) {
             say(&format!("note: service \"{}\" was {}", line.name, line.text));
         }
@@ -49,6 +52,14 @@ impl Report<'_> {
         Ok(())
     }
 
+    fn warn_of_removals(&self) {
+        let Self { command, stack, .. } = *self;
+        for line in self.progress.services.iter().filter(|line| line.phase() == ServicePhase::Removed) {
+            say(&format!("warning: service \"{}\" was removed before the release failed", line.name));
+            say(&format!("help: `{command} stack rollback --prune {stack}` brings it back"));
+        }
+    }
+
     fn note_canaries(&self) {
         let Self { command, stack, .. } = *self;
         self.snapshot.services.values().for_each(|service| note_promotion(service, command));
@@ -59,6 +70,9 @@ impl Report<'_> {
         match release.culprit.as_str() {
             "" => CliError::Failed(format!("release {} was superseded by a later change", release.number))
                 .with_help(wait_help(self.command, self.stack)),
+            name if !self.snapshot.services.contains_key(name) => CliError::Failed(format!(
+                "another command removed service \"{name}\", and so superseded the release"
+            )),
             name => CliError::Failed(format!(
                 "another command changed service \"{name}\", and so superseded the release"
             ))

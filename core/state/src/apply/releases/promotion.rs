@@ -5,6 +5,7 @@ use crate::apply::service::existing;
 use crate::apply::{Step, gates};
 use crate::{Promote, Refusal, Reply, State};
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{ReleaseRun, Service, Undo, Until};
 
@@ -38,16 +39,22 @@ fn check_release(state: &State, stack: &str, service: &Service) -> Result<(), Re
     if let Some(latest) = state.history(stack).and_then(|history| history.releases.last())
         && latest.services.get(name).is_some_and(|released| released.container == service.container())
         && let Some(run) = latest.run.as_ref().filter(|run| run.involves(name.as_str()))
-        && let Some(failed) =
-            run.steps.iter().find(|step| step.failure().is_some() || step.undo == Undo::Done)
+        && let Some(obstacle) = obstacle(run)
     {
-        let reason = format!(
-            "{} has failed in release {}; deploy again, or roll the stack back",
-            failed.name, latest.number
-        );
+        let reason = format!("{obstacle} in release {}; deploy again, or roll the stack back", latest.number);
         return Err(gates::cannot_promote(service, &reason));
     }
     Ok(())
+}
+
+fn obstacle(run: &ReleaseRun) -> Option<String> {
+    if let Some(failed) = run.steps.iter().find(|step| step.failure().is_some() || step.undo == Undo::Done) {
+        return Some(format!("{} has failed", failed.name));
+    }
+    // Nothing keeps the groups of a superseded release together.
+    let overtaken =
+        run.overtaken_at.as_ref().filter(|_| run.steps.iter().any(|step| step.group.is_some()))?;
+    Some(format!("another command has changed {overtaken}"))
 }
 
 /// Fails unless all canaries of the group are ready.
