@@ -83,9 +83,9 @@ mod slow {
             cluster.deploy(&WEB.yaml())?.ok()?;
             let renamed = WEB.yaml().replace("web:", "app:");
             let crashing = renamed.replace("http-echo, '8000', v1", "busybox, 'false'");
-            cluster.deploy_with("--prune", &crashing)?.refused_naming(&[code::FAILED], &["shop_app"])?;
+            cluster.deploy(&crashing)?.refused_naming(&[code::FAILED], &["shop_app"])?;
             ensure!(cluster.site(w.host(1))?.version()? == "v1", "the old service must serve");
-            cluster.deploy_with("--prune", &renamed.replace("'8000', v1", "'8000', v2"))?.ok()?;
+            cluster.deploy(&renamed.replace("'8000', v1", "'8000', v2"))?.ok()?;
             ensure!(cluster.site(w.host(1))?.version()? == "v2", "the successor must serve");
             Ok(())
         });

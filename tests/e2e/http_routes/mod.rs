@@ -68,11 +68,7 @@ impl<'w> Cluster<'w> {
 
     /// Deploys the stack `shop` and waits for the result.
     fn deploy(&self, text: &str) -> Result<Output> {
-        self.deploy_with("", text)
-    }
-
-    fn deploy_with(&self, flags: &str, text: &str) -> Result<Output> {
-        let words = format!("{} {flags}", self.write_stack("shop", text)?);
+        let words = self.write_stack("shop", text)?;
         let words: Vec<&str> = words.split_whitespace().collect();
         run(self.world.host(1).ctl_command(&words)?, DEPLOY_LIMIT)
     }

@@ -49,7 +49,8 @@ pub fn takers(
     let staying = deployed.services.iter().filter(|(name, _)| !is_listed(name) && !pruned.contains(name));
     let listed = stack.services.iter().map(|service| (&service.name, &service.spec));
     let afterward = listed.chain(staying.map(|(name, known)| (name, &known.spec)));
-    for RouteMove { taker, .. } in moves {
+    for moved @ RouteMove { taker, .. } in moves {
+        moved.check_queue(deployed, pruned)?;
         for route in route_labels::of_labels(&taker.spec.labels) {
             if let Some((other, _)) =
                 afterward.clone().find(|(name, spec)| **name != taker.name && has_route(spec, &route))
@@ -73,6 +74,20 @@ pub fn takers(
 }
 
 impl RouteMove<'_> {
+    /// A failed release can leave another service in the queue. It would get the route first, unless it goes together with the holder.
+    fn check_queue(&self, deployed: &Deployed, pruned: &BTreeSet<&String>) -> Result<(), Vec<Problem>> {
+        let route = self.route.name();
+        let queued = deployed.services.iter().filter(|(_, known)| known.queued_routes.contains(&route));
+        let mut others = queued.map(|(name, _)| name).filter(|name| **name != self.taker.name);
+        let Some(other) = others.find(|name| !(pruned.contains(name) && pruned.contains(self.holder))) else {
+            return Ok(());
+        };
+        let text = format!(
+            "service \"{other}\" still waits for route \"{route}\"; first remove that service, or roll the stack back with `--prune`"
+        );
+        Err(vec![Problem::new(self.taker.at, text)])
+    }
+
     pub fn warn_of_gap(&self) -> Problem {
         let Self { route, holder, taker } = self;
         let text = format!(

@@ -2,6 +2,7 @@
 
 use super::builders::*;
 use super::quota::in_stack;
+use super::releases::{history_change, new_release};
 use super::secrets_and_configs::file;
 use super::services::*;
 use crate::*;
@@ -264,6 +265,9 @@ fn queued_route_is_served_once_its_holder_gives_it_up() {
     accept(&mut log, queued(1, spec(1)));
     accept(&mut log, change(2, StoredSpec { template: "new".into(), ..spec(2) }));
     assert_eq!(servers(&log), [id(2)]);
+    let reverted = NewRelease { orphans: vec![spec(1).name], ..new_release(&[], &[]) };
+    log.ask(history_change(HistoryChange::Begin(reverted)));
+    assert!(log.state.history("stack0").unwrap().releases[0].services.keys().eq([&spec(2).name]));
     accept(&mut log, change(2, routed(0, 2, &[])));
     assert_eq!(servers(&log), [id(1)]);
     assert!(matches!(log.refused(change(2, spec(2))), Refusal::RouteConflict { .. }));

@@ -56,7 +56,7 @@ pub fn after_failed_hook(service: &v1::Service, command: &str) -> String {
     let serving = if service.running > 0 { " while the old tasks keep serving" } else { "" };
     // A forced update would run the hook of a restored version, and would leave out the stack's services that were skipped.
     let retry =
-        match awaits_hook(service) && spec_of(service).is_ok_and(|spec| stack_name(&spec.labels).is_none()) {
+        match awaits_hook(service) && stack_name(&spec_of(service).unwrap_or_default().labels).is_none() {
             true => format!("run `{command} service update --force {name}`"),
             false => "deploy again, or repeat the update".to_owned(),
         };

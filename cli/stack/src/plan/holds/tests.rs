@@ -118,6 +118,8 @@ fn route_stays_with_its_holder_until_the_taker_is_stable() {
     service(&mut deployed, "shop_b").queued_routes.insert("a.test".into());
     assert!(plan("shop", &one(&renamed), &deployed, false).unwrap_err()[0].text.contains("`--prune`"));
     assert!(plan("shop", &one(&file(1, &[("a", ROUTE)])), &deployed, false).is_ok());
+    let elsewhere = plan("shop", &one(&file(2, &[("a", ""), ("c", ROUTE)])), &deployed, true);
+    assert!(elsewhere.unwrap_err()[0].text.contains("\"shop_b\" still waits"));
 }
 
 #[test]

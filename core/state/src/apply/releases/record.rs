@@ -37,7 +37,8 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
     };
     for service in step.state.services().filter(|service| service.stack.as_ref() == Some(&history.stack)) {
         let name = &service.spec.name;
-        let is_abandoned = is_only_prepared(step.state, service) && !new.kept.contains(name);
+        let is_abandoned = (is_only_prepared(step.state, service) && !new.kept.contains(name))
+            || (awaits_route(step.state, service) && new.orphans.contains(name));
         if is_derived_job(&service.spec.labels) || new.removed.contains(name) || is_abandoned {
             continue;
         }
@@ -57,6 +58,11 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
 /// A failed rename leaves such a service. No rollback could return to a release that had it, because it awaits its hook.
 fn is_only_prepared(state: &State, service: &Service) -> bool {
     service.gates.is_start_held && state.tasks_of(&service.id).all(|task| !task.status.has_had_container())
+}
+
+/// A failed rename can leave such a service too. A rollback cannot restore two services with one route.
+fn awaits_route(state: &State, service: &Service) -> bool {
+    service.spec.routes.iter().any(|route| state.is_queued(service, route))
 }
 
 /// A rollback deploys all services of its target, including those that had left the files.
