@@ -71,7 +71,7 @@ fn deploy_keeps_waiting_when_its_manager_is_lost() {
             laptop.ctl_command(&line.split(' ').collect::<Vec<_>>())?.stdout(Stdio::piped()).spawn()?;
         let mut lines =
             BufReader::new(deploy.stdout.take().context("no stdout")?).lines().map_while(Result::ok);
-        lines.find(|line| line.starts_with("shop_web")).context("the deploy did not begin to wait")?;
+        lines.find(|line| line.contains("0 of 1")).context("the deploy did not begin to wait")?;
         first.kill()?;
         wait_until_writable("the other managers have a leader", second, "majority")?;
         fs::write(gate.join("open"), "")?;
