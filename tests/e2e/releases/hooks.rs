@@ -105,7 +105,10 @@ fn hanging_step_gets_no_traffic_and_ends_by_removal_or_timeout() {
         let names = shop.ctl("service exec shop_web -- nslookup -type=a tasks.shop_web.")?;
         ensure!(names.stdout.matches("Name:").count() == 1, "{names}");
         eventually("a running step is no finding", || ensure_healthy(shop.manager))?;
-        ensure_contains(&printed(shop.ctl("stack rollback shop")?, 0)?, &["is still running"])?;
+        ensure_contains(
+            &printed(shop.ctl("stack rollback shop")?, 0)?,
+            &["is still running", "job stop shop_web"],
+        )?;
         shop.ctl("stack rm shop")?.ok()?;
         shop.wait_until_empty()?;
         shop.wait_for_steps("a1 b1 a2")?;

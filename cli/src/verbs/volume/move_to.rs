@@ -34,13 +34,13 @@ pub async fn run(target: &Target, args: VolumeMoveArgs) -> Result<(), CliError> 
     let result = tokio::select! {
         result = follower.follow(target) => result,
         _ = signals.next() => {
-            say(&format!("A move that has begun continues\n{help}."));
+            say(&format!("A move that has begun continues; {help}."));
             return Err(CliError::Reported(exit::INTERRUPTED));
         }
     };
     match (result, follower.last) {
         (Err(e), _) if e.exit_code() == exit::UNAVAILABLE && !args.dry_run => {
-            Err(e.with_help(format!("a move that has begun continues; {help}")))
+            Err(e.with_help(format!("a move that has begun continues\n{help}")))
         }
         (Err(e), _) => Err(e.with_help_if_not_found(list_help::VOLUMES)),
         (Ok(()), Some(v1::MoveProgress { volumes, from, to, .. })) if !args.detach && !args.dry_run => {

@@ -268,6 +268,7 @@ pub fn warn_of_running_step(name: &str, command: &str) {
         "warning: a pre_start step of service \"{name}\" is still running, and continues until it ends or times out"
     ));
     say(&format!("help: `{command} service logs --follow {name}` shows its output"));
+    say(&format!("help: `{command} job stop {name}` stops it"));
 }
 
 pub fn note_promotion(service: &v1::Service, command: &str) {
