@@ -35,7 +35,7 @@ impl Release {
 }
 
 impl ReleaseWait {
-    /// Its name in JSON and in events.
+    /// The name in JSON and in events.
     pub fn code(self) -> &'static str {
         match self {
             Self::Unspecified => "",
@@ -46,7 +46,7 @@ impl ReleaseWait {
 }
 
 impl FailureCause {
-    /// Its name in JSON and in events, such as `hook-failed`.
+    /// The name in JSON and in events, such as `hook-failed`.
     pub fn code(self) -> String {
         if self == Self::Unspecified {
             return String::new();

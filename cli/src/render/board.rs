@@ -12,7 +12,7 @@ pub struct Entry {
     name: String,
     phase: &'static str,
     text: String,
-    /// Its clock runs.
+    /// True while the time of its row counts up.
     is_busy: bool,
 }
 

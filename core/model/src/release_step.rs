@@ -76,7 +76,7 @@ pub struct StepWait {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
-    /// Its hook has succeeded.
+    /// The service's hook has succeeded.
     Migrated,
     /// A task of its current version runs.
     Started,
@@ -117,7 +117,7 @@ pub enum StepState {
     Failed(StepFailure),
     /// It was not taken, because this object has failed.
     Skipped(String),
-    /// Its rollout was paused or rolled back, because this service has failed.
+    /// The rollout was paused or rolled back, because the named service has failed.
     Halted(String),
     /// The service does not count for the result.
     Unchanged,

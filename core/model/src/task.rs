@@ -305,7 +305,7 @@ text_enum! {
         /// Its node prepares it, or waits before it starts the container again.
         #[default]
         Starting = "starting",
-        /// Its container runs, is healthy if it has a health check, and has responded to HTTP if it has a route.
+        /// The container runs, is healthy if it has a health check, and has responded to HTTP if it has a route.
         Running = "running",
         /// The container has exited with 0 and will not be restarted.
         Complete = "complete",

@@ -32,14 +32,14 @@ pub struct ServiceFacts {
     /// From the restart policy; 0 for no limit.
     pub max_attempts: u64,
     pub awaits_hook: bool,
-    /// Its start is held, and it has no step left to run.
+    /// True if the start is held, and no step of the hook is left to run.
     pub awaits_start: bool,
     /// The last one that has begun.
     pub hook: Option<HookFacts>,
     /// A step of this hook or of an earlier one has not exited.
     pub is_step_running: bool,
     pub awaits_promotion: bool,
-    /// Its canaries are stable.
+    /// True if the canaries are stable.
     pub is_promotable: bool,
     /// Why the scheduler cannot place or start a task.
     pub obstacle: Option<String>,
@@ -67,7 +67,6 @@ pub struct TaskFacts {
     pub is_current: bool,
     pub slot: u32,
     pub wanted: bool,
-    pub is_held: bool,
     pub status: TaskStatus,
 }
 

@@ -22,7 +22,7 @@ const EXIT_LOOP_MS: u64 = 30_000;
 
 pub enum Health {
     Working(Work),
-    /// Its image is pulled and its hook has succeeded. Only for `StepKind::Prepare`.
+    /// A node has the image, and the hook has succeeded. Only for `StepKind::Prepare`.
     Prepared,
     Promotable,
     Done,

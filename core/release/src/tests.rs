@@ -17,7 +17,7 @@ struct Stack {
 }
 
 impl Stack {
-    /// Its service wants one task, and has none.
+    /// Adds a step whose service wants one task, and has none.
     fn add(&mut self, name: &str, kind: StepKind, state: StepState) -> &mut ReleaseStep {
         self.facts.services.insert(name.into(), ServiceFacts { wanted: 1, ..ServiceFacts::default() });
         self.steps.push(ReleaseStep { state, ..ReleaseStep::new(name.into(), kind) });

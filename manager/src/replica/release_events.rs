@@ -58,7 +58,7 @@ impl KnownReleases {
 
     fn follow(&mut self, state: &State, before: &v1::Release) -> Option<ClusterEvent> {
         let now = match state.history(&before.stack).and_then(|history| history.release(before.number)) {
-            // Its age does not count, because a release that seems abandoned can still succeed.
+            // The age does not count, because a release that seems abandoned can still succeed.
             Some(release) => release_status(state, &before.stack, release, release.started_ms),
             None => with_state(before, ReleaseState::Superseded),
         };

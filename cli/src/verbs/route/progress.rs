@@ -80,7 +80,7 @@ impl Progress {
         !self.only_reports && route.state() == RouteState::Unreachable && !route.is_probed
     }
 
-    /// What to say about a route when the wait is over.
+    /// The messages about a route when the wait is over.
     pub fn final_messages(&self, route: &v1::RouteCheck) -> Vec<String> {
         let problem = match route.state() {
             RouteState::Works => return Vec::new(),

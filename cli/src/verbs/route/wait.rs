@@ -20,7 +20,7 @@ pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result
 }
 
 /// Also fails if the cluster has no routes for one of these services.
-pub async fn until_declared_routes_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
+async fn until_declared_routes_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
     wait(client, names.clone(), &names, Progress::default()).await
 }
 

@@ -109,7 +109,7 @@ pub enum Action {
         /// The IDs of services that get the new data in their own step, instead of now.
         deferred: Vec<String>,
     },
-    /// Its successors wait until its containers have exited, because they reuse its ports and volumes.
+    /// The service's successors wait until its containers have exited, because they reuse its ports and volumes.
     RemoveService {
         id: String,
         reason: Removal,

@@ -76,7 +76,6 @@ fn task_facts(state: &State, task: &Task) -> TaskFacts {
         is_current: state.service(&task.service).is_some_and(|service| service.version == task.version),
         slot: task.slot,
         wanted: task.wanted,
-        is_held: task.is_held,
         status: task.status.clone(),
     }
 }

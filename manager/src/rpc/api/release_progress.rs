@@ -1,8 +1,9 @@
 //! Reports how far a release has got. Any manager derives that from its records, but only the leader gives the verdict.
 
 use super::gates;
-use super::releases::{required_stack, to_message};
+use super::releases::required_stack;
 use crate::access::Authorized;
+use crate::replica::release_status;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use swarm_model::{ReleaseRun, ServiceProgress};
@@ -37,10 +38,7 @@ fn read(
         let lines = swarm_release::progress(&run.steps, &stack_facts(state, stack, run, now_ms()));
         services.extend(lines.into_iter().map(|line| line_message(state, stack, run, line, has_details)));
     }
-    Ok(v1::ReleaseProgress {
-        release: Some(v1::Release { changes: Vec::new(), ..to_message(state, stack, release) }),
-        services,
-    })
+    Ok(v1::ReleaseProgress { release: Some(release_status(state, stack, release, now_ms())), services })
 }
 
 fn line_message(

@@ -5,7 +5,7 @@ use super::check::check_changes;
 use super::requests::update_file;
 use crate::client::{Client, call};
 use crate::error::CliError;
-use crate::render::gates::{awaits_hook, awaits_promotion, failed_hook};
+use crate::render::gates::{awaits_hook, awaits_promotion, failed_hook, is_start_held};
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
@@ -124,7 +124,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             previous,
             has_unfinished_update: matches!(phase, Some(RolloutPhase::Updating | RolloutPhase::Paused)),
             is_gated: awaits_hook(service) || awaits_promotion(service),
-            is_start_held: service.gates.as_ref().is_some_and(|gates| gates.is_start_held),
+            is_start_held: is_start_held(service),
             registry_login: Comparison::Same,
             // `compare_logins` clears this if the deploy brings a login.
             has_irreplaceable_login: service.has_registry_login,

@@ -126,7 +126,6 @@ impl Snapshot {
             is_current: current_version == Some(task.version),
             slot: task.slot,
             wanted: task.wanted,
-            is_held: task.is_held,
             status: task.status.clone().unwrap_or_default().into(),
         }
     }

@@ -64,7 +64,7 @@ fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
     }
 }
 
-/// A kept service counts too, so that no release goes on creating services after `stack rm`. It does not interrupt a handover.
+/// A kept service counts too, so that no release keeps creating services after `stack rm`. It does not interrupt a handover.
 pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     let index = step.index;
     let name = service.spec.name.as_str();
