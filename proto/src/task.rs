@@ -290,6 +290,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             checked_volumes: task.checked_volumes.clone(),
             macvlans: task.macvlans.iter().map(Into::into).collect(),
             expected_volumes: task.expected_volumes.clone(),
+            is_probed: task.is_probed,
         }
     }
 }
@@ -324,6 +325,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             checked_volumes: task.checked_volumes,
             macvlans: each("macvlans", task.macvlans)?,
             expected_volumes: task.expected_volumes,
+            is_probed: task.is_probed,
         })
     }
 }

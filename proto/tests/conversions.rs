@@ -125,6 +125,7 @@ prop_compose! {
             id, service, service_name, service_labels, slot, is_job, wanted, hands_over, earlier_failures, status, endpoints, host_ports,
             files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
             expected_volumes: vec!["db".into()],
+            is_probed: true,
             macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }],
         }
     }

@@ -338,6 +338,9 @@ pub struct Service {
     /// one that has had it longest serves it. Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub route_claims: BTreeMap<String, Revision>,
+    /// The first container whose routes must respond to HTTP. Earlier ones may have served with a dead route. Since `RELEASE_RUNS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probed_from: Option<Revision>,
 }
 
 impl Service {
@@ -416,6 +419,11 @@ impl Service {
             .as_ref()
             .map(|stable| stable.version)
             .filter(|stable| is_unfinished && *stable != self.version)
+    }
+
+    /// See [`Self::probed_from`].
+    pub fn is_probed(&self, version: Revision) -> bool {
+        self.probed_from.is_some_and(|first| self.container_of(version) >= first)
     }
 
     /// True while its tasks get another version.

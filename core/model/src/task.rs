@@ -79,6 +79,9 @@ pub struct Task {
     /// Those of `volumes` that have had data on its node. Since `DATA_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected_volumes: Vec<String>,
+    /// True if its containers must respond to HTTP before they are ready. See [`crate::Service::probed_from`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_probed: bool,
 }
 
 impl Task {
@@ -364,6 +367,9 @@ pub struct AssignedTask {
     /// The local volumes that have had data on this node. The task waits while one of them is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected_volumes: Vec<String>,
+    /// As in [`Task`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_probed: bool,
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use health::{Health, HealthFacts};
-pub use http_gate::{HttpGate, HttpProbe, ProbeFailure, gated_readiness, probed_address};
+pub use http_gate::{GateCheck, HttpGate, HttpProbe, ProbeFailure, gated_readiness, probed_address};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
     is_replaced,

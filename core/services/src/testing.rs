@@ -25,6 +25,7 @@ pub fn task(template: &str) -> AssignedTask {
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
         expected_volumes: Vec::new(),
+        is_probed: false,
         macvlans: Vec::new(),
     }
 }

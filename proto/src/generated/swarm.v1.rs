@@ -838,7 +838,7 @@ pub struct RouteCheck {
     /// sentences
     #[prost(string, repeated, tag = "6")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the service's tasks are ready only after an HTTP response; false with an older node or feature level
+    /// the service's ready tasks have all responded to HTTP, and none refuses connections
     #[prost(bool, tag = "7")]
     pub is_probed: bool,
 }
@@ -12557,6 +12557,9 @@ pub struct AssignedTask {
     /// local volumes that have had data on this node; the task waits while one is missing
     #[prost(string, repeated, tag = "22")]
     pub expected_volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// a container is ready only after the targets of its routes have responded; since feature level 12
+    #[prost(bool, tag = "23")]
+    pub is_probed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MacvlanNetwork {

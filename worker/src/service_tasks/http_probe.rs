@@ -66,8 +66,8 @@ fn update_gate(
         return None;
     };
     let id = running.map(|details| details.id.as_str());
-    let start_period = running.map(super::inspection::start_period).unwrap_or_default();
-    with_gate(host, task.id, |gate| gate.observe(task, id, start_period, host.task_board.now()));
+    let check = running.map(super::inspection::gate_check).unwrap_or_default();
+    with_gate(host, task.id, |gate| gate.observe(task, id, check, host.task_board.now()));
     let has_passed = with_gate(host, task.id, |gate| id.is_some_and(|id| gate.has_passed(id)));
     host.readiness.set_http_gate(task.id, has_passed);
     let details = running.filter(|_| task.wanted && !has_passed)?;

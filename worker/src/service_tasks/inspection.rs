@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::failure::start_failure_cause;
 use swarm_model::PublishedPort;
-use swarm_services::{ContainerState, ExitCause, Health, HealthFacts, is_manual_start_error};
+use swarm_services::{ContainerState, ExitCause, GateCheck, Health, HealthFacts, is_manual_start_error};
 
 /// An engine may list each port twice, for IPv4 and IPv6.
 pub(super) fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
@@ -53,7 +53,12 @@ pub(crate) fn container_health(found: &ContainerDetails) -> Health {
     facts.health()
 }
 
-pub(super) fn start_period(found: &ContainerDetails) -> Duration {
+pub(super) fn gate_check(found: &ContainerDetails) -> GateCheck {
+    let has_command = !matches!(found.state.health.status.as_str(), "" | "none");
+    GateCheck { has_command, start_period: start_period(found) }
+}
+
+fn start_period(found: &ContainerDetails) -> Duration {
     Duration::from_nanos(u64::try_from(found.config.healthcheck.start_period).unwrap_or_default())
 }
 

@@ -29,6 +29,7 @@ fn task(number: u8, wanted: bool) -> AssignedTask {
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
         expected_volumes: Vec::new(),
+        is_probed: false,
         macvlans: Vec::new(),
     }
 }

@@ -43,6 +43,8 @@ pub struct RouteStatus {
     /// The next step. May be empty.
     pub help: String,
     pub warnings: Vec<String>,
+    /// A ready task does not listen on the target port.
+    pub is_refused: bool,
 }
 
 impl SiteFacts {
@@ -97,7 +99,16 @@ fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteS
         }
     }
     let help = steps.into_iter().filter(|step| !step.is_empty()).collect::<Vec<_>>().join(" ");
-    RouteStatus { url, service: service.name.clone(), state, reasons: abridge(reasons), help, warnings }
+    let is_refused = problems.iter().any(|problem| problem.cause == Some(problem::Cause::TargetRefuses));
+    RouteStatus {
+        url,
+        service: service.name.clone(),
+        state,
+        reasons: abridge(reasons),
+        help,
+        warnings,
+        is_refused,
+    }
 }
 
 /// Keeps the first reasons, and counts the others.

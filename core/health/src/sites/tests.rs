@@ -142,6 +142,7 @@ fn refused_port_names_the_task_and_affects_only_its_route() {
     task.add_failure(8000, ConnectFailure::Silent("h1".into()));
     let statuses = facts.route_statuses();
     assert_eq!((statuses[0].state, statuses[1].state), (Unreachable, Works));
+    assert!(statuses[0].is_refused && !statuses[1].is_refused);
     assert_eq!(statuses[0].reasons, ["Task web.1 on h2 refuses connections to port 8000."]);
     assert_eq!(codes(&facts), ["route-target-refused"]);
 }

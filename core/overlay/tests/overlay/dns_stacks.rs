@@ -82,6 +82,7 @@ fn task(stack: &str) -> AssignedTask {
         earlier_attempts: 0,
         checked_volumes: Vec::new(),
         expected_volumes: Vec::new(),
+        is_probed: false,
         macvlans: Vec::new(),
     }
 }

@@ -14,7 +14,7 @@ use swarm_model::{AssignedTask, BackendProtocol, Readiness, TaskState};
 /// Less than the ten minutes after which a rollout fails without knowing why.
 const START_LIMIT: Duration = Duration::from_secs(9 * 60);
 const MAX_DOUBLINGS: u32 = 8;
-/// A container that its node cannot probe for this long passes.
+/// A container that its node cannot probe for this long is left to its health check, and fails without one.
 const CANNOT_PROBE_LIMIT: Duration = Duration::from_secs(30);
 
 /// The readiness of a probed task's endpoints. `has_passed` is `None` until a restarted daemon has inspected the container.
@@ -33,11 +33,18 @@ pub struct HttpGate {
     waiting: Option<Waiting>,
 }
 
+/// The parts of a container's health check that matter to its gate.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct GateCheck {
+    pub has_command: bool,
+    pub start_period: Duration,
+}
+
 #[derive(Debug, Clone)]
 struct Waiting {
     container: String,
     since: Duration,
-    start_period: Duration,
+    check: GateCheck,
     evidence: Option<Evidence>,
 }
 
@@ -56,13 +63,7 @@ pub(crate) enum GateStatus {
 
 impl HttpGate {
     /// Call this on each step of a task that has probes, before `TaskHistory::next`. `running` is the ID of its running container.
-    pub fn observe(
-        &mut self,
-        task: &AssignedTask,
-        running: Option<&str>,
-        start_period: Duration,
-        now: Duration,
-    ) {
+    pub fn observe(&mut self, task: &AssignedTask, running: Option<&str>, check: GateCheck, now: Duration) {
         // The managers' record outlives the daemon, and also covers containers that an older release has started.
         let recorded = &task.status;
         if recorded.state == TaskState::Running
@@ -74,8 +75,7 @@ impl HttpGate {
         if self.has_passed(container) {
             self.waiting = None;
         } else if self.waiting_for(container).is_none() {
-            self.waiting =
-                Some(Waiting { container: container.into(), since: now, start_period, evidence: None });
+            self.waiting = Some(Waiting { container: container.into(), since: now, check, evidence: None });
         }
     }
 
@@ -104,7 +104,9 @@ impl HttpGate {
             return true;
         };
         // A probe that the node cannot send says nothing about the container.
-        let gives_up = failure == ProbeFailure::CannotProbe && now >= same.since + CANNOT_PROBE_LIMIT;
+        let gives_up = waiting.check.has_command
+            && failure == ProbeFailure::CannotProbe
+            && now >= same.since + CANNOT_PROBE_LIMIT;
         if gives_up {
             self.note_pass(container);
         }
@@ -130,10 +132,11 @@ impl HttpGate {
         let problem = evidence.describe();
         let message = format!("waiting for an HTTP response for {route}: {problem}");
         let waited = now.saturating_sub(waiting.since);
-        if waited < waiting.start_period {
+        if waited < waiting.check.start_period {
             // A new message counts as progress, so a rollout outlasts a long start period.
             let minute = waited.as_secs() / 60 + 1;
-            let wake_at = Some(waiting.since + waiting.start_period.min(Duration::from_secs(minute * 60)));
+            let wake_at =
+                Some(waiting.since + waiting.check.start_period.min(Duration::from_secs(minute * 60)));
             return GateStatus::Waiting {
                 message: format!("{message} (minute {minute} of the start period)"),
                 wake_at,
@@ -156,11 +159,12 @@ impl Evidence {
     fn limit(&self) -> Duration {
         match self.failure {
             ProbeFailure::OtherProtocol => Duration::from_secs(15),
+            ProbeFailure::CannotProbe => CANNOT_PROBE_LIMIT * 2,
             // An entrypoint may run a temporary server on localhost.
             ProbeFailure::OtherAddress(_) | ProbeFailure::Closed => Duration::from_secs(60),
             // A metrics port may open long before the main one.
             ProbeFailure::OtherPort(_) => Duration::from_secs(150),
-            ProbeFailure::NotListening | ProbeFailure::TimedOut | ProbeFailure::CannotProbe => START_LIMIT,
+            ProbeFailure::NotListening | ProbeFailure::TimedOut => START_LIMIT,
         }
     }
 
@@ -173,21 +177,19 @@ impl Evidence {
             ProbeFailure::TimedOut => format!("requests to port {port} time out"),
             ProbeFailure::Closed => format!("port {port} closes connections without a response"),
             ProbeFailure::OtherProtocol => format!("port {port} responds with another protocol"),
-            ProbeFailure::CannotProbe => format!("the node cannot reach port {port} yet"),
+            ProbeFailure::CannotProbe => format!("the node cannot reach port {port}"),
         }
     }
 
     fn fix(&self) -> &'static str {
         match self.failure {
             ProbeFailure::OtherAddress(_) => "listen on 0.0.0.0",
+            ProbeFailure::CannotProbe => "add a health check, which then replaces the probe",
             ProbeFailure::Closed | ProbeFailure::OtherProtocol => match self.probe.protocol {
                 BackendProtocol::Http1 => "serve HTTP without TLS there, or set `backend: h2c` for gRPC",
                 BackendProtocol::H2c => "serve HTTP/2 without TLS there, or remove `backend: h2c`",
             },
-            ProbeFailure::NotListening
-            | ProbeFailure::OtherPort(_)
-            | ProbeFailure::TimedOut
-            | ProbeFailure::CannotProbe => {
+            ProbeFailure::NotListening | ProbeFailure::OtherPort(_) | ProbeFailure::TimedOut => {
                 "correct the route's port, or set healthcheck.start_period for a slow start"
             }
         }

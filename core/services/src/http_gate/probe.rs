@@ -19,7 +19,7 @@ const H2_SETTINGS: u8 = 4;
 pub fn probed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4Addr> {
     let mut endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
     let target = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
-    target.ipv4().filter(|_| assigned.settings.feature_level >= RELEASE_RUNS_LEVEL)
+    target.ipv4().filter(|_| task.is_probed && assigned.settings.feature_level >= RELEASE_RUNS_LEVEL)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

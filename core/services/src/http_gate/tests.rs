@@ -20,7 +20,7 @@ fn probes(routes: &[&str]) -> Vec<HttpProbe> {
 struct Node {
     history: TaskHistory,
     recorded: TaskStatus,
-    start_period: Duration,
+    check: GateCheck,
 }
 
 impl Node {
@@ -28,7 +28,7 @@ impl Node {
         let now = Duration::from_secs(seconds);
         let task = AssignedTask { status: self.recorded.clone(), ..crate::testing::task("{}") };
         let running = matches!(state, ContainerState::Running(_)).then_some(id);
-        self.history.http_gate.observe(&task, running, self.start_period, now);
+        self.history.http_gate.observe(&task, running, self.check, now);
         let container =
             Container { id: id.into(), state, output: String::new(), ports: Vec::new(), lost_network: None };
         self.history.next(&task, &RestartPolicy::default(), Some(&container), now)
@@ -69,7 +69,8 @@ fn clearer_evidence_fails_sooner_but_not_in_the_start_period() {
         (ProbeFailure::NotListening, 540),
     ] {
         assert_eq!(Node::default().lifetime("a", failure, 0), Some(seconds));
-        let mut slow = Node { start_period: Duration::from_secs(900), ..Node::default() };
+        let mut slow = Node::default();
+        slow.check.start_period = Duration::from_secs(900);
         assert_eq!(slow.lifetime("a", failure, 0), Some(900));
     }
 }
@@ -102,12 +103,16 @@ fn restarted_daemon_trusts_only_a_container_recorded_as_running() {
 }
 
 #[test]
-fn container_that_cannot_be_probed_passes() {
-    let mut node = Node::default();
-    for seconds in [0, 29, 30] {
-        node.fail_probe("a", ProbeFailure::CannotProbe, seconds);
+fn container_that_cannot_be_probed_needs_a_health_check() {
+    for has_command in [true, false] {
+        let mut node = Node::default();
+        node.check.has_command = has_command;
+        for seconds in [0, 29, 30] {
+            node.fail_probe("a", ProbeFailure::CannotProbe, seconds);
+        }
+        assert_eq!(node.step("a", HEALTHY, 30).1.state == TaskState::Running, has_command);
+        assert_eq!(node.step("a", HEALTHY, 60).0 == Action::Stop, !has_command);
     }
-    assert_eq!(node.step("a", HEALTHY, 30).1.state, TaskState::Running);
 }
 
 #[test]

@@ -28,6 +28,7 @@ mod one_off;
 mod ownership;
 mod port_modes;
 mod ports;
+mod probes;
 mod quota;
 mod readiness;
 mod rebalance;

@@ -2,8 +2,8 @@
 
 use super::port_modes::PortCheck;
 use super::{
-    Step, capacity, hook, images, job, name_owners, one_off, ownership, ports, quota, releases, routes,
-    secrets_and_configs, slot, task,
+    Step, capacity, hook, images, job, name_owners, one_off, ownership, ports, probes, quota, releases,
+    routes, secrets_and_configs, slot, task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::{needs_ingress, publishes_on_ingress};
@@ -68,12 +68,14 @@ pub fn create_with_files(
         private_aliases: BTreeSet::new(),
         gates: Gates::default(),
         route_claims: BTreeMap::new(),
+        probed_from: None,
     };
     releases::check_not_superseded(step.state, service.stack.as_deref(), *release)?;
     service.gates.is_start_held = release.holds_start;
     if release.holds_start || (service.spec.hook_steps > 0 && !release.is_rollback) {
         service.gates.awaiting_hook.insert(service.container());
     }
+    probes::begin(step, &mut service, *release);
     routes::queue(step.state, &mut service, release.queues_routes.then_some(step.index));
     routes::check_service(step.state, &service)?;
     job::follow_spec(step, None, &mut service);

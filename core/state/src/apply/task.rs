@@ -123,6 +123,7 @@ fn place_one(
         moves_to: None,
         expected_volumes: Vec::new(),
         stack: service.stack.clone(),
+        is_probed: service.is_probed(new.version),
     };
     if step.state.has_slots() {
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {

@@ -3,7 +3,7 @@
 use super::gates::{self, Intent};
 use super::service::{check_spec, choose_ports, existing};
 use super::{
-    Step, capacity, hook, job, name_owners, ownership, quota, rebalance, releases, rollbacks, routes,
+    Step, capacity, hook, job, name_owners, ownership, probes, quota, rebalance, releases, rollbacks, routes,
     secrets_and_configs, slot,
 };
 use crate::{Event, NameChange, Refusal, ReleasePart, Reply, ServiceChange, UpdateService};
@@ -90,6 +90,7 @@ fn change_to(
     gates::follow_spec(step.state, before, &mut service, intent_of(update));
     let holds_start = update.release.holds_start || stays_held(before, &service.spec, update)?;
     gates::follow_hold(step.state, before, &mut service, ReleasePart { holds_start, ..update.release });
+    probes::follow_update(step, before, &mut service, update.release);
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
@@ -320,6 +321,7 @@ pub fn update_services_using(
         gates::follow_spec(step.state, &before, &mut service, Intent::Change);
         let part = ReleasePart { holds_start: before.gates.is_start_held, ..ReleasePart::default() };
         gates::follow_hold(step.state, &before, &mut service, part);
+        probes::follow_restart(&before, &mut service);
         put(step, &before, service);
     }
     Ok(())

@@ -240,6 +240,7 @@ impl State {
             earlier_attempts: task.earlier_attempts,
             checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
             macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
+            is_probed: task.is_probed,
             expected_volumes: match spec {
                 Some(spec) if self.leaves_volumes(task, spec) || !task.is_live() => Vec::new(),
                 _ => task.expected_volumes.clone(),

@@ -59,17 +59,21 @@ fn probed_names(state: &State, services: &BTreeSet<ServiceId>) -> BTreeSet<Strin
 fn is_probed(state: &State, service: &Service) -> bool {
     let probes = |task: &Task| state.node(&task.node).is_none_or(|node| node.features >= RELEASE_RUNS_LEVEL);
     state.feature_level() >= RELEASE_RUNS_LEVEL
-        && state.tasks_of(&service.id).filter(|task| task.is_live()).all(probes)
+        && state
+            .tasks_of(&service.id)
+            .filter(|task| task.is_live())
+            .all(|task| task.is_probed && probes(task))
 }
 
 fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck {
-    let RouteStatus { url, service, state, reasons, help, warnings } = status;
+    let RouteStatus { url, service, state, reasons, help, warnings, is_refused } = status;
     let state = match state {
         RouteState::Works => v1::RouteState::Works,
         RouteState::Pending => v1::RouteState::Pending,
         RouteState::Unreachable => v1::RouteState::Unreachable,
         RouteState::Failed => v1::RouteState::Failed,
     };
-    let is_probed = probed.contains(&service);
+    // A health check may have stood in for the probe.
+    let is_probed = probed.contains(&service) && !is_refused;
     v1::RouteCheck { url, is_probed, service_name: service, state: state.into(), reasons, help, warnings }
 }
