@@ -33,6 +33,7 @@ impl From<&ReleaseStep> for v1::ReleaseStep {
             name: step.name.clone(),
             kind: v1::StepKind::from(step.kind).into(),
             after: step.after.iter().map(Into::into).collect(),
+            takes_from: step.takes_from.clone(),
             group: step.group,
             rollback: v1::GroupRollback::from(step.rollback).into(),
             takeover: step
@@ -50,11 +51,13 @@ impl TryFrom<v1::ReleaseStep> for ReleaseStep {
         if kind != StepKind::Provide {
             parse::<DnsName>("name", &step.name, SERVICE)?;
         }
+        parse_all::<DnsName>("takes_from", &step.takes_from, SERVICE)?;
         if let Some(takeover) = &step.takeover {
             parse_all::<DnsName>("predecessors", &takeover.predecessors, SERVICE)?;
         }
         Ok(Self {
             after: step.after.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            takes_from: step.takes_from,
             group: step.group,
             rollback: enum_field("rollback", step.rollback)?,
             takeover: step
@@ -66,7 +69,9 @@ impl TryFrom<v1::ReleaseStep> for ReleaseStep {
 }
 
 impl From<ServiceProgress> for v1::ServiceProgress {
-    fn from(ServiceProgress { name, phase, text, details, cause, is_due }: ServiceProgress) -> Self {
+    fn from(
+        ServiceProgress { name, phase, text, details, cause, is_due, handback }: ServiceProgress,
+    ) -> Self {
         let cause = cause.map(v1::FailureCause::from).unwrap_or_default();
         Self {
             name,
@@ -76,6 +81,7 @@ impl From<ServiceProgress> for v1::ServiceProgress {
             cause: cause.into(),
             hook: None,
             is_due,
+            handback,
         }
     }
 }

@@ -178,8 +178,8 @@ pub use release::{
 };
 pub use release_progress::{ServicePhase, ServiceProgress};
 pub use release_step::{
-    FailureCause, GroupRollback, ReleaseRun, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState,
-    StepWait, Takeover, Undo, Until,
+    FailureCause, GroupRollback, Handback, ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StepFailure,
+    StepKind, StepState, StepWait, Takeover, Undo, Until,
 };
 pub use revision::Revision;
 pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};

@@ -97,6 +97,9 @@ pub struct ReleasedService {
     /// True if it had left the stack's files. Since `ORPHANS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_orphan: bool,
+    /// See [`crate::Service::probed_from`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_probed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,6 +16,8 @@ pub struct ServiceProgress {
     pub cause: Option<FailureCause>,
     /// The leader is about to take its step, or one for a network, secret or config.
     pub is_due: bool,
+    /// Says what has become of the service after a failed handover, as in `was rolled back`. May be empty.
+    pub handback: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

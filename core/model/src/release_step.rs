@@ -45,8 +45,13 @@ pub struct ReleaseStep {
     pub rollback: GroupRollback,
     /// Set if the service is new, or begins to write to some storage.
     pub takeover: Option<Takeover>,
+    /// The services that give up a port, a route or storage for this step.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub takes_from: Vec<String>,
     pub state: StepState,
     pub undo: Undo,
+    #[serde(default)]
+    pub handback: Handback,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +137,31 @@ pub enum Undo {
     Done,
 }
 
+/// Says whether a step can be reversed if the handover of a port, a route or storage fails.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Handback {
+    /// The step has not been taken, or has no part in a handover.
+    #[default]
+    Needless,
+    Possible,
+    /// The service is a job, which would run again.
+    Impossible,
+    Done(Reversal),
+    Failed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reversal {
+    /// The service has its former ports and routes already.
+    Nothing,
+    /// It gets them again, and keeps its new version.
+    PortsAndRoutes,
+    Rollback,
+    /// Only for a service that had never run before the release.
+    Removal,
+    Recreation,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepFailure {
     pub cause: FailureCause,
@@ -171,8 +201,10 @@ impl ReleaseStep {
             group: None,
             rollback: GroupRollback::Never,
             takeover: None,
+            takes_from: Vec::new(),
             state: if kind == StepKind::Keep { StepState::Unchanged } else { StepState::Pending },
             undo: Undo::Impossible,
+            handback: Handback::Needless,
         }
     }
 
@@ -180,8 +212,22 @@ impl ReleaseStep {
         self.kind != StepKind::Provide && self.name == name
     }
 
+    /// False once the service has been created again.
     pub fn is_removal(&self) -> bool {
         matches!(self.kind, StepKind::Remove | StepKind::Prune)
+            && self.handback != Handback::Done(Reversal::Recreation)
+    }
+
+    /// The services of the step's handover, including its own. Empty if it takes nothing over.
+    pub fn handover(&self) -> impl Iterator<Item = &str> {
+        let own = self.takes_from.first().map(|_| &self.name);
+        self.takes_from.iter().chain(own).map(String::as_str)
+    }
+
+    /// Those of `takes_from` that give up storage.
+    pub fn former_writers(&self) -> impl Iterator<Item = &str> {
+        let predecessors = self.takeover.iter().flat_map(|takeover| &takeover.predecessors);
+        predecessors.filter(|name| self.takes_from.contains(name)).map(String::as_str)
     }
 
     pub fn is_pending(&self) -> bool {

@@ -15,7 +15,7 @@ pub struct AnonymousHome<'a> {
 /// Has the slots whose last container has such a volume, on a node that hands it over. An empty one counts, because nodes report its
 /// first file with a delay.
 pub fn homes<'a>(view: &ServiceView<'a>) -> BTreeMap<SlotId, AnonymousHome<'a>> {
-    let tasks = || view.state.tasks_of(&view.service.id);
+    let tasks = || view.state.tasks_of(&view.service.id).chain(before_removal(view));
     if view.service.spec.mode.is_job() || !tasks().any(has_volumes) {
         return BTreeMap::new();
     }
@@ -23,6 +23,12 @@ pub fn homes<'a>(view: &ServiceView<'a>) -> BTreeMap<SlotId, AnonymousHome<'a>> 
     started.sort_by_key(|task| (task.wanted, task.revision));
     let last: BTreeMap<SlotId, &Task> = started.into_iter().map(|task| (task.slot_id(), task)).collect();
     last.into_iter().filter_map(|(slot, task)| Some((slot, home(view, task)?))).collect()
+}
+
+/// The former tasks of a service that its release has removed and created again.
+fn before_removal<'a>(view: &ServiceView<'a>) -> impl Iterator<Item = &'a Task> {
+    let replaced = view.state.stages().flat_map(|stage| stage.replaced.values());
+    replaced.filter(|replaced| replaced.id == view.service.id).flat_map(|replaced| &replaced.tasks)
 }
 
 fn home<'a>(view: &ServiceView<'a>, task: &Task) -> Option<AnonymousHome<'a>> {

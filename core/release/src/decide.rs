@@ -1,6 +1,7 @@
 //! Turns the standing of each step into actions, or into the verdict once there are none.
 
 use crate::group::{Consequence, consequence};
+use crate::handback::{FailedHandover, failed_handovers};
 use crate::health::{Health, Work, failure};
 use crate::patience::STALL_MS;
 use crate::turn::{Standing, Turn, standings};
@@ -9,7 +10,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    FailureCause, ReleaseResult, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState, Undo,
+    FailureCause, ReleaseResult, ReleaseStep, ReleaseWait, Reversal, StepFailure, StepKind, StepState, Undo,
 };
 
 /// How long a release waits for a service that it has not changed, and that none of its steps needs.
@@ -35,6 +36,9 @@ pub enum Action {
     /// Roll the service back, because the named one has failed. Set `undo` to `Done` or `Impossible`, and the state to `Halted`
     /// unless it is `Failed`.
     RollBack(usize, String),
+    /// Reverse the step in the first way that works, because the named object has failed, and set `handback`. Only for a step with
+    /// `Handback::Possible`.
+    HandBack(usize, String, Vec<Reversal>),
 }
 
 /// `steady_ms` is from a clock that never jumps.
@@ -46,15 +50,29 @@ pub fn next(steps: &[ReleaseStep], facts: &StackFacts, patience: &mut Patience, 
     let all = standings(steps, facts);
     // Each kind of action can change the next kind, so one call returns only one kind.
     let mut actions = results(&all, patience);
+    let handovers = failed_handovers(steps, facts);
     if actions.is_empty() {
-        actions.extend(all.iter().filter_map(|standing| with_group(steps, standing)));
+        actions.extend(handovers.iter().flat_map(FailedHandover::actions));
+    }
+    if actions.is_empty() {
+        let others =
+            all.iter().filter(|standing| !handovers.iter().any(|failed| failed.includes(standing.index)));
+        actions.extend(others.filter_map(|standing| with_group(steps, standing)));
     }
     if actions.is_empty() {
         let due =
             all.iter().filter(|standing| standing.step.is_pending() && matches!(standing.turn, Turn::Now));
         actions.extend(due.map(|standing| Action::Take(standing.index)));
     }
-    if actions.is_empty() { verdict(&all, facts) } else { Next::Act(actions) }
+    if !actions.is_empty() {
+        Next::Act(actions)
+    } else if handovers.is_empty() && !all.iter().any(is_busy) {
+        verdict(&all)
+    } else if facts.is_scheduling_paused {
+        Next::Wait(ReleaseWait::SchedulingPaused)
+    } else {
+        Next::Watch
+    }
 }
 
 /// The changes were validated in their order, so one that is ahead of it may only lack an earlier one.
@@ -142,14 +160,7 @@ fn with_group(steps: &[ReleaseStep], standing: &Standing<'_>) -> Option<Action> 
     })
 }
 
-fn verdict(all: &[Standing<'_>], facts: &StackFacts) -> Next {
-    if all.iter().any(is_busy) {
-        return if facts.is_scheduling_paused {
-            Next::Wait(ReleaseWait::SchedulingPaused)
-        } else {
-            Next::Watch
-        };
-    }
+fn verdict(all: &[Standing<'_>]) -> Next {
     if let Some((step, failure)) =
         all.iter().find_map(|standing| Some((standing.step, standing.step.failure()?)))
     {
@@ -174,11 +185,9 @@ fn is_busy(standing: &Standing<'_>) -> bool {
     let step = standing.step;
     let may_roll_back = step.undo == Undo::Done
         || step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
-    // A restart can turn a rollback into an update with canaries.
-    let is_moving = |service: &ServiceFacts| service.is_in_update() && !service.is_promotable;
     matches!(standing.health, Some(Health::Working(_)))
         || (step.is_pending() && matches!(standing.turn, Turn::AfterCluster(_) | Turn::AfterRecovery(..)))
-        || (may_roll_back && standing.service.is_some_and(is_moving))
+        || (may_roll_back && standing.service.is_some_and(ServiceFacts::is_moving))
 }
 
 fn failed(step: &ReleaseStep, error: &str) -> Next {

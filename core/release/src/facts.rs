@@ -22,6 +22,8 @@ pub struct ServiceFacts {
     /// 0 unless a schedule has a next run.
     pub next_run_ms: u64,
     pub is_good: bool,
+    /// A task of the current version has been running for `monitor`. Only the leader needs this.
+    pub has_stable_task: bool,
     pub update: Option<ServiceUpdate>,
     /// The number of tasks or completions that it should have.
     pub wanted: usize,
@@ -75,12 +77,24 @@ impl ServiceFacts {
         self.tasks.iter().filter(|task| task.wanted && task.is_current)
     }
 
+    /// The tasks that have not exited, and that its spec has no place for.
+    pub(crate) fn outgoing(&self) -> impl Iterator<Item = &TaskFacts> {
+        self.tasks
+            .iter()
+            .filter(|task| task.is_active() && !(task.is_current && task.wanted && self.wanted > 0))
+    }
+
     pub(crate) fn running(&self) -> usize {
         self.current().filter(|task| task.is_running()).count()
     }
 
     pub(crate) fn is_in_update(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase.is_open())
+    }
+
+    /// True if a rollout needs no operator to end. A restart can turn a rollback into an update with canaries.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.is_in_update() && !self.is_promotable
     }
 
     /// True if it can serve those that depend on it, in whichever version.

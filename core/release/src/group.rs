@@ -1,7 +1,9 @@
 //! Decides which services stop or roll back with one that has failed.
 
 use crate::ServiceFacts;
-use swarm_model::{FailureCause, GroupRollback, ReleaseStep, StepKind, StepState, Undo, UpdatePhase};
+use swarm_model::{
+    FailureCause, GroupRollback, Handback, ReleaseStep, Reversal, StepKind, StepState, Undo, UpdatePhase,
+};
 
 /// Each names the service that has failed.
 pub enum Consequence<'r> {
@@ -27,6 +29,7 @@ fn culprit_of<'r>(steps: &'r [ReleaseStep], member: &'r ReleaseStep) -> Option<&
         StepState::Skipped(name) => {
             steps.iter().find(|other| other.name == *name && other.failure().is_some())?
         }
+        StepState::Halted(name) if is_handed_back(member) => return Some(name),
         // The release has no part in this failure.
         _ if member.kind == StepKind::Keep && member.undo == Undo::Impossible => return None,
         _ => member,
@@ -78,17 +81,30 @@ fn abandoned_for<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r
 fn takes_group_back(member: &ReleaseStep) -> bool {
     let has_asked = member.rollback == GroupRollback::Asks
         && (member.undo != Undo::Impossible || member.failure().is_some());
-    has_asked || (member.undo == Undo::Done && member.failure().is_some())
+    has_asked || is_handed_back(member) || (member.undo == Undo::Done && member.failure().is_some())
+}
+
+fn is_handed_back(member: &ReleaseStep) -> bool {
+    member.kind != StepKind::Prepare
+        && matches!(member.handback, Handback::Done(Reversal::Rollback | Reversal::Recreation))
 }
 
 fn follows(step: &ReleaseStep, service: &ServiceFacts) -> bool {
     // The planner rolls back after a failed hook, and records that cause.
-    let is_left_to_planner = step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
-    let has_data = service.tasks.iter().any(|task| !task.status.data.anonymous_volumes.is_empty());
+    let is_left_to_planner = step.rollback == GroupRollback::Asks
+        && step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
+    // A port or route that the service has taken over would close.
+    let is_taker = !step.takes_from.is_empty();
+    step.kind != StepKind::Prepare && !is_left_to_planner && !is_taker && may_roll_back(step, service)
+}
+
+/// A service with data returns to an older version only on request.
+pub fn may_roll_back(step: &ReleaseStep, service: &ServiceFacts) -> bool {
     match step.rollback {
-        _ if step.kind == StepKind::Prepare => false,
-        GroupRollback::Asks => !is_left_to_planner,
-        GroupRollback::Follows => !has_data,
+        GroupRollback::Asks => true,
+        GroupRollback::Follows => {
+            service.tasks.iter().all(|task| task.status.data.anonymous_volumes.is_empty())
+        }
         GroupRollback::Never => false,
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! 1. `health`: how far the service of a step that was taken has got.
 //! 2. `turn`: whether a pending step may be taken. `takeover` looks for containers that must exit first.
-//! 3. `group`: the services that stop or roll back with one that has failed.
+//! 3. `group`: the services that stop or roll back with one that has failed. `handback` restores those that made way for it.
 //! 4. `decide`: the actions and the verdict. `patience` ends the waits that make no progress.
 //!
 //! `progress` describes the same for users. The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -19,6 +19,7 @@ extern crate alloc;
 mod decide;
 mod facts;
 mod group;
+mod handback;
 mod health;
 mod patience;
 mod progress;

@@ -7,7 +7,9 @@ use crate::{ServiceFacts, StackFacts};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{ReleaseStep, ServicePhase, ServiceProgress, StepFailure, StepKind, StepState, Undo};
+use swarm_model::{
+    Handback, ReleaseStep, Reversal, ServicePhase, ServiceProgress, StepFailure, StepKind, StepState, Undo,
+};
 
 /// In the order of the steps.
 pub fn progress(steps: &[ReleaseStep], facts: &StackFacts) -> Vec<ServiceProgress> {
@@ -24,7 +26,27 @@ pub fn progress(steps: &[ReleaseStep], facts: &StackFacts) -> Vec<ServiceProgres
         }
     }
     let is_providing = steps.iter().any(|step| step.kind == StepKind::Provide && step.is_pending());
-    shown.into_iter().map(|standing| describe(standing, facts, is_providing)).collect()
+    let lines = shown.into_iter().map(|standing| describe(standing, facts, is_providing));
+    lines.map(|line| ServiceProgress { handback: handback(steps, &line.name).into(), ..line }).collect()
+}
+
+fn handback(steps: &[ReleaseStep], service: &str) -> &'static str {
+    let texts = [
+        (Handback::Failed, "could not return to its former state; roll the stack back with `--prune`"),
+        (Handback::Done(Reversal::Removal), "was removed again, to free what it had taken over"),
+        (Handback::Done(Reversal::Recreation), "was created again, because its replacement failed"),
+        (
+            Handback::Done(Reversal::Rollback),
+            "was rolled back, because the move of a port, route or volume failed",
+        ),
+        (
+            Handback::Done(Reversal::PortsAndRoutes),
+            "has its former ports and routes again, and keeps its version",
+        ),
+    ];
+    let results =
+        Vec::from_iter(steps.iter().filter(|step| step.is_of_service(service)).map(|step| step.handback));
+    texts.into_iter().find(|(result, _)| results.contains(result)).map_or("", |(_, text)| text)
 }
 
 fn gives_way(earlier: &Standing<'_>, later: &Standing<'_>) -> bool {
@@ -40,6 +62,7 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
         text,
         details: String::new(),
         cause: None,
+        handback: String::new(),
         is_due: is_providing || (step.is_pending() && matches!(standing.turn, Turn::Now)),
     };
     let counts = standing.service.map(counts).unwrap_or_default();
@@ -72,6 +95,7 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
         _ if step.is_removal() => line(ServicePhase::Removed, left_on_down_nodes(step, facts)),
         // The leader has yet to record a result.
         (StepState::Running, _) => line(ServicePhase::Starting, counts),
+        (StepState::Done, _) if step.kind == StepKind::Remove => line(ServicePhase::RolledBack, counts),
         (StepState::Done, _) => line(ServicePhase::Done, counts),
     }
 }

@@ -125,8 +125,12 @@ pub fn of_release(release: &Release) -> usize {
 }
 
 pub fn of_step(step: &ReleaseStep) -> usize {
-    let predecessors =
-        step.takeover.iter().flat_map(|takeover| &takeover.predecessors).map(|name| of_line(name));
+    let predecessors = step
+        .takeover
+        .iter()
+        .flat_map(|takeover| &takeover.predecessors)
+        .chain(&step.takes_from)
+        .map(|name| of_line(name));
     let failure = step.failure().map_or(0, |failure| failure.error.len() + failure.details.len());
     FIXED + step.name.len() + of_waits(&step.after) + predecessors.sum::<usize>() + failure
 }

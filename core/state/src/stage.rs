@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{EarlierVersion, ImageRef, RequestId, StoredSpec};
+use swarm_model::{EarlierVersion, ImageRef, RequestId, ServiceId, StoredSpec, Task};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
@@ -22,13 +22,33 @@ pub struct Stage {
     pub bytes: usize,
     /// For each service that the release has changed, the version that was stable before.
     pub stable: BTreeMap<String, EarlierVersion>,
+    /// By the position of each step of a handover that has been taken. A service that had never run has none.
+    #[serde(default)]
+    pub replaced: BTreeMap<usize, Replaced>,
+}
+
+/// A service as it was before a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replaced {
+    pub id: ServiceId,
+    pub version: EarlierVersion,
+    pub has_passed_gates: bool,
+    pub is_probed: bool,
+    /// The tasks of a removed service that have anonymous volumes. Their slots return to the same nodes.
+    pub tasks: Vec<Task>,
 }
 
 impl Stage {
+    /// The specs to which the release can return.
+    pub fn earlier_specs(&self) -> impl Iterator<Item = &Arc<StoredSpec>> {
+        let replaced = self.replaced.values().map(|replaced| &replaced.version);
+        self.stable.values().chain(replaced).map(|version| &version.spec)
+    }
+
     /// May repeat an image.
     pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
-        let stable = self.stable.values().map(|stable| &*stable.spec);
-        self.steps.iter().filter_map(|step| step.spec()).chain(stable).flat_map(|spec| &spec.images)
+        let earlier = self.earlier_specs().map(|spec| &**spec);
+        self.steps.iter().filter_map(|step| step.spec()).chain(earlier).flat_map(|spec| &spec.images)
     }
 }
 

@@ -4,7 +4,7 @@ use super::Audit;
 use super::record::{CallerInfo, CallerKind, Outcome, Record};
 use crate::access::Method;
 use swarm_os::now_ms;
-use swarm_state::{AdvanceRelease, Command, RunStep, State};
+use swarm_state::{AdvanceRelease, Command, RunStep, State, reversal_command};
 
 pub struct ReleaseChange {
     who: CallerInfo,
@@ -18,6 +18,10 @@ impl ReleaseChange {
         let (step, method) = match &advance.change {
             RunStep::Take { step, command } => (*step, method_of(command)?),
             RunStep::RollBack { step, .. } => (*step, Method::UpdateService),
+            RunStep::HandBack { step, ways, .. } => {
+                let stage = state.stage(&state.history(&advance.stack)?.running()?.1.stage)?;
+                (*step, method_of(&reversal_command(state, stage, *step, *ways.first()?)?)?)
+            }
             RunStep::Mark { .. } | RunStep::Wait(_) | RunStep::End(_) => return None,
         };
         let release = state.history(&advance.stack)?.release(advance.number)?;

@@ -5345,6 +5345,8 @@ pub struct ReleaseStep {
     pub rollback: i32,
     #[prost(message, optional, tag = "6")]
     pub takeover: ::core::option::Option<Takeover>,
+    #[prost(string, repeated, tag = "7")]
+    pub takes_from: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepWait {
@@ -5406,6 +5408,8 @@ pub struct ServiceProgress {
     pub hook: ::core::option::Option<Hook>,
     #[prost(bool, tag = "7")]
     pub is_due: bool,
+    #[prost(string, tag = "8")]
+    pub handback: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -2,6 +2,7 @@
 
 mod access;
 mod canaries;
+mod handovers;
 mod history;
 mod hooks;
 mod leader;

@@ -1,8 +1,9 @@
 //! Adds waits to the steps of a plan without causing a cycle, and sorts the steps again.
 
-use super::{Action, Step};
+use super::{Part, Step};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{GroupRollback, StepWait, Until};
+use swarm_model::{StepWait, Until};
 
 /// A step's position before sorting.
 pub type StepId = usize;
@@ -51,7 +52,7 @@ impl Graph {
 
     /// The removals that make way for a step.
     pub fn removals_for(&self, id: StepId) -> impl Iterator<Item = (StepId, &Step)> {
-        self.awaited_by(id).filter(|(_, step)| matches!(step.action, Action::RemoveService { .. }))
+        self.awaited_by(id).filter(|(_, step)| step.is_removal())
     }
 
     /// The step itself, and all that it waits for, directly or not.
@@ -78,18 +79,37 @@ impl Graph {
         }
     }
 
-    /// The removals and the releases of ports that a step waits for.
-    pub fn making_way_for(&self, id: StepId) -> Vec<StepId> {
-        let releases = self.awaited_by(id).filter(|(_, step)| step.is_release());
-        releases.chain(self.removals_for(id)).map(|(id, _)| id).collect()
+    /// The steps with which other services give up ports, routes or storage for this one, before or after it.
+    pub fn holders_for(&self, id: StepId) -> impl Iterator<Item = (StepId, &Step)> {
+        let names = self.steps.get(&id).into_iter().flat_map(|taker| &taker.takes_from);
+        let steps = names.flat_map(|name| self.steps.iter().filter(move |(_, step)| step.name == *name));
+        steps.filter(|(_, step)| step.part != Part::Prepare).map(|(id, step)| (*id, step))
     }
 
-    /// Replaces a step with two. Only the second one waits for removals.
-    pub fn split(&mut self, id: StepId, mut prepare: Step, start: Step) {
-        let mut awaited = self.awaited.get(&id).cloned().unwrap_or_default();
-        for (removal, step) in self.removals_for(id) {
-            awaited.remove(&removal);
-            prepare.after.retain(|wait| wait.service != step.name);
+    /// The removals, the releases of ports and the updates of holders that must precede a step.
+    pub fn making_way_for(&self, id: StepId) -> Vec<StepId> {
+        let needed = LazyCell::new(|| self.needed_by(id));
+        let holders = self.holders_for(id).filter(|(holder, _)| needed.contains(holder));
+        let releases = self.awaited_by(id).filter(|(_, step)| step.is_release());
+        holders.chain(releases).chain(self.removals_for(id)).map(|(id, _)| id).collect()
+    }
+
+    /// True if the service gives up ports or routes in a step of their own.
+    pub fn has_release(&self, service: &str) -> bool {
+        self.steps.values().any(|step| step.name == service && step.is_release())
+    }
+
+    /// Replaces a step with two. The first one does not wait for the services that make way, directly or not, unless they are `needed`.
+    pub fn split(&mut self, id: StepId, mut prepare: Step, start: Step, needed: &BTreeSet<String>) {
+        let making_way = BTreeSet::from_iter(self.making_way_for(id));
+        let mut awaited = BTreeSet::new();
+        for (other, step) in self.awaited_by(id) {
+            let is_needed = !step.is_removal() && (step.name == start.name || needed.contains(&step.name));
+            if is_needed || self.needed_by(other).is_disjoint(&making_way) {
+                awaited.insert(other);
+            } else {
+                prepare.after.retain(|wait| wait.service != step.name);
+            }
         }
         let first = self.steps.len();
         self.steps.extend([(first, prepare), (id, start)]);
@@ -108,9 +128,8 @@ impl Graph {
         }
     }
 
-    /// Keeps a service from rolling back with its group, because a port or route that it has taken over would close.
-    pub fn keep_on_failure(&mut self, id: StepId) {
-        self.steps.entry(id).and_modify(|step| step.rollback = GroupRollback::Never);
+    pub fn set_takes_from(&mut self, id: StepId, services: Vec<String>) {
+        self.steps.entry(id).and_modify(|step| step.takes_from = services);
     }
 
     /// Keeps the order, except that a step moves ahead of the first one that waits for it.

@@ -1,4 +1,4 @@
-//! Holds back new code until its group has migrated and is promoted, and a removal until the successor can start.
+//! Holds back new code until its group has migrated and is promoted, and a handover until the taker can start.
 //!
 //! Waits are added in order of importance, after those for `depends_on` and takeovers. One that would close a cycle is left out.
 
@@ -6,7 +6,7 @@ use super::graph::{Graph, StepId};
 use super::groups::{self, Hook};
 use super::rollout::Rollout;
 use super::route_moves::RouteMove;
-use super::{Deployed, Step, prepare};
+use super::{Deployed, Step, handovers, prepare};
 use crate::{Problem, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{RELEASE_RUNS_LEVEL, Until};
@@ -28,6 +28,7 @@ pub fn add(
     let mut graph = Graph::new(steps);
     let rollouts =
         Vec::from_iter(stack.services.iter().filter_map(|service| Rollout::of(service, &graph, deployed)));
+    handovers::note(&mut graph, &rollouts, deployed);
     let is_rollback = stack.restores.is_some();
     let due = if is_rollback { Vec::new() } else { groups::hooks(&rollouts, stack, &graph) };
     let (hooks, idle): (Vec<_>, Vec<_>) = due.into_iter().partition(|hook| hook.owner.has_replicas());
@@ -35,13 +36,14 @@ pub fn add(
     let hooks = Vec::from_iter(hooks.into_iter().filter(|hook| hook.owner.is_hook_due()));
     // Below that level, nobody would take a step after the promotion.
     let promoted = groups.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
-    let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts));
+    let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts, &graph));
     let handovers = moves.iter().filter_map(|moved| until_taken(moved, &graph));
     let holds = Vec::from_iter(hooks.iter().map(until_migrated).chain(handovers).chain(promotions));
 
     let delayed = delayed(&holds, &graph);
     for rollout in &rollouts {
-        let is_successor = graph.removals_for(rollout.id).next().is_some();
+        let is_successor =
+            graph.removals_for(rollout.id).next().is_some() || prepare::shortens_gap(&graph, rollout, moves);
         // A preparation runs the hook, which a rollback must not do.
         let skips_hook = is_rollback && rollout.has_hook();
         if (is_successor && !skips_hook) || (delayed.contains(&rollout.id) && rollout.is_hook_due()) {
@@ -54,15 +56,6 @@ pub fn add(
     make_way_late(&mut graph, &rollouts, &holds);
     for (number, group) in (1..).zip(&groups) {
         group.iter().for_each(|member| graph.set_group(*member, number));
-    }
-    for member in rollouts.iter().filter(|rollout| groups.iter().any(|group| group.contains(&rollout.id))) {
-        if deployed
-            .services
-            .iter()
-            .any(|(name, holder)| graph.last_step(name).is_some() && member.takes_from(holder))
-        {
-            graph.keep_on_failure(member.id);
-        }
     }
     let gaps = moves.iter().filter(|moved| has_gap(moved, &graph)).map(RouteMove::warn_of_gap);
     let warnings =
@@ -96,24 +89,16 @@ fn has_gap(moved: &RouteMove<'_>, graph: &Graph) -> bool {
         .is_some_and(|hold| hold.held.iter().any(|holder| !graph.needed_by(*holder).contains(&hold.target)))
 }
 
-fn until_promoted(group: &BTreeSet<StepId>, rollouts: &[Rollout<'_>]) -> Vec<Hold> {
+fn until_promoted(group: &BTreeSet<StepId>, rollouts: &[Rollout<'_>], graph: &Graph) -> Vec<Hold> {
     let members = rollouts.iter().filter(|rollout| group.contains(&rollout.id));
     let (with_canaries, mut others): (Vec<_>, Vec<_>) = members.partition(|member| member.has_canaries());
     // A port or route that its holder has given up must not stay closed until a promotion.
-    others.retain(|member| holders(member, rollouts).next().is_none());
+    others.retain(|member| graph.holders_for(member.id).all(|(_, holder)| holder.is_removal()));
     let held = starting(&others);
     with_canaries
         .iter()
         .map(|member| Hold { held: held.clone(), target: member.id, until: Until::Promoted })
         .collect()
-}
-
-/// The remaining services whose ports or routes the taker gets.
-fn holders(taker: &Rollout<'_>, rollouts: &[Rollout<'_>]) -> impl Iterator<Item = StepId> {
-    rollouts
-        .iter()
-        .filter(|other| other.known.is_some_and(|known| taker.takes_from(known)))
-        .map(|holder| holder.id)
 }
 
 /// The services that the holds make wait longer than their dependencies do.
@@ -140,8 +125,7 @@ fn make_way_late(graph: &mut Graph, rollouts: &[Rollout<'_>], holds: &[Hold]) {
     }
     for hold in holds {
         let mut making_way = Vec::from_iter(hold.held.iter().flat_map(|id| graph.making_way_for(*id)));
-        let takers = rollouts.iter().filter(|rollout| hold.held.contains(&rollout.id));
-        making_way.extend(takers.flat_map(|taker| holders(taker, rollouts)).filter(|id| *id != hold.target));
+        making_way.retain(|id| *id != hold.target);
         graph.hold_back(&making_way, hold.awaited_step(graph), hold.until);
     }
 }

@@ -14,6 +14,7 @@ mod describe;
 mod gates;
 mod graph;
 mod groups;
+mod handovers;
 mod holds;
 mod order;
 mod orphans;
@@ -79,6 +80,8 @@ pub struct Step {
     part: Part,
     group: Option<u32>,
     rollback: GroupRollback,
+    /// As in [`swarm_model::ReleaseStep`]. Only on the last step of a service.
+    takes_from: Vec<String>,
     /// The `depends_on` of the files, by full names. Only on the last step of a service.
     depends_on: Vec<StepWait>,
 }
@@ -233,6 +236,10 @@ impl Step {
         matches!(changes.first(), Some(Change::ReleasedPorts(_) | Change::ReleasedRoutes(_)))
     }
 
+    fn is_removal(&self) -> bool {
+        matches!(self.action, Action::RemoveService { .. })
+    }
+
     fn is_of_new_service(&self) -> bool {
         self.part == Part::FirstStart || matches!(self.action, Action::CreateService(_))
     }
@@ -246,6 +253,7 @@ impl Step {
             part: Part::Main,
             group: None,
             rollback: GroupRollback::Never,
+            takes_from: Vec::new(),
             depends_on: Vec::new(),
         }
     }

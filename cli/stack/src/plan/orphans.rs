@@ -5,6 +5,7 @@
 
 use super::claims::{Claim, blocking_routes_of, exclusive, ports_and_routes};
 use super::graph::required;
+use super::outline::group_rollback;
 use super::{Action, Deployed, DeployedService, Removal, Step, data};
 use crate::{Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +94,8 @@ impl<'d> Pruned<'d> {
         let mut steps = Vec::new();
         for name in &holders {
             if let Some(holder) = self.remaining.remove_entry(name) {
-                steps.push(Step { after: after.clone(), ..removal(holder) });
+                let rollback = group_rollback(&holder.1.spec);
+                steps.push(Step { after: after.clone(), rollback, ..removal(holder) });
             }
         }
         after.extend(holders.into_iter().map(|name| required(name, Until::Finished)));

@@ -26,6 +26,7 @@ impl Plan {
             after: step.after.clone(),
             group: step.group,
             rollback: step.rollback,
+            takes_from: step.takes_from.clone(),
             takeover: self.takeover(step).filter(|_| deploys),
             ..ReleaseStep::new(step.name.clone(), kind)
         };

@@ -1,6 +1,6 @@
 //! Splits the step of a service in two: the first pulls the image and runs the hook, and the second lets the tasks start.
 //!
-//! A renamed service is prepared while its predecessor still serves. Its hook may then use their volume, as in any update.
+//! A service is prepared while those that it replaces still serve. After a rename, its hook may then use their volume, as in any update.
 
 use super::claims::{Claim, ports_and_routes};
 use super::graph::Graph;
@@ -10,7 +10,7 @@ use super::services::without;
 use super::{Action, Change, Deployed, Part, Step};
 use crate::route_labels;
 use std::collections::BTreeSet;
-use swarm_model::RELEASE_RUNS_LEVEL;
+use swarm_model::{RELEASE_RUNS_LEVEL, Until};
 use swarm_spec::{DataKind, ServiceSpec};
 
 /// Does nothing if the start of the service cannot be held.
@@ -18,14 +18,38 @@ pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed, move
     if deployed.feature_level < RELEASE_RUNS_LEVEL || rollout.spec.mode.is_job() || !rollout.has_replicas() {
         return;
     }
-    let removed = graph.removals_for(rollout.id).filter_map(|(_, step)| deployed.services.get(&step.name));
-    let predecessors = Vec::from_iter(removed.map(|known| &known.spec));
-    if let Some(prepared) = prepared_spec(rollout, &predecessors)
-        && let Some((id, step)) = graph.last_step(&rollout.service.name)
+    let name = &rollout.service.name;
+    let holders = graph.holders_for(rollout.id).chain(graph.removals_for(rollout.id));
+    let predecessors =
+        Vec::from_iter(holders.filter_map(|(_, step)| Some(&deployed.services.get(&step.name)?.spec)));
+    let keeps_ports = !graph.has_release(name);
+    if let Some(prepared) = prepared_spec(rollout, &predecessors, keeps_ports)
+        && let Some((id, step)) = graph.last_step(name)
         && let Some((prepare, start)) = halves(step, with_given_routes(prepared, moves))
     {
-        graph.split(id, prepare, start);
+        let needed = needed_to_prepare(step, rollout);
+        graph.split(id, prepare, start, &needed);
     }
+}
+
+/// The services that give up storage, and those that a hook depends on. A pull needs no other service.
+fn needed_to_prepare(step: &Step, rollout: &Rollout<'_>) -> BTreeSet<String> {
+    let writers = step.after.iter().filter(|wait| wait.until == Until::Finished);
+    let dependencies = step.depends_on.iter().filter(|_| rollout.has_hook());
+    writers.chain(dependencies).map(|wait| wait.service.clone()).collect()
+}
+
+/// True if the service can be prepared before one that remains gives up a port or route for it.
+pub fn shortens_gap(graph: &Graph, rollout: &Rollout<'_>, moves: &[RouteMove<'_>]) -> bool {
+    let name = &rollout.service.name;
+    let taker = graph.last_step(name).filter(|(_, step)| !step.takes_from.is_empty());
+    let Some((id, step)) = taker.filter(|_| !graph.has_release(name)) else { return false };
+    let needed = needed_to_prepare(step, rollout);
+    let making_way = graph.making_way_for(id);
+    let may_swap_routes = moves.iter().any(|moved| moved.holder == name);
+    graph
+        .holders_for(id)
+        .any(|(id, holder)| !needed.contains(&holder.name) && (may_swap_routes || making_way.contains(&id)))
 }
 
 /// The old tasks serve these until the service starts.
@@ -37,7 +61,11 @@ fn with_given_routes(mut spec: ServiceSpec, moves: &[RouteMove<'_>]) -> ServiceS
 }
 
 /// `None` if no task can be held next to those of the predecessors.
-fn prepared_spec(rollout: &Rollout<'_>, predecessors: &[&ServiceSpec]) -> Option<ServiceSpec> {
+fn prepared_spec(
+    rollout: &Rollout<'_>,
+    predecessors: &[&ServiceSpec],
+    keeps_ports: bool,
+) -> Option<ServiceSpec> {
     if predecessors.is_empty() {
         return Some(rollout.spec.clone());
     }
@@ -47,6 +75,9 @@ fn prepared_spec(rollout: &Rollout<'_>, predecessors: &[&ServiceSpec]) -> Option
     let inherited = BTreeSet::from_iter(predecessors.iter().copied().flat_map(ports_and_routes));
     new_claims.retain(|claim| !(matches!(claim, Claim::Route(_)) && inherited.contains(claim)));
     let mut spec = without(&rollout.spec, &new_claims);
+    if let Some(before) = before.filter(|_| keeps_ports) {
+        spec.endpoint = before.endpoint.clone();
+    }
     spec.task.resources.reservations.nano_cpus = 0;
     spec.task.resources.reservations.memory_bytes = 0;
     // A shared alias would send some clients to a service without tasks.
@@ -80,7 +111,8 @@ fn needs_devices(ServiceSpec { task, .. }: &ServiceSpec) -> bool {
 }
 
 fn halves(step: &Step, prepared: ServiceSpec) -> Option<(Step, Step)> {
-    let mut prepare = Step { part: Part::Prepare, depends_on: Vec::new(), ..step.clone() };
+    let mut prepare =
+        Step { part: Part::Prepare, depends_on: Vec::new(), takes_from: Vec::new(), ..step.clone() };
     let (Action::CreateService(spec) | Action::UpdateService { spec, .. }) = &mut prepare.action else {
         return None;
     };

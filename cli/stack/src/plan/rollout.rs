@@ -1,7 +1,6 @@
 //! Predicts what the step of a service will do: whether it starts containers, runs a hook or waits at canaries.
 
 use super::changes::{Change, comparable, exact_changes, has_other_container};
-use super::claims::{Claim, ports_and_routes};
 use super::graph::{Graph, StepId};
 use super::{Action, Deployed, DeployedService};
 use crate::StackService;
@@ -73,16 +72,6 @@ impl<'s> Rollout<'s> {
 
     pub fn has_hook(&self) -> bool {
         self.spec.labels.contains_key(PRE_START_LABEL)
-    }
-
-    /// True if the step gives the service a published port or a route that this other one has.
-    pub fn takes_from(&self, holder: &DeployedService) -> bool {
-        let had = self.known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
-        let queued = self.known.iter().flat_map(|known| &known.queued_routes).cloned().map(Claim::Route);
-        let gained = &ports_and_routes(&self.spec) - &(&had - &queued.collect());
-        holder.spec.name != self.spec.name
-            && !gained.is_empty()
-            && !gained.is_disjoint(&ports_and_routes(&holder.spec))
     }
 
     pub fn has_canaries(&self) -> bool {

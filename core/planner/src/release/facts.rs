@@ -2,6 +2,7 @@
 
 use crate::counts::{count_wanted, finished_slots};
 use crate::obstacle::WaitCause;
+use crate::pace::has_recorded_monitor_run;
 use crate::runs::next_run_ms;
 use crate::waiting::waiting;
 use alloc::string::{String, ToString};
@@ -40,7 +41,9 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
 fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts {
     let mut tasks: Vec<&Task> = state.tasks_of(&service.id).collect();
     tasks.sort_by_key(|task| task.revision);
+    let mut current = tasks.iter().filter(|task| task.wanted && task.version == service.version);
     ServiceFacts {
+        has_stable_task: current.any(|task| has_recorded_monitor_run(task, &service.spec, now_ms)),
         is_job: service.spec.mode.is_job(),
         is_scheduled: service.is_scheduled(),
         next_run_ms: next_run_ms(service).unwrap_or_default(),

@@ -9,11 +9,12 @@ use crate::timers::Now;
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use swarm_model::{ReleaseRun, ReleaseStep, ReleaseWait, StoredSpec};
+use swarm_model::{ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StoredSpec};
 use swarm_release::{Action, Next, Patience, after_rejection, next};
 use swarm_services::same_container_versions;
 use swarm_state::{
     AdvanceRelease, Command, Refusal, ReleasePart, RunStep, ServiceChange, Stage, State, UpdateService,
+    reversal_command,
 };
 
 /// Checks that the user of a release may still propose a command.
@@ -86,9 +87,14 @@ impl<'s> OpenRelease<'s> {
                 RunStep::Mark { step, from: self.run.steps.get(step)?.state.clone(), to }
             }
             Action::RollBack(step, failed) => {
-                let is_allowed =
-                    self.rollback_command(self.run.steps.get(step)?).is_some_and(|command| admit(&command));
+                let is_allowed = self
+                    .rollback_command(self.run.steps.get(step)?)
+                    .is_some_and(|command| self.is_safe(&command) && admit(&command));
                 RunStep::RollBack { step, failed, is_allowed }
+            }
+            Action::HandBack(step, failed, mut ways) => {
+                ways.retain(|way| self.may_reverse(step, *way, admit));
+                RunStep::HandBack { step, failed, ways }
             }
         })
     }
@@ -106,12 +112,25 @@ impl<'s> OpenRelease<'s> {
         Some(command)
     }
 
-    /// The update that has the effect of a rollback. `None` if it would bring back a second writer.
+    fn may_reverse(&self, step: usize, way: Reversal, admit: Admit<'_>) -> bool {
+        reversal_command(self.state, self.stage, step, way)
+            .is_some_and(|command| way == Reversal::Nothing || (self.is_safe(&command) && admit(&command)))
+    }
+
+    /// False for an update that would bring back a second writer.
+    fn is_safe(&self, command: &Command) -> bool {
+        let Command::UpdateService(update) = command else { return true };
+        let ServiceChange::To(spec) = &update.change else { return true };
+        let is_rollback = true;
+        self.state
+            .service(&update.service)
+            .is_some_and(|service| revival(self.state, service, spec, is_rollback).check().is_ok())
+    }
+
+    /// The update that has the effect of a rollback.
     fn rollback_command(&self, step: &ReleaseStep) -> Option<Command> {
         let service = self.state.service_of_stack(&self.stage.stack, &step.name)?;
         let stable = &self.stage.stable.get(&step.name)?.spec;
-        let is_rollback = true;
-        revival(self.state, service, stable, is_rollback).check().ok()?;
         Some(Command::UpdateService(Box::new(UpdateService {
             service: service.id,
             change: ServiceChange::To(Box::new(StoredSpec::clone(stable))),

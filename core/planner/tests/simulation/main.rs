@@ -1,4 +1,4 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 and R1 to R6 of
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 and R1 to R7 of
 //! `docs/development/invariants.md`.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions

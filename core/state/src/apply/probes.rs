@@ -12,7 +12,7 @@ use swarm_model::{RELEASE_RUNS_LEVEL, Service, StoredSpec};
 pub fn begin(step: &Step<'_>, service: &mut Service, part: ReleasePart) {
     if step.state.feature_level() >= RELEASE_RUNS_LEVEL
         && !service.spec.routes.is_empty()
-        && !restores_older_release(step.state, service, part)
+        && !restores_exempt_program(step.state, service, part)
     {
         service.probed_from.get_or_insert(step.index);
     }
@@ -20,7 +20,7 @@ pub fn begin(step: &Step<'_>, service: &mut Service, part: ReleasePart) {
 
 /// Call this for a service that is about to be stored with a new spec.
 pub fn follow_update(step: &Step<'_>, before: &Service, service: &mut Service, part: ReleasePart) {
-    if restores_older_release(step.state, service, part) {
+    if restores_exempt_program(step.state, service, part) {
         service.probed_from = None;
     } else if is_restart(&before.spec, &service.spec) {
         follow_restart(before, service);
@@ -42,9 +42,9 @@ fn is_restart(before: &StoredSpec, after: &StoredSpec) -> bool {
         && (before.template == after.template || unforced(&before.template) == unforced(&after.template))
 }
 
-/// True for a rollback to a release that its client has carried out.
-fn restores_older_release(state: &State, service: &Service, part: ReleasePart) -> bool {
+fn restores_exempt_program(state: &State, service: &Service, part: ReleasePart) -> bool {
     let Some(history) = service.stack.as_deref().and_then(|stack| state.history(stack)) else { return false };
     let target = history.releases.last().and_then(|latest| history.release(latest.restores?));
-    part.is_rollback && target.is_some_and(|release| release.run.is_none())
+    let restored = target.and_then(|release| release.services.get(&service.spec.name));
+    part.is_rollback && restored.is_some_and(|restored| !restored.is_probed)
 }

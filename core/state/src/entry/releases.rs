@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     DnsName, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, ReleaseResult, ReleaseStep, ReleaseWait, RequestId,
-    Revision, SecretOrConfigId, ServiceId, StepState, StepWait, UserId, highest_level,
+    Reversal, Revision, SecretOrConfigId, ServiceId, StepState, StepWait, UserId, highest_level,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +96,12 @@ pub enum RunStep {
         step: usize,
         failed: String,
         is_allowed: bool,
+    },
+    /// Reverses the step in the first of the `ways` that works, because the object `failed` has.
+    HandBack {
+        step: usize,
+        failed: String,
+        ways: Vec<Reversal>,
     },
     Wait(Option<ReleaseWait>),
     End(ReleaseResult),

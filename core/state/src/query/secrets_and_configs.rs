@@ -67,7 +67,7 @@ impl State {
             let for_rollback = service.previous.iter().chain(&service.last_changed).map(|kept| &kept.spec);
             service.earlier.values().chain(for_rollback).chain([&service.spec])
         });
-        let stable = self.stages().flat_map(|stage| stage.stable.values()).map(|stable| &stable.spec);
+        let stable = self.stages().flat_map(|stage| stage.earlier_specs());
         let uses = specs.chain(stable).flat_map(|spec| spec.files.iter()).filter(|used| used.file == *file);
         uses.map(|used| used.version).collect()
     }

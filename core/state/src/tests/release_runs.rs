@@ -210,3 +210,30 @@ fn restored_secret_is_current_for_a_service_that_still_has_it() {
         assert_eq!(log.state.outdated_files(log.state.service(&id(1)).unwrap()).count(), outdated);
     }
 }
+
+#[test]
+fn removed_service_returns_with_its_id_and_the_data_of_its_secret() {
+    let mut log = stack();
+    log.ask(file(5, SecretOrConfigKind::Secret, "key", 1));
+    log.ask(service(3, StoredSpec { files: [used(SecretOrConfigKind::Secret, 5)].into(), ..app(3, 1) }));
+    let spec = log.state.service(&id(3)).unwrap().spec.clone();
+    let data = Some(SecretOrConfigData(b"y".to_vec()).into());
+    let update =
+        UpdateFile { file: id(5), document: "{}".into(), data, if_revision: None, deferred: vec![id(3)] };
+    log.ask(Command::UpdateFile(update));
+    let mut removal = StagedStep { command: Some(Command::RemoveService { service: id(3) }), ..keep(3) };
+    removal.step = ReleaseStep::new("s3".into(), StepKind::Remove);
+    let mut taker = deploy(1, app(1, 2));
+    taker.step.takes_from.push("s3".into());
+    log.ask(log.planned(1, vec![removal, taker]));
+    log.ask(log.taking(0));
+    log.ask(log.taking(1));
+    for (step, way) in [(1, Reversal::Rollback), (0, Reversal::Recreation)] {
+        let ways = vec![Reversal::Removal, way];
+        let reversal = log.decided(RunStep::HandBack { step, failed: "s1".into(), ways });
+        log.ask(reversal.clone());
+        assert_eq!(log.open_run().steps[step].handback, Handback::Done(way));
+        assert_eq!(log.refused(reversal), Refusal::StepOutdated);
+    }
+    assert_eq!(log.state.service(&id(3)).unwrap().spec, spec);
+}

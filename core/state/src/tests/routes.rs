@@ -273,3 +273,26 @@ fn queued_route_is_served_once_its_holder_gives_it_up() {
     assert!(matches!(log.refused(change(2, spec(2))), Refusal::RouteConflict { .. }));
     assert!(matches!(log.refused(queued(3, routed(1, 3, &["a.test:80"]))), Refusal::HostOfOtherStack { .. }));
 }
+
+#[test]
+fn program_from_an_older_level_is_not_probed_until_it_is_replaced() {
+    let spec = |template: &str| StoredSpec { template: template.into(), ..routed(0, 1, &["a.test:80"]) };
+    let mut log = Log::with_engines();
+    log.set_level(RELEASE_RUNS_LEVEL - 1);
+    log.ask(service(1, spec("{}")));
+    log.set_level(RELEASE_RUNS_LEVEL);
+    let commands = [
+        (Command::NoOp, false),
+        (change(1, spec(r#"{"ForceUpdate":1}"#)), false),
+        (change(1, spec(r#"{"image":2}"#)), true),
+        (back(1), false),
+        (change(1, spec(r#"{"ForceUpdate":2}"#)), false),
+        (change(1, spec(r#"{"image":3}"#)), true),
+        (change(1, spec(r#"{"image":3,"ForceUpdate":1}"#)), true),
+    ];
+    for (position, (command, is_probed)) in commands.into_iter().enumerate() {
+        accept(&mut log, command);
+        let service = log.state.service(&id(1)).unwrap();
+        assert_eq!(service.is_probed(service.version), is_probed, "{position}");
+    }
+}

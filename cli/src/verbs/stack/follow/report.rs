@@ -28,11 +28,16 @@ impl Report<'_> {
         let failed =
             Vec::from_iter(progress.services.iter().filter(|line| line.cause() != FailureCause::Unspecified));
         failed.iter().for_each(|line| self.print_failure(line));
-        if !failed.is_empty() {
+        let is_superseded =
+            progress.release.as_ref().is_some_and(|release| release.state() == ReleaseState::Superseded);
+        if !failed.is_empty() || is_superseded {
             self.warn_of_removals();
         }
         for line in progress.services.iter().filter(|line| line.phase() == ServicePhase::Skipped) {
             say(&format!("note: service \"{}\" was {}", line.name, line.text));
+        }
+        for line in progress.services.iter().filter(|line| !line.handback.is_empty()) {
+            say(&format!("note: service \"{}\" {}", line.name, line.handback));
         }
         let Some(release) = &progress.release else { return Ok(()) };
         match release.state() {
@@ -55,7 +60,10 @@ impl Report<'_> {
     fn warn_of_removals(&self) {
         let Self { command, stack, .. } = *self;
         for line in self.progress.services.iter().filter(|line| line.phase() == ServicePhase::Removed) {
-            say(&format!("warning: service \"{}\" was removed before the release failed", line.name));
+            say(&format!(
+                "warning: service \"{}\" was removed, although the release has not succeeded",
+                line.name
+            ));
             say(&format!("help: `{command} stack rollback --prune {stack}` brings it back"));
         }
     }

@@ -93,8 +93,28 @@ fn moved_port_is_not_closed_for_a_hook_a_promotion_or_a_rollback() {
     let before = file(1, &[("a", &gated), ("b", "")]) + "  proxy: {image: p, ports: ['80:80']}";
     let after = file(2, &[("a", &gated), ("b", "ports: ['80:80']")]) + "  proxy: {image: p}";
     let plan = pruning(&after, &cluster_with(&before));
-    assert_eq!(show(&plan), "Deploy a*, Deploy proxy a:Migrated, Deploy b* proxy:Converged a:Migrated");
-    assert_eq!(outlines(&plan)[2].rollback, GroupRollback::Never);
+    assert_eq!(
+        show(&plan),
+        "Deploy a*, Prepare b*, Deploy proxy b:Converged a:Migrated, Deploy b* proxy:Converged a:Migrated"
+    );
+    assert_eq!(outlines(&plan)[3].takes_from, ["shop_proxy"]);
+}
+
+#[test]
+fn taker_is_prepared_first_unless_its_hook_needs_the_holder() {
+    const PORT: &str = "ports: ['80:80'],";
+    let deployed =
+        Deployed { proxy_ports: vec![80], ..cluster_with("services: {a: {image: p, ports: ['80:80']}}") };
+    for (keys, is_prepared) in [
+        (format!("{PORT}{HOOK}"), true),
+        (format!("{PORT} depends_on: [a]"), true),
+        ("x-ports: ['a.test:80']".into(), true),
+        (format!("{PORT}{HOOK} depends_on: [a]"), false),
+    ] {
+        let plan = pruning(&(file(2, &[("b", &keys)]) + "  a: {image: p}"), &deployed);
+        assert_eq!(show(&plan).starts_with("Prepare b, Deploy a b:Converged,"), is_prepared, "{keys}");
+        assert_eq!(outlines(&plan).last().unwrap().takes_from, ["shop_a"]);
+    }
 }
 
 #[test]
@@ -106,7 +126,7 @@ fn route_stays_with_its_holder_until_the_taker_is_stable() {
         (&[("b", ROUTE)][..], "Deploy b, Prune a", 0),
         (&[("a", ""), ("b", ROUTE)], "Deploy b, Deploy a b:Finished", 0),
         (&[("a", HOOK), ("b", ROUTE)], "Prepare a*, Deploy b* a:Migrated, Deploy a* b:Finished", 0),
-        (&[("a", ""), ("b", &dependent)], "Deploy a, Deploy b a:Started", 1),
+        (&[("a", ""), ("b", &dependent)], "Prepare b, Deploy a b:Converged, Deploy b a:Started", 1),
     ] {
         let plan = pruning(&file(2, services), &deployed);
         assert_eq!((show(&plan).as_str(), plan.warnings.len()), (expected, gaps));

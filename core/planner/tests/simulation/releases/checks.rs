@@ -1,4 +1,4 @@
-//! Checks R1 to R6 against what the clients asked for and what the engines ran. The checks trust neither the states of the steps nor
+//! Checks R1 to R7 against what the clients asked for and what the engines ran. The checks trust neither the states of the steps nor
 //! the scheduler's verdicts.
 
 use super::STACK;
@@ -38,6 +38,8 @@ struct Open {
     client: Client,
     /// With an operator's scaling.
     changed: Files,
+    /// The stable service that it has removed for its port.
+    holder: Option<String>,
 }
 
 impl ReleaseLedger {
@@ -139,7 +141,7 @@ impl World {
         let group: Files = client.files.iter().filter(|app| is_in_group(app)).cloned().collect();
         ledger.groups.insert(group[0].tag, group);
         ledger.numbers.insert(client.commit.request, number);
-        if ledger.open.replace(Open { number, client: client.clone(), changed }).is_some() {
+        if ledger.open.replace(Open { number, client: client.clone(), changed, holder: None }).is_some() {
             self.seen.insert("release superseded".into());
         }
         Ok(())
@@ -175,14 +177,21 @@ impl World {
     /// For a command that the cluster has accepted.
     pub(super) fn check_advance(
         &mut self,
+        before: &State,
         AdvanceRelease { number, change, .. }: &AdvanceRelease,
     ) -> Checked {
         let ledger = &mut self.releases.ledger;
         ledger.names.extend(self.apps.iter().map(|(id, app)| (*id, app.name.clone())));
-        let open = ledger.open.as_ref().filter(|open| open.number == *number);
+        let open = ledger.open.as_mut().filter(|open| open.number == *number);
         let open = open.ok_or_else(|| format!("R3: release {number} writes after its end"))?;
         if let RunStep::Take { step, .. } = change {
             let ReleaseStep { kind, name, .. } = open.client.commit.last_steps.steps[*step].step.clone();
+            let is_idle = |old: &Service| old.spec.mode == ServiceMode::Replicated { replicas: 0 };
+            if kind == StepKind::Remove
+                && before.service_of_stack(STACK, &name).is_some_and(|old| old.is_good && !is_idle(old))
+            {
+                open.holder = Some(name.clone());
+            }
             self.note(format!("release {number} takes {kind:?} {name}"));
             self.seen.insert(format!("took {kind:?}"));
             return if kind == StepKind::Prune { self.check_success("R5") } else { Ok(()) };
@@ -201,11 +210,25 @@ impl World {
             self.releases.ledger.successes.push((number, client.files));
             return Ok(());
         }
+        self.check_handback()?;
         self.releases.ledger.open = None;
         let run = self.state.history(STACK).and_then(|history| history.releases.last()?.run.as_ref());
         let (_, failure) = run.and_then(ReleaseRun::failure).ok_or("R1: a failure has no cause")?;
         self.seen.insert(format!("release failed: {:?}", failure.cause));
         Ok(())
+    }
+
+    /// R7.
+    fn check_handback(&mut self) -> Checked {
+        (0..HOSTS).for_each(|host| self.note_containers(host));
+        let ledger = &self.releases.ledger;
+        let Some(holder) = ledger.open.as_ref().and_then(|open| open.holder.as_ref()) else { return Ok(()) };
+        let mut owners = self.apps.values().filter(|app| app.has_host_port);
+        let is_back = owners.clone().any(|app| app.name == *holder);
+        self.seen.extend(is_back.then(|| "port handed back".into()));
+        let has_served =
+            |app: &App| ledger.stable.contains(&(app.name.clone(), app.image())) || ledger.was_idle(app);
+        require(is_back || owners.any(has_served), || format!("R7: nothing serves the port of {holder}"))
     }
 
     fn check_success(&mut self, invariant: &str) -> Checked {

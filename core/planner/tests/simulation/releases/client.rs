@@ -119,6 +119,7 @@ impl World {
                 steps.push(ReleaseStep { after, ..ReleaseStep::new(old.into(), StepKind::Remove) });
                 step.after.push(wait(old, Until::Finished));
                 step.takeover = Some(Takeover::default());
+                step.takes_from.push(old.into());
             }
             if step.kind != StepKind::Keep || steps.iter().all(|earlier| earlier.name != app.name) {
                 steps.push(step);

@@ -41,7 +41,8 @@ pub const EXPECTED: [&str; 17] = [
     "took Remove",
 ];
 /// These must occur too in a run of many seeds.
-pub const RARE: [&str; 3] = ["group promoted", "outdated plan rejected", "release failed: RolledBack"];
+pub const RARE: [&str; 4] =
+    ["group promoted", "port handed back", "outdated plan rejected", "release failed: RolledBack"];
 
 #[derive(Default)]
 pub struct Releases {
@@ -193,7 +194,7 @@ impl World {
             self.note(format!("a step of release {} is rejected: {refusal}", advance.number));
             return self.check_rejection(&before, advance).map(|()| Some(refusal));
         }
-        self.check_advance(advance).map(|()| None)
+        self.check_advance(&before, advance).map(|()| None)
     }
 
     /// R1: the release needs no help, except for the promotion that it asks for.

@@ -3,21 +3,22 @@
 
 use super::commit::stable_version;
 use super::record::plain_line;
-use super::{open_run, store, trim};
+use super::{handback, open_run, store, trim};
 use crate::apply::{Step, rollout, version};
 use crate::{AdvanceRelease, Command, Event, Refusal, Reply, RunStep};
 use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
-    ReleaseResult, ReleaseStep, RequestId, RolloutCause, StackHistory, StepKind, StepState, Undo, UpdatePhase,
+    EarlierVersion, Handback, ReleaseResult, ReleaseStep, RequestId, RolloutCause, StackHistory, StepKind,
+    StepState, Undo, UpdatePhase,
 };
 
 /// A step of the open release, as it was before the entry.
-struct Target<'t> {
-    stack: &'t str,
-    stage: RequestId,
-    index: usize,
-    step: ReleaseStep,
+pub struct Target<'t> {
+    pub stack: &'t str,
+    pub stage: RequestId,
+    pub index: usize,
+    pub step: ReleaseStep,
 }
 
 pub fn advance(step: &mut Step<'_>, advance: &AdvanceRelease) -> Result<Reply, Refusal> {
@@ -41,6 +42,14 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceRelease) -> Result<Reply, R
         RunStep::RollBack { step: index, failed, is_allowed } => {
             roll_back(step, &target(*index, &|found| found.undo == Undo::Possible)?, failed, *is_allowed);
         }
+        RunStep::HandBack { step: index, failed, ways } => {
+            handback::hand_back(
+                step,
+                &target(*index, &|found| found.handback == Handback::Possible)?,
+                failed,
+                ways,
+            );
+        }
         RunStep::Wait(wait) => open_run(step, stack).ok_or(Refusal::StepOutdated)?.0.wait = *wait,
         RunStep::End(result) => end(step, stack, result),
     }
@@ -52,7 +61,13 @@ fn take(step: &mut Step<'_>, target: &Target<'_>, command: &Command) -> Result<R
     let is_deploy = matches!(target.step.kind, StepKind::Deploy | StepKind::Prepare);
     let stable =
         step.state.service_of_stack(target.stack, name).filter(|_| is_deploy).and_then(stable_version);
-    let reply = step.run(command)?;
+    // The command would otherwise drop the data of secrets and configs that only the replaced spec uses.
+    let stage = step.state.tables.stages.get(&target.stage).cloned();
+    handback::keep_replaced(step, target);
+    let result = step.run(command);
+    step.state.tables.stages.extend(stage.filter(|_| result.is_err()).map(|stage| (target.stage, stage)));
+    let reply = result?;
+    handback::note_taken(step, target);
     let undo = if stable.is_some() { Undo::Possible } else { Undo::Impossible };
     if let Some((stage, stable)) = step.state.tables.stages.get_mut(&target.stage).zip(stable) {
         Arc::make_mut(stage).stable.entry(name.clone()).or_insert(stable);
@@ -82,8 +97,11 @@ fn pause(step: &mut Step<'_>, target: &Target<'_>, failed: &str) {
 }
 
 fn roll_back(step: &mut Step<'_>, target: &Target<'_>, failed: &str, is_allowed: bool) {
-    let undo =
-        if is_allowed && restore(step, target, failed).is_some() { Undo::Done } else { Undo::Impossible };
+    let stable = step.state.stage(&target.stage).and_then(|stage| stage.stable.get(&target.step.name));
+    let undo = match stable.cloned() {
+        Some(stable) if is_allowed && restore(step, target, &stable, failed).is_some() => Undo::Done,
+        _ => Undo::Impossible,
+    };
     pause(step, target, failed);
     let state =
         target.step.failure().cloned().map_or_else(|| StepState::Halted(failed.into()), StepState::Failed);
@@ -91,20 +109,24 @@ fn roll_back(step: &mut Step<'_>, target: &Target<'_>, failed: &str, is_allowed:
 }
 
 /// `None` if the stable version cannot run anymore, as when another service has its port.
-fn restore(step: &mut Step<'_>, target: &Target<'_>, failed: &str) -> Option<()> {
+pub fn restore(
+    step: &mut Step<'_>,
+    target: &Target<'_>,
+    stable: &EarlierVersion,
+    failed: &str,
+) -> Option<()> {
     let before = step.state.service_of_stack(target.stack, &target.step.name)?.clone();
     // The version before a stack's rollback is the one that the operator is leaving.
     if before.is_restoring() && !before.gates.is_start_held {
         return None;
     }
-    let stable = step.state.stage(&target.stage)?.stable.get(&target.step.name);
     let message = format!("update rolled back due to the failure of {failed}");
-    let service = version::roll_back(step, &before, stable, &message, RolloutCause::TaskFailed).ok()?;
+    let service = version::roll_back(step, &before, Some(stable), &message, RolloutCause::TaskFailed).ok()?;
     version::put(step, &before, service);
     Some(())
 }
 
-fn put(step: &mut Step<'_>, target: &Target<'_>, changed: ReleaseStep) {
+pub fn put(step: &mut Step<'_>, target: &Target<'_>, changed: ReleaseStep) {
     if let Some((run, _)) = open_run(step, target.stack)
         && let Some(stored) = run.steps.get_mut(target.index)
     {

@@ -33,6 +33,7 @@ fn extended(step: &Step<'_>, stack: &str, added: &StageSteps) -> Result<Stage, R
         steps: Vec::new(),
         bytes: 0,
         stable: BTreeMap::new(),
+        replaced: BTreeMap::new(),
     };
     let mut stage = step.state.stage(&added.stage).cloned().unwrap_or(empty);
     if *stage.stack != *stack || stage.staged_ms.is_none() || stage.steps.len() != added.after {

@@ -11,8 +11,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use swarm_model::{
-    RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId, RolloutCause, Service, StepKind,
-    StepState, StoredSpec, UpdatePhase,
+    Handback, RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId, RolloutCause, Service,
+    StepKind, StepState, StoredSpec, UpdatePhase,
 };
 
 /// Call this for a service that is about to be stored with a change.
@@ -50,8 +50,11 @@ pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
 /// Gives the operator's count to the steps that are still to come, and to the version to which its group would roll back.
 fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
     let Some(stage) = state.tables.stages.get_mut(&stage).map(Arc::make_mut) else { return };
-    if let Some(stable) = stage.stable.get_mut(service.spec.name.as_str()) {
-        stable.spec = Arc::new(with_replicas(&stable.spec, service.spec.mode));
+    let replaced = stage.replaced.values_mut().map(|replaced| &mut replaced.version);
+    for earlier in
+        stage.stable.values_mut().chain(replaced).filter(|earlier| earlier.spec.name == service.spec.name)
+    {
+        earlier.spec = Arc::new(with_replicas(&earlier.spec, service.spec.mode));
     }
     for staged in
         stage.steps.iter_mut().filter(|staged| staged.step.is_of_service(service.spec.name.as_str()))
@@ -83,9 +86,18 @@ pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     }
 }
 
-/// The removal of a service whose containers are making way for its replacement.
+/// The step of a service whose containers are making way for its replacement, or the other way round.
 fn handover(run: &ReleaseRun) -> Option<&ReleaseStep> {
-    run.steps.iter().find(|step| step.kind == StepKind::Remove && step.state == StepState::Running)
+    let is_leaving = |step: &ReleaseStep| {
+        step.kind == StepKind::Remove && step.is_removal() && step.state == StepState::Running
+    };
+    let is_to_return = |name: &String| {
+        run.steps.iter().any(|step| step.is_of_service(name) && step.handback == Handback::Possible)
+    };
+    let is_returning = |step: &ReleaseStep| {
+        matches!(step.handback, Handback::Done(_)) && step.takes_from.iter().any(is_to_return)
+    };
+    run.steps.iter().find(|step| is_leaving(step) || is_returning(step))
 }
 
 /// Rejects a change that would supersede a release after it has removed a service, and before it has started the replacement.

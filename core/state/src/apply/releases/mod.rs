@@ -5,6 +5,7 @@
 
 mod advance;
 mod commit;
+mod handback;
 mod interference;
 mod promotion;
 mod record;

@@ -56,7 +56,7 @@ pub fn add_release(step: &Step<'_>, history: &mut StackHistory, new: &NewRelease
 }
 
 /// A failed rename leaves such a service. No rollback could return to a release that had it, because it awaits its hook.
-fn is_only_prepared(state: &State, service: &Service) -> bool {
+pub fn is_only_prepared(state: &State, service: &Service) -> bool {
     service.gates.is_start_held && state.tasks_of(&service.id).all(|task| !task.status.has_had_container())
 }
 
@@ -121,6 +121,7 @@ fn copy_service(state: &State, service: &Service, kept: &mut Vec<ReleasedFile>) 
         files,
         is_changed: false,
         is_orphan: false,
+        is_probed: service.is_probed(service.version),
         awaits_hook: service.awaits_hook(),
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of the turns, the groups and the limits. The planner's simulation runs whole releases.
 
+mod handback;
+
 use crate::health::failure;
 use crate::patience::STALL_MS;
 use crate::*;

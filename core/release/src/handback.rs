@@ -1,0 +1,171 @@
+//! Reverses a handover whose taker does not serve, so that the services which gave up a port, a route or storage for it serve again.
+//!
+//! The steps are reversed from the last to the first. The manager has validated each state in between, so no port has two owners.
+
+use crate::{Action, ServiceFacts, StackFacts, TaskFacts, group};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use swarm_model::{GroupRollback, Handback, ReleaseStep, Reversal, StepKind, StepState, Undo};
+
+/// Handovers with a service in common fail as one, because a service that returns needs all that it has given up.
+pub struct FailedHandover<'r> {
+    /// The object that has failed.
+    culprit: &'r str,
+    /// The steps of its services, with their positions.
+    steps: Vec<(usize, &'r ReleaseStep)>,
+    facts: &'r StackFacts,
+}
+
+/// Those that still have steps to reverse.
+pub fn failed_handovers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> Vec<FailedHandover<'r>> {
+    let mut handovers: Vec<BTreeSet<&str>> = Vec::new();
+    for step in steps.iter().filter(|step| !step.takes_from.is_empty()) {
+        let own = BTreeSet::from_iter(step.handover());
+        let overlapping = handovers.extract_if(.., |other| !other.is_disjoint(&own)).flatten().collect();
+        handovers.push(&own | &overlapping);
+    }
+    handovers.iter().filter_map(|services| FailedHandover::find(services, steps, facts)).collect()
+}
+
+/// The object whose failure has ended the step.
+fn ended_by(step: &ReleaseStep) -> Option<&str> {
+    match &step.state {
+        StepState::Failed(_) => Some(&step.name),
+        StepState::Skipped(failed) | StepState::Halted(failed) => Some(failed),
+        _ => None,
+    }
+}
+
+fn takes_data(step: &ReleaseStep) -> bool {
+    step.former_writers().next().is_some()
+}
+
+/// A service that has failed with only some of its tasks keeps what it has taken over.
+fn is_down(step: &ReleaseStep, facts: &StackFacts) -> bool {
+    let is_in_effect = step.handback == Handback::Possible && step.undo != Undo::Done;
+    let serves =
+        is_in_effect && facts.services.get(&step.name).is_some_and(|service| service.has_stable_task);
+    ended_by(step).is_some() && !serves
+}
+
+impl<'r> FailedHandover<'r> {
+    fn find(services: &BTreeSet<&str>, all: &'r [ReleaseStep], facts: &'r StackFacts) -> Option<Self> {
+        let mut steps = Vec::from_iter(all.iter().enumerate());
+        steps.retain(|(_, step)| step.kind != StepKind::Provide && services.contains(step.name.as_str()));
+        let has_begun =
+            steps.iter().any(|(_, step)| matches!(step.handback, Handback::Done(_) | Handback::Failed));
+        let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.takes_from.is_empty());
+        let culprit = takers.filter(|taker| has_begun || is_down(taker, facts)).find_map(ended_by)?;
+        let handover = Self { culprit, steps, facts };
+        let is_due = has_begun
+            || (handover.has_made_way() && handover.steps().all(|step| handover.is_safe_for_data(step)));
+        (is_due && handover.last_reversible().is_some()).then_some(handover)
+    }
+
+    fn steps(&self) -> impl DoubleEndedIterator<Item = &'r ReleaseStep> + Clone {
+        self.steps.iter().map(|(_, step)| *step)
+    }
+
+    fn service(&self, step: &ReleaseStep) -> Option<&'r ServiceFacts> {
+        self.facts.services.get(&step.name)
+    }
+
+    pub fn includes(&self, index: usize) -> bool {
+        self.steps.iter().any(|(own, _)| *own == index)
+    }
+
+    fn last_reversible(&self) -> Option<(usize, &'r ReleaseStep)> {
+        self.steps.iter().copied().rfind(|(_, step)| step.handback == Handback::Possible)
+    }
+
+    fn has_made_way(&self) -> bool {
+        let mut taken =
+            self.steps().filter(|step| step.handback == Handback::Possible && step.kind != StepKind::Prepare);
+        taken.any(|step| self.steps().any(|taker| taker.takes_from.contains(&step.name)))
+    }
+
+    /// True for the step with which a remaining service gives up its storage.
+    fn gives_data(&self, step: &ReleaseStep) -> bool {
+        step.kind == StepKind::Deploy
+            && self
+                .steps()
+                .rfind(|other| other.name == step.name)
+                .is_some_and(|last| core::ptr::eq(last, step))
+            && self.steps().flat_map(ReleaseStep::former_writers).any(|name| name == step.name)
+    }
+
+    /// An older program gets data that a newer one has opened only on request, and no service gets its port back without its data.
+    fn is_safe_for_data(&self, step: &ReleaseStep) -> bool {
+        match step.handback {
+            Handback::Needless => true,
+            Handback::Impossible => !takes_data(step),
+            _ if step.undo == Undo::Done => true,
+            _ if takes_data(step) => {
+                let asks = step.rollback == GroupRollback::Asks || self.has_not_started(step);
+                asks && is_down(step, self.facts)
+            }
+            _ => !self.gives_data(step) || self.may_roll_back(step),
+        }
+    }
+
+    fn has_not_started(&self, step: &ReleaseStep) -> bool {
+        self.service(step).is_some_and(|service| service.awaits_hook)
+    }
+
+    fn may_roll_back(&self, step: &ReleaseStep) -> bool {
+        self.has_not_started(step)
+            || self.service(step).is_some_and(|service| group::may_roll_back(step, service))
+    }
+
+    /// Empty while containers have to exit.
+    pub fn actions(&self) -> Vec<Action> {
+        let pending = self.steps.iter().filter(|(_, step)| step.is_pending());
+        let skips = Vec::from_iter(
+            pending.map(|(index, _)| Action::Mark(*index, StepState::Skipped(self.culprit.into()))),
+        );
+        let Some((index, step)) = self.last_reversible().filter(|_| skips.is_empty()) else { return skips };
+        let reversed = self.steps().filter(|other| matches!(other.handback, Handback::Done(_)));
+        let mut takers = reversed.filter(|other| other.takes_from.contains(&step.name));
+        if takers.clone().chain(step.is_removal().then_some(step)).any(|other| self.is_letting_go(other)) {
+            return Vec::new();
+        }
+        let is_blocked = self.steps().any(|other| other.handback == Handback::Failed)
+            || takers.any(|other| self.may_still_write(other));
+        let ways = if is_blocked { Vec::new() } else { self.reversals(step) };
+        Vec::from([Action::HandBack(index, self.culprit.into(), ways)])
+    }
+
+    /// The tasks that a reversal is to end.
+    fn outgoing(&self, step: &ReleaseStep) -> impl Iterator<Item = &'r TaskFacts> {
+        let leftovers = self.facts.leftovers.get(&step.name).into_iter().flatten();
+        self.service(step).into_iter().flat_map(ServiceFacts::outgoing).chain(leftovers)
+    }
+
+    fn is_letting_go(&self, step: &ReleaseStep) -> bool {
+        let is_moving = self.service(step).is_some_and(|service| service.is_moving() || service.wanted == 0);
+        self.outgoing(step).any(|task| task.is_reachable && (is_moving || !task.wanted))
+    }
+
+    fn may_still_write(&self, step: &ReleaseStep) -> bool {
+        let is_shared = step.takeover.as_ref().is_some_and(|takeover| takeover.may_be_shared);
+        takes_data(step) && self.outgoing(step).any(|task| task.wanted || is_shared)
+    }
+
+    /// The best comes first.
+    fn reversals(&self, step: &ReleaseStep) -> Vec<Reversal> {
+        use Reversal::{Nothing, PortsAndRoutes, Recreation, Removal, Rollback};
+        match step.kind {
+            StepKind::Remove => Vec::from([Recreation]),
+            _ if takes_data(step) => Vec::from([Removal, Rollback]),
+            _ if step.undo == Undo::Done => Vec::from([Nothing, PortsAndRoutes]),
+            // A new service stays if it can, so that an operator can repair its hook.
+            StepKind::Prepare => Vec::from([Rollback, Nothing, Removal]),
+            _ if self.gives_data(step) => Vec::from([Rollback]),
+            _ => {
+                let removal = (is_down(step, self.facts) || self.has_not_started(step)).then_some(Removal);
+                let rollback = self.may_roll_back(step).then_some(Rollback);
+                removal.into_iter().chain(rollback).chain([Nothing, PortsAndRoutes]).collect()
+            }
+        }
+    }
+}
