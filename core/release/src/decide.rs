@@ -114,6 +114,7 @@ fn results(all: &[Standing<'_>], patience: &mut Patience) -> Vec<Action> {
 /// A rollout and a hook have their own limits, and belong to the release that has adopted them.
 fn is_bystander(standing: &Standing<'_>) -> bool {
     standing.step.kind == StepKind::Keep
+        && standing.step.takes_from.is_empty()
         && standing.service.is_some_and(|service| !service.is_in_update() && !service.is_step_running)
 }
 

@@ -89,7 +89,7 @@ impl<'r> FailedHandover<'r> {
         step.kind == StepKind::Deploy
             && self
                 .steps()
-                .rfind(|other| other.name == step.name)
+                .rfind(|other| other.name == step.name && other.kind != StepKind::Keep)
                 .is_some_and(|last| core::ptr::eq(last, step))
             && self.steps().flat_map(ReleaseStep::former_writers).any(|name| name == step.name)
     }
@@ -157,7 +157,7 @@ impl<'r> FailedHandover<'r> {
         match step.kind {
             StepKind::Remove => Vec::from([Recreation]),
             _ if takes_data(step) => Vec::from([Removal, Rollback]),
-            _ if step.undo == Undo::Done => Vec::from([Nothing, PortsAndRoutes]),
+            _ if step.undo == Undo::Done => Vec::from([Removal, Nothing, PortsAndRoutes]),
             // A new service stays if it can, so that an operator can repair its hook.
             StepKind::Prepare => Vec::from([Rollback, Nothing, Removal]),
             _ if self.gives_data(step) => Vec::from([Rollback]),

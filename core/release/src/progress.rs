@@ -51,7 +51,7 @@ fn handback(steps: &[ReleaseStep], service: &str) -> &'static str {
 
 fn gives_way(earlier: &Standing<'_>, later: &Standing<'_>) -> bool {
     let is_over = earlier.step.state == StepState::Done || matches!(earlier.health, Some(Health::Prepared));
-    later.step.failure().is_some() || (is_over && later.step.kind != StepKind::Keep)
+    later.step.failure().is_some() || (is_over && later.step.state != StepState::Unchanged)
 }
 
 fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> ServiceProgress {

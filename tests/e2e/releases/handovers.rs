@@ -4,9 +4,10 @@ mod slow {
     use super::super::{Shop, WEB, Web, ensure_contains, printed};
     use crate::code;
     use anyhow::ensure;
+    use swarm_tests::docker::IMAGE;
     use swarm_tests::{Setup, scenario};
 
-    /// A stack whose only service is `app`, in version 2.
+    /// The stack with `web` renamed to `app`, in version 2.
     fn successor(web: Web<'_>) -> String {
         Web { version: 2, ..web }.yaml().replace("  web:", "  app:")
     }
@@ -15,16 +16,13 @@ mod slow {
     fn renamed_service_returns_to_its_port_and_its_anonymous_volume() {
         scenario(Setup::hosts(2), |w| {
             let shop = Shop::form(w)?;
-            let web = Web { volumes: "/data", update: "failure_action: rollback", ..WEB };
+            // With `load` on h2, the scheduler prefers h1 for a new task.
+            let rest =
+                &format!("  load: {{image: {IMAGE}, command: busybox httpd -f, stop_grace_period: 1s}}");
+            let web = Web { rest, volumes: "/data", update: "failure_action: rollback", ..WEB };
             shop.ctl("node update --availability pause h1")?.ok()?;
             shop.deploy(web, "")?.ok()?;
             shop.ctl("node update --availability active h1")?.ok()?;
-            // The scheduler would now prefer the empty node.
-            let image = swarm_tests::docker::IMAGE;
-            shop.ctl(&format!(
-                "service create --name load --constraint node.hostname==h2 {image} busybox httpd -f"
-            ))?
-            .ok()?;
             shop.ctl("service exec shop_web -- busybox touch /data/kept")?.ok()?;
             shop.create("crash-2")?;
 

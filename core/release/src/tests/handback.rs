@@ -32,7 +32,7 @@ fn taker_keeps_a_port_only_while_a_task_serves_it() {
     stack.service("new").has_stable_task = true;
     assert_eq!(stack.at(0), ends());
     stack.steps[1].undo = Undo::Done;
-    assert_eq!(stack.at(0), reverses(1, &[Nothing, PortsAndRoutes]));
+    assert_eq!(stack.at(0), reverses(1, &[Removal, Nothing, PortsAndRoutes]));
 }
 
 #[test]

@@ -212,7 +212,7 @@ fn restored_secret_is_current_for_a_service_that_still_has_it() {
 }
 
 #[test]
-fn removed_service_returns_with_its_id_and_the_data_of_its_secret() {
+fn removed_service_returns_with_its_id_and_secret_after_a_failed_fix() {
     let mut log = stack();
     log.ask(file(5, SecretOrConfigKind::Secret, "key", 1));
     log.ask(service(3, StoredSpec { files: [used(SecretOrConfigKind::Secret, 5)].into(), ..app(3, 1) }));
@@ -228,7 +228,10 @@ fn removed_service_returns_with_its_id_and_the_data_of_its_secret() {
     log.ask(log.planned(1, vec![removal, taker]));
     log.ask(log.taking(0));
     log.ask(log.taking(1));
-    for (step, way) in [(1, Reversal::Rollback), (0, Reversal::Recreation)] {
+    assert_eq!(log.ask(log.planned(2, vec![keep(2), deploy(1, app(1, 3))])), Reply::Release(2));
+    log.ask(log.taking(2));
+    assert_eq!(log.open_run().steps[2].takes_from, ["s3"]);
+    for (step, way) in [(2, Reversal::Rollback), (0, Reversal::Recreation)] {
         let ways = vec![Reversal::Removal, way];
         let reversal = log.decided(RunStep::HandBack { step, failed: "s1".into(), ways });
         log.ask(reversal.clone());

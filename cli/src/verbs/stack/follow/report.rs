@@ -28,9 +28,9 @@ impl Report<'_> {
         let failed =
             Vec::from_iter(progress.services.iter().filter(|line| line.cause() != FailureCause::Unspecified));
         failed.iter().for_each(|line| self.print_failure(line));
-        let is_superseded =
-            progress.release.as_ref().is_some_and(|release| release.state() == ReleaseState::Superseded);
-        if !failed.is_empty() || is_superseded {
+        // The culprit of a superseded release is a service that another command has changed.
+        let has_culprit = progress.release.as_ref().is_some_and(|release| !release.culprit.is_empty());
+        if !failed.is_empty() || has_culprit {
             self.warn_of_removals();
         }
         for line in progress.services.iter().filter(|line| line.phase() == ServicePhase::Skipped) {

@@ -185,7 +185,8 @@ impl World {
         let open = ledger.open.as_mut().filter(|open| open.number == *number);
         let open = open.ok_or_else(|| format!("R3: release {number} writes after its end"))?;
         if let RunStep::Take { step, .. } = change {
-            let ReleaseStep { kind, name, .. } = open.client.commit.last_steps.steps[*step].step.clone();
+            let (_, run) = before.history(STACK).and_then(StackHistory::running).unwrap();
+            let ReleaseStep { kind, name, .. } = run.steps[*step].clone();
             let is_idle = |old: &Service| old.spec.mode == ServiceMode::Replicated { replicas: 0 };
             if kind == StepKind::Remove
                 && before.service_of_stack(STACK, &name).is_some_and(|old| old.is_good && !is_idle(old))

@@ -3,11 +3,12 @@
 
 use super::commit::stable_version;
 use super::record::plain_line;
-use super::{handback, open_run, store, trim};
+use super::{handback, inheritance, open_run, store, trim};
 use crate::apply::{Step, rollout, version};
 use crate::{AdvanceRelease, Command, Event, Refusal, Reply, RunStep};
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use swarm_model::{
     EarlierVersion, Handback, ReleaseResult, ReleaseStep, RequestId, RolloutCause, StackHistory, StepKind,
     StepState, Undo, UpdatePhase,
@@ -61,12 +62,16 @@ fn take(step: &mut Step<'_>, target: &Target<'_>, command: &Command) -> Result<R
     let is_deploy = matches!(target.step.kind, StepKind::Deploy | StepKind::Prepare);
     let stable =
         step.state.service_of_stack(target.stack, name).filter(|_| is_deploy).and_then(stable_version);
+    let is_inherited_move_over = inheritance::has_taken_over(step.state, target.stack, &target.step);
     // The command would otherwise drop the data of secrets and configs that only the replaced spec uses.
     let stage = step.state.tables.stages.get(&target.stage).cloned();
     handback::keep_replaced(step, target);
     let result = step.run(command);
     step.state.tables.stages.extend(stage.filter(|_| result.is_err()).map(|stage| (target.stage, stage)));
     let reply = result?;
+    if is_inherited_move_over {
+        put(step, target, ReleaseStep { takes_from: Vec::new(), ..target.step.clone() });
+    }
     handback::note_taken(step, target);
     let undo = if stable.is_some() { Undo::Possible } else { Undo::Impossible };
     if let Some((stage, stable)) = step.state.tables.stages.get_mut(&target.stage).zip(stable) {

@@ -1,6 +1,6 @@
 //! Stages the steps of a release, and commits them. Staged steps have no effect, and expire without a commit.
 
-use super::{history_for, record, store, trim};
+use super::{history_for, inheritance, record, store, trim};
 use crate::apply::{Step, images, secrets_and_configs};
 use crate::limits::{
     ADMIN_RESERVE_DIVISOR, MAX_RELEASE_STEPS, MAX_STAGED_BYTES, STACK_QUOTA_DIVISOR, STAGE_MS,
@@ -83,13 +83,16 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
         confirm(step, stack, commit);
         return Ok(Reply::Release(number));
     }
-    let run = new_run(step, &mut stage, commit);
+    let mut run = new_run(step, &mut stage, commit);
     if is_needless(step.state, &history, &run) {
         confirm(step, stack, commit);
         return Ok(Reply::Done);
     }
     if stage.steps.iter().any(|staged| staged.command.is_some()) {
         check_not_confirmed(step, &history, commit)?;
+    }
+    if commit.release.restores.is_none() {
+        inheritance::inherit(step.state, &history, &mut run.steps, &mut stage);
     }
     for open in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         Arc::make_mut(open).end(ReleaseResult::Superseded);

@@ -26,7 +26,8 @@ fn preparation(steps: &[ReleaseStep], target: &Target<'_>) -> Option<usize> {
 
 /// Call this before a step is taken. It changes only the stage.
 pub fn keep_replaced(step: &mut Step<'_>, target: &Target<'_>) -> Option<()> {
-    let steps = steps_around(step.state, target)?;
+    // An inherited handover has its record already.
+    let steps = steps_around(step.state, target).filter(|_| target.step.handback == Handback::Needless)?;
     let replaced = match preparation(steps, target) {
         Some(index) => step.state.stage(&target.stage)?.replaced.get(&index)?.clone(),
         None => replaced_by(step.state, steps, target)?,

@@ -6,6 +6,7 @@
 mod advance;
 mod commit;
 mod handback;
+mod inheritance;
 mod interference;
 mod promotion;
 mod record;
