@@ -144,12 +144,13 @@ impl State {
         }
     }
 
-    /// The endpoints that publish the same port must share a name, and be on `ingress`.
+    /// The endpoints that publish the same port must be on `ingress`, and share a name unless their task has to stop.
     fn check_ports(&self, problems: &mut Problems) {
         for (port, holders) in &self.indices.ports {
             let holders: Vec<&Endpoint> = holders.iter().filter_map(|id| self.endpoint(id)).collect();
-            let share_name =
-                holders.iter().all(|holder| holders.iter().all(|other| holder.shares_name(other)));
+            let serving =
+                || holders.iter().filter(|holder| self.task_with(holder).is_none_or(|task| task.wanted));
+            let share_name = serving().all(|holder| serving().all(|other| holder.shares_name(other)));
             // `ingress` is the only predefined network.
             let is_on_ingress = |endpoint: &&Endpoint| self.indices.predefined.contains(&endpoint.network);
             if !share_name || !holders.iter().all(is_on_ingress) {

@@ -10,7 +10,9 @@ use super::routes;
 use crate::{NewEndpoint, Refusal, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol, ServiceId};
+use swarm_model::{
+    DnsName, Endpoint, GOSSIP_PORT, HostPort, MAX_PORTS, Network, Protocol, RELEASE_RUNS_LEVEL, ServiceId,
+};
 
 /// Routers and endpoints that publish ports must be on `ingress`. Other endpoints need an attachable network. Not for tasks.
 pub fn check_network(network: &Network, new: &NewEndpoint) -> Result<(), Refusal> {
@@ -60,7 +62,10 @@ pub fn check<'a>(
             modes.check_mesh_port(port)?;
         }
         let stored_ids = state.indices.ports.get(&port).into_iter().flatten();
-        let stored = stored_ids.filter_map(|id| state.endpoint(id));
+        // A lost node would otherwise keep the port from its next service for as long as it stays away.
+        let has_let_go =
+            |endpoint: &Endpoint| state.feature_level() >= RELEASE_RUNS_LEVEL && state.is_left_over(endpoint);
+        let stored = stored_ids.filter_map(|id| state.endpoint(id)).filter(|endpoint| !has_let_go(endpoint));
         let publishes_port =
             |endpoint: &&Endpoint| endpoint.ports.iter().any(|other| other.host_port() == port);
         let mut holders = stored.chain(planned.clone().filter(publishes_port));

@@ -210,6 +210,24 @@ fn a_removed_service_leaves_nothing() {
 }
 
 #[test]
+fn removed_task_on_a_lost_node_does_not_keep_its_port() {
+    let mut log = Log::with_engines();
+    let publishing = |name| StoredSpec { ports: vec![on_every_node(Some(8080))], ..service_spec(name, &[]) };
+    log.ask(service(1, publishing("old")));
+    log.place(1, 1, (1, 2));
+    log.ask(Command::RemoveService { service: id(1) });
+    log.ask(service(2, publishing("new")));
+    assert!(matches!(log.place(2, 2, (1, 1)).as_slice(), [(_, Refusal::PortTaken { .. })]));
+    log.ask(Command::SetNodeStatus {
+        node: id(2),
+        state: NodeState::Down,
+        message: String::new(),
+        session: None,
+    });
+    assert_eq!(log.place(2, 2, (1, 1)), []);
+}
+
+#[test]
 fn only_a_change_of_the_tasks_gives_a_new_version() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[10])));
