@@ -25,6 +25,9 @@ fn replay(entries: &[Entry]) -> State {
 
 /// True for commands that change the state without an event.
 fn concerns_no_node(command: &Command) -> bool {
+    if let Command::ChangeTasks(tasks) = command {
+        return tasks.changes.iter().any(|change| matches!(change, TaskChange::RemoveSlot(_)));
+    }
     matches!(
         command,
         Command::RotateJoinSecret(_)
