@@ -230,6 +230,13 @@ impl ReleaseStep {
         predecessors.filter(|name| self.takes_from.contains(name)).map(String::as_str)
     }
 
+    /// True if the step has given something up for `taker`, and can be reversed.
+    pub fn has_made_way_for(&self, taker: &Self) -> bool {
+        self.handback == Handback::Possible
+            && self.kind != StepKind::Prepare
+            && taker.takes_from.contains(&self.name)
+    }
+
     pub fn is_pending(&self) -> bool {
         matches!(self.state, StepState::Pending | StepState::Postponed)
     }

@@ -5,12 +5,12 @@ use crate::handback::{FailedHandover, failed_handovers};
 use crate::health::{Health, Work, failure};
 use crate::patience::STALL_MS;
 use crate::turn::{Standing, Turn, standings};
-use crate::{Patience, ServiceFacts, StackFacts};
+use crate::{Action, Patience, ServiceFacts, StackFacts};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    FailureCause, ReleaseResult, ReleaseStep, ReleaseWait, Reversal, StepFailure, StepKind, StepState, Undo,
+    FailureCause, ReleaseResult, ReleaseStep, ReleaseWait, StepFailure, StepKind, StepState, Undo,
 };
 
 /// How long a release waits for a service that it has not changed, and that none of its steps needs.
@@ -24,21 +24,6 @@ pub enum Next {
     Watch,
     Wait(ReleaseWait),
     End(ReleaseResult),
-}
-
-/// Each begins with the position of its step.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Action {
-    /// Make the change, and call [`ReleaseStep::note_taken`] or [`after_rejection`].
-    Take(usize),
-    /// Set the state. `Halted` also pauses the service's rollout.
-    Mark(usize, StepState),
-    /// Roll the service back, because the named one has failed. Set `undo` to `Done` or `Impossible`, and the state to `Halted`
-    /// unless it is `Failed`.
-    RollBack(usize, String),
-    /// Reverse the step in the first way that works, because the named object has failed, and set `handback`. Only for a step with
-    /// `Handback::Possible`.
-    HandBack(usize, String, Vec<Reversal>),
 }
 
 /// `steady_ms` is from a clock that never jumps.

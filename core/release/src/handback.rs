@@ -79,9 +79,7 @@ impl<'r> FailedHandover<'r> {
     }
 
     fn has_made_way(&self) -> bool {
-        let mut taken =
-            self.steps().filter(|step| step.handback == Handback::Possible && step.kind != StepKind::Prepare);
-        taken.any(|step| self.steps().any(|taker| taker.takes_from.contains(&step.name)))
+        self.steps().any(|holder| self.steps().any(|taker| holder.has_made_way_for(taker)))
     }
 
     /// True for the step with which a remaining service gives up its storage.

@@ -16,6 +16,7 @@
 
 extern crate alloc;
 
+mod action;
 mod decide;
 mod facts;
 mod group;
@@ -28,7 +29,8 @@ mod takeover;
 mod tests;
 mod turn;
 
-pub use decide::{Action, Next, after_rejection, next};
+pub use action::Action;
+pub use decide::{Next, after_rejection, next};
 pub use facts::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
 pub use health::MAX_FAILURES;
 pub use patience::Patience;

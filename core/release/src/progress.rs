@@ -33,7 +33,10 @@ pub fn progress(steps: &[ReleaseStep], facts: &StackFacts) -> Vec<ServiceProgres
 fn handback(steps: &[ReleaseStep], service: &str) -> &'static str {
     let texts = [
         (Handback::Failed, "could not return to its former state; roll the stack back with `--prune`"),
-        (Handback::Done(Reversal::Removal), "was removed again, to free what it had taken over"),
+        (
+            Handback::Done(Reversal::Removal),
+            "was removed again; to get its full logs, deploy it without what it takes over",
+        ),
         (Handback::Done(Reversal::Recreation), "was created again, because its replacement failed"),
         (
             Handback::Done(Reversal::Rollback),

@@ -38,7 +38,10 @@ pub fn add(
     let promoted = groups.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
     let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts, &graph));
     let handovers = moves.iter().filter_map(|moved| until_taken(moved, &graph));
-    let holds = Vec::from_iter(hooks.iter().map(until_migrated).chain(handovers).chain(promotions));
+    let holders = rollouts.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
+    let ports = holders.filter_map(|holder| until_ports_are_free(holder, &rollouts, &graph));
+    let holds =
+        Vec::from_iter(hooks.iter().map(until_migrated).chain(handovers).chain(ports).chain(promotions));
 
     let delayed = delayed(&holds, &graph);
     for rollout in &rollouts {
@@ -82,6 +85,16 @@ fn until_taken(moved: &RouteMove<'_>, graph: &Graph) -> Option<Hold> {
     let (holder, _) = graph.last_step(moved.holder)?;
     let (taker, _) = graph.last_step(&moved.taker.name)?;
     Some(Hold { held: vec![holder], target: taker, until: Until::Finished })
+}
+
+/// The tasks that are no canaries keep their ports until the promotion.
+fn until_ports_are_free(holder: &Rollout<'_>, rollouts: &[Rollout<'_>], graph: &Graph) -> Option<Hold> {
+    if !holder.drops_port() || !holder.has_canaries() || graph.has_release(&holder.service.name) {
+        return None;
+    }
+    let takers =
+        rollouts.iter().map(|taker| taker.id).filter(|id| graph.making_way_for(*id).contains(&holder.id));
+    Some(Hold { held: takers.collect(), target: holder.id, until: Until::Promoted })
 }
 
 fn has_gap(moved: &RouteMove<'_>, graph: &Graph) -> bool {

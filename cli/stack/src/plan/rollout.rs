@@ -1,6 +1,7 @@
 //! Predicts what the step of a service will do: whether it starts containers, runs a hook or waits at canaries.
 
 use super::changes::{Change, comparable, exact_changes, has_other_container};
+use super::claims::{Claim, ports_and_routes};
 use super::graph::{Graph, StepId};
 use super::{Action, Deployed, DeployedService};
 use crate::StackService;
@@ -72,6 +73,11 @@ impl<'s> Rollout<'s> {
 
     pub fn has_hook(&self) -> bool {
         self.spec.labels.contains_key(PRE_START_LABEL)
+    }
+
+    pub fn drops_port(&self) -> bool {
+        let had = self.known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
+        had.difference(&ports_and_routes(&self.spec)).any(|claim| matches!(claim, Claim::Port { .. }))
     }
 
     pub fn has_canaries(&self) -> bool {

@@ -96,6 +96,15 @@ pub fn check_not_of_sandbox(state: &State, port: HostPort) -> Result<(), Refusal
     }
 }
 
+/// True if no service's current spec, no sandbox and no proxy has the port.
+pub fn is_unclaimed(state: &State, port: HostPort) -> bool {
+    let mut of_hosts = state.services().flat_map(|service| service.spec.fixed_host_ports());
+    state.service_with_port(port).is_none()
+        && sandbox_with_port(state, port).is_none()
+        && of_hosts.all(|binding| binding.host_port() != port)
+        && !(state.edge().is_some() && routes::is_proxy_port(state, port))
+}
+
 /// The endpoint of a sandbox that publishes the port on every node.
 pub fn sandbox_with_port(state: &State, port: HostPort) -> Option<&Endpoint> {
     let holders = state.indices.ports.get(&port).into_iter().flatten();

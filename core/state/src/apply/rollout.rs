@@ -31,6 +31,12 @@ pub fn record_verdict(step: &mut Step<'_>, judge: &JudgeVersion) -> Result<Reply
         Verdict::Untested => complete(step, (*before).clone(), Failures::None),
         Verdict::CanariesStable => return Ok(gates::note_canaries_stable(step, &before)),
         Verdict::Pause(reason) => pause(step, &before, reason, cause),
+        // The way back of a new service is the one that it replaces, and its release takes that.
+        Verdict::RollBack(reason)
+            if before.previous.is_none() && step.state.release_involving(&before).is_some() =>
+        {
+            pause(step, &before, reason, cause)
+        }
         Verdict::RollBack(reason) => {
             let message = format!("update rolled back due to {reason}");
             roll_back(step, &before, before.previous.as_ref(), &message, cause).unwrap_or_else(|refusal| {

@@ -10,8 +10,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, Readiness,
-    Revision, RouteTarget, Service, ServiceMode, ServicePort, StoredSpec, TASKS_PREFIX, Task,
+    Alias, DnsName, EndpointId, Id, NetworkId, NetworkLabels, PublishMode, PublishedPort, RELEASE_RUNS_LEVEL,
+    Readiness, Revision, RouteTarget, Service, ServiceMode, ServicePort, StoredSpec, TASKS_PREFIX, Task,
 };
 
 /// The longest name of an endpoint, and the length of the shortened task id at its end.
@@ -106,7 +106,7 @@ impl<'s> FromService<'s> {
     fn new(state: &State, service: &'s Service, spec: &StoredSpec) -> Self {
         Self {
             labels: state.labels_of_tasks(service).map(Arc::new),
-            ports: ingress_ports(service, spec),
+            ports: ports_at_gate(state, service, spec, ingress_ports(service, spec)),
             private_aliases: &service.private_aliases,
         }
     }
@@ -180,6 +180,27 @@ fn ingress_ports(service: &Service, spec: &StoredSpec) -> Vec<PublishedPort> {
         Some(PublishedPort { target: own.target, ..open })
     };
     service.ports.iter().filter_map(|open| own_port(open.port)).collect()
+}
+
+/// Adds the ports that a version at a gate has dropped. The earlier one serves them until it is replaced, or another service has them.
+fn ports_at_gate(
+    state: &State,
+    service: &Service,
+    spec: &StoredSpec,
+    mut open: Vec<PublishedPort>,
+) -> Vec<PublishedPort> {
+    if !service.is_gated() || state.feature_level() < RELEASE_RUNS_LEVEL {
+        return open;
+    }
+    for own in spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress) {
+        let port = own.published.map(|published| PublishedPort {
+            protocol: own.protocol,
+            published,
+            target: own.target,
+        });
+        open.extend(port.filter(|port| ports::is_unclaimed(state, port.host_port())));
+    }
+    open
 }
 
 /// `web-2-4tk0qf1n8p0i`. Two tasks can have the same slot for a while, so the slot alone is not enough.

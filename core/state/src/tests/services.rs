@@ -228,6 +228,27 @@ fn removed_task_on_a_lost_node_does_not_keep_its_port() {
 }
 
 #[test]
+fn new_task_of_the_old_version_keeps_a_port_that_a_gated_one_drops() {
+    let mut log = Log::with_engines();
+    log.ask(service(1, StoredSpec { ports: vec![on_every_node(Some(8080))], ..service_spec("web", &[]) }));
+    log.place(1, 1, (1, 1));
+    let version = log.state.service(&id(1)).unwrap().version;
+    log.ask(change(1, StoredSpec { hook_steps: 1, ..service_spec("web", &[]) }));
+    let endpoints = vec![id(7)];
+    let task = NewTask {
+        id: task_id(2),
+        service: id(1),
+        version,
+        slot: 1,
+        node: id(2),
+        endpoints,
+        earlier_failures: 0,
+    };
+    assert_eq!(log.ask(Command::PlaceTasks(vec![task])), Reply::Placed { refused: Vec::new() });
+    assert_eq!(log.state.endpoint(&id(7)).unwrap().ports[0].published, 8080);
+}
+
+#[test]
 fn only_a_change_of_the_tasks_gives_a_new_version() {
     let mut log = Log::with_engines();
     log.ask(service(1, service_spec("web", &[10])));

@@ -64,7 +64,7 @@ impl Report<'_> {
                 "warning: service \"{}\" was removed, although the release has not succeeded",
                 line.name
             ));
-            say(&format!("help: `{command} stack rollback --prune {stack}` brings it back"));
+            say(&format!("help: `{command} stack rollback --prune {stack}` restores the last good release"));
         }
     }
 

@@ -118,6 +118,13 @@ fn taker_is_prepared_first_unless_its_hook_needs_the_holder() {
 }
 
 #[test]
+fn port_of_a_service_with_canaries_moves_after_their_promotion() {
+    let deployed = cluster_with(&file(1, &[("a", &format!("{CANARY} ports: ['80:80']"))]));
+    let plan = pruning(&file(2, &[("a", CANARY), ("b", "ports: ['80:80']")]), &deployed);
+    assert_eq!(show(&plan), "Prepare b, Deploy a b:Converged, Deploy b a:Converged a:Promoted");
+}
+
+#[test]
 fn route_stays_with_its_holder_until_the_taker_is_stable() {
     const ROUTE: &str = "x-ports: ['a.test:80'],";
     let mut deployed = cluster_with(&file(1, &[("a", ROUTE)]));

@@ -6,7 +6,7 @@ use crate::{Replaced, Stage, StagedStep, State};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{GroupRollback, Handback, ReleaseStep, StackHistory, StepKind, StepState, Task, Undo};
+use swarm_model::{GroupRollback, Handback, ReleaseStep, StackHistory, StepState, Task, Undo, Until};
 
 /// Call this with the steps and the stage of a new release, before it supersedes the open one.
 pub fn inherit(state: &State, history: &StackHistory, steps: &mut Vec<ReleaseStep>, stage: &mut Stage) {
@@ -34,14 +34,23 @@ pub fn has_taken_over(state: &State, stack: &str, taker: &ReleaseStep) -> bool {
         && state.tasks_of(&service.id).any(serves)
 }
 
-/// The position of the taker's new step. `None` if the new release has other plans for the services.
+/// The position of the taker's new step, or that of the service which replaces it in turn. `None` if the new release has other plans.
 fn heir_of(taker: &ReleaseStep, steps: &[ReleaseStep]) -> Option<usize> {
+    let mut position = steps.iter().rposition(|step| step.is_of_service(&taker.name))?;
+    let is_replaced = steps.get(position)?.is_removal();
+    if is_replaced {
+        position = steps.iter().position(|step| step.takes_from == [taker.name.as_str()])?;
+    }
+    let heir = steps.get(position)?;
     let is_member = |name: &str| taker.handover().any(|member| member == name);
-    let is_replanned = steps.iter().flat_map(ReleaseStep::handover).any(is_member)
-        || steps.iter().any(|step| step.is_removal() && is_member(&step.name));
-    let (position, heir) = steps.iter().enumerate().rfind(|(_, step)| step.is_of_service(&taker.name))?;
+    let others = steps.iter().filter(|step| !(is_replaced && step.name == heir.name));
+    let is_replanned = others.flat_map(ReleaseStep::handover).any(is_member)
+        || steps.iter().any(|step| {
+            taker.takes_from.contains(&step.name) && (step.is_removal() || step.name == heir.name)
+        });
     let has_opened_data = taker.former_writers().next().is_some() && taker.handback != Handback::Needless;
-    let may_return = !has_opened_data || heir.rollback == GroupRollback::Asks;
+    // A taker that is to be replaced keeps writing if its removal is skipped.
+    let may_return = !has_opened_data || (heir.rollback == GroupRollback::Asks && !is_replaced);
     (!is_replanned && may_return && heir.state != StepState::Unchanged).then_some(position)
 }
 
@@ -63,9 +72,7 @@ impl OldRelease<'_> {
     }
 
     fn pass_on(&self, taker: &ReleaseStep, position: usize, steps: &mut Vec<ReleaseStep>, stage: &mut Stage) {
-        let has_made_way =
-            |step: &ReleaseStep| step.kind != StepKind::Prepare && taker.takes_from.contains(&step.name);
-        let holders = Vec::from_iter(self.reversible().filter(|(step, _)| has_made_way(step)));
+        let holders = Vec::from_iter(self.reversible().filter(|(step, _)| step.has_made_way_for(taker)));
         let is_deployed_again = |holder: &ReleaseStep| {
             holder.is_removal() && steps.iter().any(|step| step.is_of_service(&holder.name))
         };
@@ -73,13 +80,21 @@ impl OldRelease<'_> {
             return;
         }
         let Some(heir) = steps.get_mut(position) else { return };
+        let own = self.reversible().find(|(step, _)| step.name == taker.name);
+        // A taker that ran before has more to return to than the holders can give.
+        if heir.name != taker.name && own.is_none_or(|(_, replaced)| replaced.is_some()) {
+            return;
+        }
+        heir.after.extend(
+            taker.after.iter().filter(|wait| wait.until == Until::Promoted && taker.is_pending()).cloned(),
+        );
         heir.takes_from.clone_from(&taker.takes_from);
         if let Some(old) = &taker.takeover {
             let takeover = heir.takeover.get_or_insert_default();
             takeover.predecessors.extend(old.predecessors.iter().cloned());
             takeover.may_be_shared |= old.may_be_shared;
         }
-        if let Some((_, replaced)) = self.reversible().find(|(step, _)| step.name == taker.name) {
+        if let Some((_, replaced)) = own.filter(|_| heir.name == taker.name) {
             heir.handback = Handback::Possible;
             stage.replaced.extend(replaced.map(|replaced| (position, replaced.clone())));
         }

@@ -3,6 +3,7 @@
 //! Scaling, restarts and new secret data go along with the release. A rollback of its change fails it. Any other change is newer than the
 //! release, and supersedes it.
 
+use super::inheritance::has_taken_over;
 use super::open_run;
 use crate::apply::Step;
 use crate::spec_edits::{is_same_program, with_replicas};
@@ -11,8 +12,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use swarm_model::{
-    Handback, RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId, RolloutCause, Service,
-    StepKind, StepState, StoredSpec, UpdatePhase,
+    GroupRollback, Handback, RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId,
+    RolloutCause, Service, StepKind, StepState, StoredSpec, UpdatePhase,
 };
 
 /// Call this for a service that is about to be stored with a change.
@@ -113,6 +114,31 @@ pub fn check_no_handover(step: &Step<'_>, before: &Service, spec: &StoredSpec) -
         )));
     }
     Ok(())
+}
+
+/// Rejects an update that would supersede a release while that may still have to reverse a move. Only a deploy inherits that duty.
+pub fn check_no_open_move(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
+    let stack = before.stack.as_deref().unwrap_or_default();
+    if !step.is_of_release
+        && let Some((release, run)) = step.state.release_involving(before)
+        && let Some(taker) = run
+            .steps
+            .iter()
+            .find(|taker| may_be_reversed(run, taker) && !has_taken_over(step.state, stack, taker))
+        && !is_same_program(&before.spec, spec)
+    {
+        return Err(Refusal::Invalid(format!(
+            "release {} is moving a port, route or volume to service \"{}\", which is not running yet; wait, deploy the change, or roll the stack back with `--prune`",
+            release.number, taker.name
+        )));
+    }
+    Ok(())
+}
+
+fn may_be_reversed(run: &ReleaseRun, taker: &ReleaseStep) -> bool {
+    (taker.is_pending() || taker.state == StepState::Running)
+        && (taker.rollback == GroupRollback::Asks || taker.former_writers().next().is_none())
+        && run.steps.iter().any(|holder| holder.has_made_way_for(taker))
 }
 
 /// Stops an older client whose release has given way to a later one.

@@ -14,7 +14,9 @@ mod result;
 mod trim;
 
 pub use advance::advance;
-pub use interference::{check_no_handover, check_not_superseded, note_change, note_removal};
+pub use interference::{
+    check_no_handover, check_no_open_move, check_not_superseded, note_change, note_removal,
+};
 pub use promotion::promote;
 
 use super::Step;
