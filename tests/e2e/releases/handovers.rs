@@ -42,6 +42,22 @@ mod slow {
     }
 
     #[test]
+    fn deploy_supersedes_a_move_that_hangs_but_an_update_does_not() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            let web = Web { update: "failure_action: rollback", ..WEB };
+            shop.deploy(web, "")?.ok()?;
+            let hung = Web { keys: "healthcheck: {test: 'exit 1', interval: 1s, retries: 999}", ..web };
+            shop.ctl(&shop.deploy_words(&successor(hung), "--prune --detach")?)?.ok()?;
+            shop.wait_for_versions_of("app", "2")?;
+            let update = shop.ctl("service update --env-add DEBUG=1 shop_app")?;
+            ensure_contains(&printed(update, code::FAILED)?, &["is moving a port"])?;
+            shop.ctl(&shop.deploy_words(&successor(web), "--prune")?)?.ok()?;
+            shop.wait_until_served("2")
+        });
+    }
+
+    #[test]
     fn service_with_data_gets_its_port_back_in_its_new_version() {
         scenario(Setup::hosts(1), |w| {
             let shop = Shop::form(w)?;

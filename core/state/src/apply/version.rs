@@ -75,7 +75,10 @@ fn change_to(
     let spec = Arc::new(StoredSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
     releases::check_no_handover(step, before, &spec)?;
-    releases::check_no_open_move(step, before, &spec)?;
+    // A deploy or rollback is validated as plain updates. Each is a redeploy, or only gives up ports and routes.
+    if !update.is_redeploy && before.spec.template != spec.template {
+        releases::check_no_open_move(step, before, &spec)?;
+    }
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
     let is_scaling = !update.is_redeploy && only_scales(&before.spec, &spec);
