@@ -74,6 +74,7 @@ mod secrets;
 mod secrets_and_configs;
 mod service;
 mod service_gates;
+mod sets;
 mod settings_change;
 mod silence;
 mod site_certificate;
@@ -193,6 +194,7 @@ pub use service::{
     ServiceMode, ServiceNetwork, ServicePort, ServiceUpdate, StoredSpec, UpdateOrder, UpdatePhase,
     UpdateRules,
 };
+pub use sets::join_overlapping;
 pub use settings_change::SettingsChange;
 pub use silence::Silence;
 pub use site_certificate::{

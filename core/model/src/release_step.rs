@@ -230,6 +230,10 @@ impl ReleaseStep {
         predecessors.filter(|name| self.takes_from.contains(name)).map(String::as_str)
     }
 
+    pub fn takes_data(&self) -> bool {
+        self.former_writers().next().is_some()
+    }
+
     /// True if the step has given something up for `taker`, and can be reversed.
     pub fn has_made_way_for(&self, taker: &Self) -> bool {
         self.handback == Handback::Possible

@@ -5,7 +5,9 @@
 use crate::{Action, ServiceFacts, StackFacts, TaskFacts, group};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{GroupRollback, Handback, ReleaseStep, Reversal, StepKind, StepState, Undo};
+use swarm_model::{
+    GroupRollback, Handback, ReleaseStep, Reversal, StepKind, StepState, Undo, join_overlapping,
+};
 
 /// Handovers with a service in common fail as one, because a service that returns needs all that it has given up.
 pub struct FailedHandover<'r> {
@@ -18,12 +20,8 @@ pub struct FailedHandover<'r> {
 
 /// Those that still have steps to reverse.
 pub fn failed_handovers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> Vec<FailedHandover<'r>> {
-    let mut handovers: Vec<BTreeSet<&str>> = Vec::new();
-    for step in steps.iter().filter(|step| !step.takes_from.is_empty()) {
-        let own = BTreeSet::from_iter(step.handover());
-        let overlapping = handovers.extract_if(.., |other| !other.is_disjoint(&own)).flatten().collect();
-        handovers.push(&own | &overlapping);
-    }
+    let takers = steps.iter().filter(|step| !step.takes_from.is_empty());
+    let handovers = join_overlapping(takers.map(|taker| taker.handover().collect()));
     handovers.iter().filter_map(|services| FailedHandover::find(services, steps, facts)).collect()
 }
 
@@ -34,10 +32,6 @@ fn ended_by(step: &ReleaseStep) -> Option<&str> {
         StepState::Skipped(failed) | StepState::Halted(failed) => Some(failed),
         _ => None,
     }
-}
-
-fn takes_data(step: &ReleaseStep) -> bool {
-    step.former_writers().next().is_some()
 }
 
 /// A service that has failed with only some of its tasks keeps what it has taken over.
@@ -96,9 +90,9 @@ impl<'r> FailedHandover<'r> {
     fn is_safe_for_data(&self, step: &ReleaseStep) -> bool {
         match step.handback {
             Handback::Needless => true,
-            Handback::Impossible => !takes_data(step),
+            Handback::Impossible => !step.takes_data(),
             _ if step.undo == Undo::Done => true,
-            _ if takes_data(step) => {
+            _ if step.takes_data() => {
                 let asks = step.rollback == GroupRollback::Asks || self.has_not_started(step);
                 asks && is_down(step, self.facts)
             }
@@ -146,7 +140,7 @@ impl<'r> FailedHandover<'r> {
 
     fn may_still_write(&self, step: &ReleaseStep) -> bool {
         let is_shared = step.takeover.as_ref().is_some_and(|takeover| takeover.may_be_shared);
-        takes_data(step) && self.outgoing(step).any(|task| task.wanted || is_shared)
+        step.takes_data() && self.outgoing(step).any(|task| task.wanted || is_shared)
     }
 
     /// The best comes first.
@@ -154,7 +148,7 @@ impl<'r> FailedHandover<'r> {
         use Reversal::{Nothing, PortsAndRoutes, Recreation, Removal, Rollback};
         match step.kind {
             StepKind::Remove => Vec::from([Recreation]),
-            _ if takes_data(step) => Vec::from([Removal, Rollback]),
+            _ if step.takes_data() => Vec::from([Removal, Rollback]),
             _ if step.undo == Undo::Done => Vec::from([Removal, Nothing, PortsAndRoutes]),
             // A new service stays if it can, so that an operator can repair its hook.
             StepKind::Prepare => Vec::from([Rollback, Nothing, Removal]),

@@ -173,7 +173,8 @@ fn has_converged(step: &ReleaseStep, service: &ServiceFacts) -> bool {
     }
     // A global service wants no task while no node can run it.
     if service.wanted == 0 {
-        return service.obstacle.is_none() || !(service.is_job || step.kind == StepKind::Prepare);
+        let must_run = service.is_job || step.kind == StepKind::Prepare || !step.takes_from.is_empty();
+        return service.obstacle.is_none() || !must_run;
     }
     if service.is_job {
         return service.completed >= service.wanted;

@@ -26,6 +26,7 @@ mod limits;
 pub mod losses;
 mod name_conflicts;
 mod network_labels;
+mod open_moves;
 mod pairs;
 mod pool;
 mod query;
@@ -48,8 +49,8 @@ mod volume_claims;
 mod volume_conflict;
 mod wipe;
 
-pub use apply::apply;
 pub use apply::capacity::check_service_size;
+pub use apply::{apply, rehearse};
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
 pub use entry::gates::{AdvanceHook, HookChange, Promote};

@@ -422,6 +422,10 @@ pub enum Refusal {
         "a deploy that began later has asked for release {number} of stack \"{stack}\"; to replace that release, deploy again"
     )]
     NewerRelease { stack: String, number: u32 },
+    #[error(
+        "release {number} is moving a port, route or volume from service \"{holder}\" to \"{taker}\", and could not reverse that after this change; wait until \"{taker}\" runs or has failed; to end the move now, run `swarmctl stack rollback --prune {stack}`"
+    )]
+    OpenMove { stack: String, number: u32, holder: DnsName, taker: String },
     #[error("the release has changed since its step was decided")]
     StepOutdated,
     #[error(
@@ -562,6 +566,7 @@ impl Refusal {
             | Self::CheckOutdated
             | Self::PlanOutdated(_)
             | Self::NewerRelease { .. }
+            | Self::OpenMove { .. }
             | Self::StepOutdated
             | Self::InUse(_)
             | Self::LastManager(_)

@@ -42,7 +42,7 @@ mod slow {
     }
 
     #[test]
-    fn deploy_supersedes_a_move_that_hangs_but_an_update_does_not() {
+    fn deploy_supersedes_a_move_that_hangs_but_other_commands_do_not() {
         scenario(Setup::hosts(1), |w| {
             let shop = Shop::form(w)?;
             let web = Web { update: "failure_action: rollback", ..WEB };
@@ -50,8 +50,10 @@ mod slow {
             let hung = Web { keys: "healthcheck: {test: 'exit 1', interval: 1s, retries: 999}", ..web };
             shop.ctl(&shop.deploy_words(&successor(hung), "--prune --detach")?)?.ok()?;
             shop.wait_for_versions_of("app", "2")?;
-            let update = shop.ctl("service update --env-add DEBUG=1 shop_app")?;
-            ensure_contains(&printed(update, code::FAILED)?, &["is moving a port"])?;
+            for change in ["update --env-add DEBUG=1 shop_app", "scale shop_app=0", "rm shop_app"] {
+                let output = shop.ctl(&format!("service {change}"))?;
+                ensure_contains(&printed(output, code::FAILED)?, &["is moving a port"])?;
+            }
             shop.ctl(&shop.deploy_words(&successor(web), "--prune")?)?.ok()?;
             shop.wait_until_served("2")
         });

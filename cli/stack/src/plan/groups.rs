@@ -6,7 +6,7 @@ use super::rollout::Rollout;
 use crate::gate_labels::step_images;
 use crate::{ImageSource, Problem, Stack};
 use std::collections::BTreeSet;
-use swarm_model::ImageRef;
+use swarm_model::{ImageRef, join_overlapping};
 use swarm_spec::image;
 
 /// The hook of a version that is being rolled out. It may have run already.
@@ -32,13 +32,9 @@ pub fn hooks<'r>(rollouts: &'r [Rollout<'r>], stack: &Stack, graph: &Graph) -> V
 
 /// Hooks that have a service in common form one group.
 pub fn merge(hooks: &[Hook<'_>]) -> Vec<BTreeSet<StepId>> {
-    let mut groups: Vec<BTreeSet<StepId>> = Vec::new();
-    for hook in hooks {
-        let own = BTreeSet::from_iter(hook.followers.iter().chain([&hook.owner]).map(|member| member.id));
-        let overlapping = groups.extract_if(.., |group| !group.is_disjoint(&own)).flatten().collect();
-        groups.push(&own | &overlapping);
-    }
-    groups
+    let members =
+        |hook: &Hook<'_>| hook.followers.iter().chain([&hook.owner]).map(|member| member.id).collect();
+    join_overlapping(hooks.iter().map(members))
 }
 
 fn gets_new_code(owner: &Rollout<'_>, other: &Rollout<'_>) -> bool {

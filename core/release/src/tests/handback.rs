@@ -75,3 +75,12 @@ fn holder_that_rolls_back_takes_its_group_along() {
     stack.steps[0].handback = Handback::Done(Rollback);
     assert_eq!(stack.at(0), only(Action::RollBack(1, "new".into())));
 }
+
+#[test]
+fn global_taker_without_a_node_is_not_done() {
+    let mut stack = failed_handover(Remove);
+    stack.steps[1].state = Running;
+    *stack.service("new") =
+        ServiceFacts { obstacle: Some("no suitable node".into()), ..ServiceFacts::default() };
+    assert_eq!(stack.at(0), Next::Watch);
+}

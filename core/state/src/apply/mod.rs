@@ -60,6 +60,16 @@ use swarm_model::{Grants, NetworkId, NodeId, Revision};
 /// Applies the entry at Raft index `index`. Deterministic: the same state and entry give the same state and reply on every
 /// manager, whatever the entry contains.
 pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
+    apply_entry(state, index, entry, false)
+}
+
+/// Applies the entry to a copy of the state, as the step of a new release. The open release does not object, because it will have
+/// been superseded by then.
+pub fn rehearse(copy: &mut State, entry: &Entry) -> Reply {
+    apply_entry(copy, copy.revision() + 1, entry, true).reply
+}
+
+fn apply_entry(state: &mut State, index: Revision, entry: &Entry, is_of_release: bool) -> Applied {
     let applied = state.tables.applied;
     if index <= applied {
         let reply = Reply::Refused(Refusal::AlreadyApplied { index, applied });
@@ -72,14 +82,8 @@ pub fn apply(state: &mut State, index: Revision, entry: &Entry) -> Applied {
     if let Some(reply) = entry.request.and_then(|request| state.tables.requests.recall(&request, verb)) {
         return Applied { reply, events: Vec::new() };
     }
-    let mut step = Step {
-        state,
-        index,
-        wall_ms: entry.now_ms,
-        deployer: None,
-        is_of_release: false,
-        events: Vec::new(),
-    };
+    let mut step =
+        Step { state, index, wall_ms: entry.now_ms, deployer: None, is_of_release, events: Vec::new() };
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
     releases::follow(&mut step, &entry.command, &reply);

@@ -38,7 +38,7 @@ fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Ref
     let mut service =
         roll_back(step, before, target, "manually requested rollback", RolloutCause::Requested)?;
     capacity::check_replicas(step.state, &service.spec, Some(before))?;
-    releases::check_no_handover(step, before, &service.spec)?;
+    releases::check_rollback(step, before, &service.spec)?;
     let undone = Some(as_earlier(before));
     if step.state.has_slots() {
         // An automatic rollback must never return to a version that was not stable.
@@ -74,11 +74,7 @@ fn change_to(
     let files = secrets_and_configs::choose_versions(step, &spec.files, kept_versions)?;
     let spec = Arc::new(StoredSpec { login, files, ..spec.clone() });
     capacity::check_replicas(step.state, &spec, Some(before))?;
-    releases::check_no_handover(step, before, &spec)?;
-    // A deploy or rollback is validated as plain updates. Each is a redeploy, or only gives up ports and routes.
-    if !update.is_redeploy && before.spec.template != spec.template {
-        releases::check_no_open_move(step, before, &spec)?;
-    }
+    releases::check_change(step, before, &spec)?;
     check_spec(step, &spec)?;
     name_owners::check(step, NameChange::Spec(before.id, &spec))?;
     let is_scaling = !update.is_redeploy && only_scales(&before.spec, &spec);

@@ -21,6 +21,7 @@ mod name_owners;
 mod network_labels;
 mod networks;
 mod nodes;
+mod open_moves;
 mod ownership;
 mod pairs;
 mod port_modes;

@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use swarm_model::*;
 
-fn deploy(n: u64, spec: StoredSpec) -> StagedStep {
+pub(super) fn deploy(n: u64, spec: StoredSpec) -> StagedStep {
     let step = ReleaseStep { group: Some(0), ..ReleaseStep::new(format!("s{n}"), StepKind::Deploy) };
     StagedStep { step, command: Some(change(n, spec)), depends_on: Vec::new() }
 }
 
-fn keep(n: u64) -> StagedStep {
+pub(super) fn keep(n: u64) -> StagedStep {
     StagedStep {
         step: ReleaseStep::new(format!("s{n}"), StepKind::Keep),
         command: None,
@@ -24,7 +24,7 @@ fn keep(n: u64) -> StagedStep {
 }
 
 /// `s1` and `s2` are stable, and each has a running task.
-fn stack() -> Log {
+pub(super) fn stack() -> Log {
     let mut log = Log::with_engines();
     for n in 1..3 {
         log.ask(service(n, app(n, 1)));
@@ -36,7 +36,7 @@ fn stack() -> Log {
 }
 
 impl Log {
-    fn planned(&self, request: u64, steps: Vec<StagedStep>) -> Command {
+    pub(super) fn planned(&self, request: u64, steps: Vec<StagedStep>) -> Command {
         let services = self.state.services().map(|service| (service.id, service.revision)).collect();
         let commit = CommitRelease {
             release: new_release(&[], &[]),
@@ -49,17 +49,17 @@ impl Log {
         history_change(HistoryChange::Commit(commit.into()))
     }
 
-    fn open_run(&self) -> &ReleaseRun {
+    pub(super) fn open_run(&self) -> &ReleaseRun {
         self.state.history("stack0").unwrap().running().unwrap().1
     }
 
-    fn decided(&self, change: RunStep) -> Command {
+    pub(super) fn decided(&self, change: RunStep) -> Command {
         let number = self.state.history("stack0").unwrap().last_number;
         let seen = self.state.revision();
         Command::AdvanceRelease(AdvanceRelease { stack: "stack0".into(), number, seen, change }.into())
     }
 
-    fn taking(&self, step: usize) -> Command {
+    pub(super) fn taking(&self, step: usize) -> Command {
         let command = self.state.stage(&self.open_run().stage).unwrap().steps[step].command.clone().unwrap();
         self.decided(RunStep::Take { step, command: command.into() })
     }

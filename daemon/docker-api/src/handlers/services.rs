@@ -165,7 +165,9 @@ fn removed_routes_warning(spec: &ServiceSpec, current: &pb::Service) -> Option<S
 
 pub async fn remove(api: &Api, reference: &str) -> Result<ApiResponse, ApiError> {
     require_manager(&api.calls.info().await?)?;
-    let reference = api.calls.service(reference).await?.id;
+    let service = api.calls.service(reference).await?;
+    // The manager recognizes `stack rm` by the full ID.
+    let reference = if reference == service.id { service.id } else { service.name };
     let request = pb::RemoveServiceRequest { reference, ..Default::default() };
     api.calls.control().remove_service(request).await.map_err(ApiError::of_change)?;
     Ok(response::empty(StatusCode::OK))

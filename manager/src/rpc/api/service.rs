@@ -247,8 +247,13 @@ pub async fn remove(
     if ctx.replica.read(|state| state.answered(&request, Verb::RemoveService)) == Some(Reply::Done) {
         return Ok(v1::RemoveServiceResponse::default());
     }
-    let Service { id, spec, .. } = find(&*ctx.replica, permit.scope(), &params.reference)?;
+    let service = find(&*ctx.replica, permit.scope(), &params.reference)?;
+    let Service { id, ref spec, .. } = service;
     object.set(spec.name.as_str(), id.as_str());
+    // Every client's `stack rm` names services by their full ID, and nothing else distinguishes its requests.
+    if params.reference != id.as_str() {
+        ctx.replica.read(|state| state.check_single_removal(&service)).map_err(|e| refusal(&e))?;
+    }
     match ctx.proposer.propose(permit.map(|_| Command::RemoveService { service: id }), request).await?.reply {
         Reply::Done => Ok(v1::RemoveServiceResponse { id: id.to_string(), name: spec.name.to_string() }),
         other => Err(unexpected(&other)),

@@ -1,7 +1,7 @@
 //! Tries changes on a copy of the state.
 //!
-//! The requests become commands in the same functions as real ones, and the same `apply` validates them. So a copy cannot accept
-//! what the real request would reject, unless the cluster changes in between.
+//! The requests become commands in the same functions as real ones, and the same rules validate them. So a copy cannot accept
+//! what the step of a release would reject, unless the cluster changes in between.
 
 use super::{network, secrets_and_configs, service};
 use crate::audit::AuditObject;
@@ -13,7 +13,7 @@ use swarm_model::HostRoutes;
 use swarm_os::now_ms;
 use swarm_proto::required;
 use swarm_proto::v1::{self, planned_change::Request};
-use swarm_state::{Command, Entry, Reply, ServiceChange, State, apply};
+use swarm_state::{Command, Entry, Reply, ServiceChange, State, rehearse};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tonic::Status;
@@ -105,8 +105,7 @@ impl StateCopy {
         }
         self.state.check_text(&command).map_err(|e| refusal(&e))?;
         let command = self.scope.admit(&self.state, command).map_err(|e| refusal(&e))?;
-        let (index, entry) = (self.state.revision() + 1, Entry { request: None, now_ms: now_ms(), command });
-        match apply(&mut self.state, index, &entry).reply {
+        match rehearse(&mut self.state, &Entry { request: None, now_ms: now_ms(), command }) {
             Reply::Refused(reason) => Err(refusal(&self.scope.redact(&self.state, reason))),
             reply => Ok(reply),
         }

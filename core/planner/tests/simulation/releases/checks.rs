@@ -113,6 +113,9 @@ impl World {
             (Reply::Done, _) => "nothing to deploy",
             (Reply::Refused(Refusal::NewerRelease { .. }), _) => "older deploy rejected",
             (Reply::Refused(Refusal::PlanOutdated(_)), _) => "outdated plan rejected",
+            (Reply::Refused(Refusal::OpenMove { .. }), _) if client.commit.release.restores.is_none() => {
+                "deploy rejected during a move"
+            }
             _ => return Err(format!("a commit gets {reply:?}")),
         };
         self.seen.insert(event.into());

@@ -3,7 +3,7 @@
 
 use super::commit::stable_version;
 use super::record::plain_line;
-use super::{handback, inheritance, open_run, store, trim};
+use super::{handback, open_run, store, trim};
 use crate::apply::{Step, rollout, version};
 use crate::{AdvanceRelease, Command, Event, Refusal, Reply, RunStep};
 use alloc::format;
@@ -62,7 +62,7 @@ fn take(step: &mut Step<'_>, target: &Target<'_>, command: &Command) -> Result<R
     let is_deploy = matches!(target.step.kind, StepKind::Deploy | StepKind::Prepare);
     let stable =
         step.state.service_of_stack(target.stack, name).filter(|_| is_deploy).and_then(stable_version);
-    let is_inherited_move_over = inheritance::has_taken_over(step.state, target.stack, &target.step);
+    let is_inherited_move_over = step.state.has_taken_over(target.stack, &target.step);
     // The command would otherwise drop the data of secrets and configs that only the replaced spec uses.
     let stage = step.state.tables.stages.get(&target.stage).cloned();
     handback::keep_replaced(step, target);

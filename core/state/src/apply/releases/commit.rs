@@ -92,7 +92,7 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
         check_not_confirmed(step, &history, commit)?;
     }
     if commit.release.restores.is_none() {
-        inheritance::inherit(step.state, &history, &mut run.steps, &mut stage);
+        inheritance::inherit(step.state, &history, &mut run.steps, &mut stage)?;
     }
     for open in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         Arc::make_mut(open).end(ReleaseResult::Superseded);

@@ -2,36 +2,58 @@
 //!
 //! The new plan cannot know of it, because the holder has let go already. Its steps are put before those of the new release, as done.
 
-use crate::{Replaced, Stage, StagedStep, State};
+use crate::open_moves::OpenMove;
+use crate::{Refusal, Replaced, Stage, StagedStep, State};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{GroupRollback, Handback, ReleaseStep, StackHistory, StepState, Task, Undo, Until};
+use swarm_model::{GroupRollback, Handback, ReleaseStep, StackHistory, StepState, Until};
 
-/// Call this with the steps and the stage of a new release, before it supersedes the open one.
-pub fn inherit(state: &State, history: &StackHistory, steps: &mut Vec<ReleaseStep>, stage: &mut Stage) {
-    let Some((_, open)) = history.running() else { return };
-    let Some(old_stage) = state.stage(&open.stage) else { return };
+/// Call this with the steps and the stage of a new deploy, before it supersedes the open release. Fails if it would leave a holder
+/// without a way back.
+pub fn inherit(
+    state: &State,
+    history: &StackHistory,
+    steps: &mut Vec<ReleaseStep>,
+    stage: &mut Stage,
+) -> Result<(), Refusal> {
+    let Some((_, open)) = history.running() else { return Ok(()) };
+    let Some(old_stage) = state.stage(&open.stage) else { return Ok(()) };
     let old = OldRelease { steps: &open.steps, replaced: &old_stage.replaced };
-    for taker in open.steps.iter().filter(|step| !step.takes_from.is_empty()) {
-        let is_unfinished = taker.state != StepState::Done && !has_taken_over(state, &stage.stack, taker);
-        if is_unfinished
-            && old.is_sole_taker(taker)
+    for taker in open.steps.iter().filter(|step| state.is_taking_over(&history.stack, step)) {
+        if old.is_sole_taker(taker)
             && let Some(heir) = heir_of(taker, steps)
         {
             old.pass_on(taker, heir, steps, stage);
         }
     }
+    let mut lost = state.open_moves(&history.stack);
+    lost.retain(|open| {
+        !(is_inherited(open, stage) || is_reverted(open, stage) || is_made_final(open, steps))
+    });
+    lost.first().map_or(Ok(()), |open| Err(open.refusal()))
 }
 
-/// True if the step has been taken, and a task of its version has started well.
-pub fn has_taken_over(state: &State, stack: &str, taker: &ReleaseStep) -> bool {
-    let Some(service) = state.service_of_stack(stack, &taker.name) else { return false };
-    let serves =
-        |task: &Task| task.version == service.version && task.is_running() && task.status.failures == 0;
-    taker.handback == Handback::Possible
-        && taker.undo != Undo::Done
-        && state.tasks_of(&service.id).any(serves)
+fn is_inherited(open: &OpenMove<'_>, stage: &Stage) -> bool {
+    stage.replaced.values().any(|replaced| replaced.version.spec.name == open.holder.name)
+}
+
+/// True if the new release itself gives the holder back what it had.
+fn is_reverted(open: &OpenMove<'_>, stage: &Stage) -> bool {
+    let own = || stage.steps.iter().filter(|staged| staged.step.is_of_service(open.holder.name.as_str()));
+    own().rev().find_map(|staged| staged.spec()).is_some_and(|spec| open.is_served_by(spec))
+        && (!open.is_of_data() || own().any(|staged| staged.step.takeover.is_some()))
+}
+
+/// True if the taker may have opened the data, and no longer asks for a rollback.
+fn is_made_final(open: &OpenMove<'_>, steps: &[ReleaseStep]) -> bool {
+    let heir = steps.iter().rfind(|step| step.is_of_service(&open.taker.name));
+    has_opened_data(open.taker)
+        && heir.is_some_and(|heir| !heir.is_removal() && heir.rollback != GroupRollback::Asks)
+}
+
+fn has_opened_data(taker: &ReleaseStep) -> bool {
+    taker.takes_data() && taker.handback != Handback::Needless
 }
 
 /// The position of the taker's new step, or that of the service which replaces it in turn. `None` if the new release has other plans.
@@ -48,9 +70,8 @@ fn heir_of(taker: &ReleaseStep, steps: &[ReleaseStep]) -> Option<usize> {
         || steps.iter().any(|step| {
             taker.takes_from.contains(&step.name) && (step.is_removal() || step.name == heir.name)
         });
-    let has_opened_data = taker.former_writers().next().is_some() && taker.handback != Handback::Needless;
     // A taker that is to be replaced keeps writing if its removal is skipped.
-    let may_return = !has_opened_data || (heir.rollback == GroupRollback::Asks && !is_replaced);
+    let may_return = !has_opened_data(taker) || (heir.rollback == GroupRollback::Asks && !is_replaced);
     (!is_replanned && may_return && heir.state != StepState::Unchanged).then_some(position)
 }
 

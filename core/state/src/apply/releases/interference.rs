@@ -1,9 +1,9 @@
 //! Rules for other commands that change a service while a release involves it.
 //!
 //! Scaling, restarts and new secret data go along with the release. A rollback of its change fails it. Any other change is newer than the
-//! release, and supersedes it.
+//! release, and supersedes it. So does stopping a service that the release has yet to prove. While a move is half done, what would supersede
+//! the release is rejected.
 
-use super::inheritance::has_taken_over;
 use super::open_run;
 use crate::apply::Step;
 use crate::spec_edits::{is_same_program, with_replicas};
@@ -12,8 +12,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use swarm_model::{
-    GroupRollback, Handback, RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId,
-    RolloutCause, Service, StepKind, StepState, StoredSpec, UpdatePhase,
+    Handback, RELEASE_RUNS_LEVEL, ReleaseResult, ReleaseRun, ReleaseStep, RequestId, RolloutCause, Service,
+    ServiceMode, StepKind, StepState, StoredSpec, UpdatePhase,
 };
 
 /// Call this for a service that is about to be stored with a change.
@@ -29,14 +29,13 @@ pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
     }
     let Some((run, result)) = open_run(step, before.stack.as_deref().unwrap_or_default()) else { return };
     let name = before.spec.name.as_str();
-    let is_untouched = run.steps.iter().filter(|own| own.is_of_service(name)).all(ReleaseStep::is_pending);
     run.disturbed = index;
     match rollback {
-        Some(update) if !is_untouched || update.cause != Some(RolloutCause::Requested) => {
+        Some(update) if has_reached(run, name) || update.cause != Some(RolloutCause::Requested) => {
             run.wait = None;
             ReleaseStep::note_undone(&mut run.steps, name);
         }
-        _ if !is_same_program(&before.spec, &service.spec) => {
+        _ if supersedes(run, before, &service.spec) => {
             run.overtaken_at = Some(name.into());
             *result = Some(ReleaseResult::Superseded);
         }
@@ -46,6 +45,27 @@ pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
         }
         _ => {}
     }
+}
+
+fn has_reached(run: &ReleaseRun, service: &str) -> bool {
+    run.steps.iter().any(|own| own.is_of_service(service) && !own.is_pending())
+}
+
+fn supersedes(run: &ReleaseRun, before: &Service, spec: &StoredSpec) -> bool {
+    let stops = spec.mode != before.spec.mode && spec.mode == ServiceMode::Replicated { replicas: 0 };
+    !is_same_program(&before.spec, spec) || (stops && has_to_run(run, before))
+}
+
+/// A step without replicas is done at once. That must neither pass a version that is on trial, nor let another service give way to it.
+fn has_to_run(run: &ReleaseRun, service: &Service) -> bool {
+    let is_open = |step: &&ReleaseStep| step.is_pending() || step.state == StepState::Running;
+    let open = || run.steps.iter().filter(is_open);
+    let Some(own) = open().rfind(|step| step.is_of_service(service.spec.name.as_str())) else { return false };
+    let is_unproven = !service.is_good && !own.is_removal() && run.failure().is_none();
+    let is_rolling_out = own.kind == StepKind::Deploy || service.is_in_update();
+    let is_on_trial = is_rolling_out && !own.is_pending() && !service.awaits_hook();
+    let may_replace_another = service.previous.is_none() && open().any(ReleaseStep::is_removal);
+    !own.takes_from.is_empty() || (is_unproven && (is_on_trial || may_replace_another))
 }
 
 /// Gives the operator's count to the steps that are still to come, and to the version to which its group would roll back.
@@ -73,8 +93,9 @@ pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     let index = step.index;
     let name = service.spec.name.as_str();
     let stack = service.stack.as_deref().filter(|_| !step.is_of_release);
+    let has_open_move = stack.is_some_and(|stack| !step.state.open_moves(stack).is_empty());
     let Some((run, result)) = stack.and_then(|stack| open_run(step, stack)) else { return };
-    if handover(run).is_some() && !run.involves(name) {
+    if (has_open_move || handover(run).is_some()) && !run.involves(name) {
         return;
     }
     let Some(own) = run.steps.iter_mut().rfind(|own| own.is_of_service(name)) else { return };
@@ -101,44 +122,24 @@ fn handover(run: &ReleaseRun) -> Option<&ReleaseStep> {
     run.steps.iter().find(|step| is_leaving(step) || is_returning(step))
 }
 
-/// Rejects a change that would supersede a release after it has removed a service, and before it has started the replacement.
-pub fn check_no_handover(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
-    if !step.is_of_release
-        && let Some((release, run)) = step.state.release_involving(before)
-        && let Some(removal) = handover(run)
-        && !is_same_program(&before.spec, spec)
-    {
-        return Err(Refusal::Invalid(format!(
-            "release {} is replacing service \"{}\"; try again when its containers have exited, or roll the stack back",
-            release.number, removal.name
-        )));
-    }
-    Ok(())
+/// Rejects a change that would supersede a release in the middle of a handover.
+pub fn check_change(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
+    let open = step.state.release_involving(before).filter(|_| !step.is_of_release);
+    let Some((release, run)) = open.filter(|(_, run)| supersedes(run, before, spec)) else { return Ok(()) };
+    step.state.check_no_open_move(before.stack.as_deref().unwrap_or_default())?;
+    let Some(removal) = handover(run) else { return Ok(()) };
+    Err(Refusal::Invalid(format!(
+        "release {} is replacing service \"{}\"; try again when its containers have exited, or roll the stack back",
+        release.number, removal.name
+    )))
 }
 
-/// Rejects an update that would supersede a release while that may still have to reverse a move. Only a deploy inherits that duty.
-pub fn check_no_open_move(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
-    let stack = before.stack.as_deref().unwrap_or_default();
-    if !step.is_of_release
-        && let Some((release, run)) = step.state.release_involving(before)
-        && let Some(taker) = run
-            .steps
-            .iter()
-            .find(|taker| may_be_reversed(run, taker) && !has_taken_over(step.state, stack, taker))
-        && !is_same_program(&before.spec, spec)
-    {
-        return Err(Refusal::Invalid(format!(
-            "release {} is moving a port, route or volume to service \"{}\", which is not running yet; wait, deploy the change, or roll the stack back with `--prune`",
-            release.number, taker.name
-        )));
+/// A rollback of the release's own change fails the release, which then reverses its moves.
+pub fn check_rollback(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
+    match step.state.release_involving(before) {
+        Some((_, run)) if has_reached(run, before.spec.name.as_str()) && handover(run).is_none() => Ok(()),
+        _ => check_change(step, before, spec),
     }
-    Ok(())
-}
-
-fn may_be_reversed(run: &ReleaseRun, taker: &ReleaseStep) -> bool {
-    (taker.is_pending() || taker.state == StepState::Running)
-        && (taker.rollback == GroupRollback::Asks || taker.former_writers().next().is_none())
-        && run.steps.iter().any(|holder| holder.has_made_way_for(taker))
 }
 
 /// Stops an older client whose release has given way to a later one.

@@ -14,9 +14,7 @@ mod result;
 mod trim;
 
 pub use advance::advance;
-pub use interference::{
-    check_no_handover, check_no_open_move, check_not_superseded, note_change, note_removal,
-};
+pub use interference::{check_change, check_not_superseded, check_rollback, note_change, note_removal};
 pub use promotion::promote;
 
 use super::Step;
@@ -71,6 +69,9 @@ fn change(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal
 
 fn begin(step: &mut Step<'_>, stack: &str, new: &NewRelease) -> Result<Reply, Refusal> {
     let mut history = history_for(step.state, stack, new)?;
+    if new.restores.is_none() {
+        step.state.check_no_open_move(stack)?;
+    }
     for release in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         result::give_way(step.state, Arc::make_mut(release), new);
     }
