@@ -28,8 +28,11 @@ impl Claim {
 
 /// The claims that managers enforce.
 pub fn ports_and_routes(spec: &ServiceSpec) -> BTreeSet<Claim> {
-    let names = route_labels::of_labels(&spec.labels).map(|route| Claim::Route(route.name()));
-    spec.endpoint.ports.iter().filter_map(Claim::of_port).chain(names).collect()
+    spec.endpoint.ports.iter().filter_map(Claim::of_port).chain(routes(spec)).collect()
+}
+
+fn routes(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
+    route_labels::of_labels(&spec.labels).map(|route| Claim::Route(route.name()))
 }
 
 /// The claims that a holder must give up before another service can get them. For routes, see `route_moves`.
@@ -39,10 +42,17 @@ pub fn exclusive(spec: &ServiceSpec, deployed: &Deployed) -> BTreeSet<Claim> {
     claims
 }
 
-/// The proxy's ports, if the service has routes. Others must give them up first, although the service does not take them.
-pub fn blocking_routes_of(spec: &ServiceSpec, deployed: &Deployed) -> Vec<Claim> {
-    if route_labels::of_labels(&spec.labels).next().is_none() {
-        return Vec::new();
+/// The proxy's ports if the service has routes, and all routes if it publishes such a port. Others must give them up first, although the
+/// service does not take them.
+pub fn proxy_conflicts(spec: &ServiceSpec, deployed: &Deployed) -> Vec<Claim> {
+    let ports = Vec::from_iter(
+        deployed.proxy_ports.iter().map(|&published| Claim::Port { published, is_udp: false }),
+    );
+    if routes(spec).next().is_some() {
+        ports
+    } else if ports_and_routes(spec).iter().any(|claim| ports.contains(claim)) {
+        deployed.services.values().flat_map(|other| routes(&other.spec)).collect()
+    } else {
+        Vec::new()
     }
-    deployed.proxy_ports.iter().map(|&published| Claim::Port { published, is_udp: false }).collect()
 }

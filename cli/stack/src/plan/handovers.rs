@@ -1,6 +1,6 @@
 //! Finds the services that give up a port, a route or storage for another one.
 
-use super::claims::{Claim, blocking_routes_of, ports_and_routes};
+use super::claims::{Claim, ports_and_routes, proxy_conflicts};
 use super::graph::Graph;
 use super::rollout::Rollout;
 use super::{Deployed, DeployedService};
@@ -12,14 +12,14 @@ pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed) {
     let mut dropped = BTreeMap::new();
     for (name, known) in deployed.services.iter().filter(|(name, _)| graph.last_step(name).is_some()) {
         let own = rollouts.iter().find(|rollout| rollout.service.name == *name);
-        let kept = own.map(|rollout| ports_and_routes(&rollout.spec)).unwrap_or_default();
+        let kept = own.map(|rollout| ports_and_routes(&rollout.service.spec)).unwrap_or_default();
         dropped.insert(name, &served(known) - &kept);
     }
     dropped.retain(|_, claims| !claims.is_empty());
     for rollout in rollouts {
         let Some((_, step)) = graph.last_step(&rollout.service.name) else { continue };
         let mut needed = &ports_and_routes(&rollout.spec) - &rollout.known.map(served).unwrap_or_default();
-        needed.extend(blocking_routes_of(&rollout.spec, deployed));
+        needed.extend(proxy_conflicts(&rollout.spec, deployed));
         let holders =
             dropped.iter().filter(|(_, claims)| !claims.is_disjoint(&needed)).map(|(name, _)| *name);
         // So far, a step waits for the end of another only if that gives up a mount, or is a removal.
@@ -32,4 +32,35 @@ pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed) {
 
 fn served(known: &DeployedService) -> BTreeSet<Claim> {
     &ports_and_routes(&known.spec) - &known.queued_routes.iter().cloned().map(Claim::Route).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::tests::{cluster_with, plan_for};
+    use crate::plan::{Action, plan};
+    use crate::tests::one;
+
+    #[test]
+    fn holder_whose_only_change_is_a_release_is_named() {
+        let deployed = cluster_with("services: {a: {image: a, ports: ['1:1']}}");
+        let steps =
+            plan_for("services: {a: {image: a, depends_on: [b]}, b: {image: b, ports: ['1:1']}}", &deployed)
+                .steps;
+        assert_eq!(steps.iter().rfind(|step| step.name == "shop_b").unwrap().takes_from, ["shop_a"]);
+    }
+
+    #[test]
+    fn rollback_of_a_swap_does_not_restart_a_broken_version() {
+        let mut deployed =
+            cluster_with("services: {a: {image: a, ports: ['2:1']}, b: {image: 'b:2', ports: ['1:1']}}");
+        let mut target = one("services: {a: {image: a, ports: ['1:1']}, b: {image: 'b:1', ports: ['2:1']}}");
+        target.restores = Some(1);
+        for (is_broken, image) in [(false, "b:2"), (true, "b:1")] {
+            deployed.services.get_mut("shop_b").unwrap().has_unfinished_update = is_broken;
+            let steps = plan("shop", &target, &deployed, false).unwrap().steps;
+            let release = steps.iter().find(|step| step.is_release()).unwrap();
+            let Action::UpdateService { spec, .. } = &release.action else { panic!() };
+            assert_eq!((spec.task.container.image.as_str(), spec.endpoint.ports.len()), (image, 0));
+        }
+    }
 }

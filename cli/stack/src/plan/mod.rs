@@ -161,8 +161,8 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let route_takers = route_moves::takers(&moves, stack, deployed, &removed.keys().copied().collect())?;
     let mut pruned = Pruned::new(removed, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
-    let (services, order_warnings) =
-        holds::add(services::steps(turns, stack, deployed, &mut pruned), stack, deployed, &moves);
+    let services = services::steps(turns, stack, deployed, &mut pruned, &data.new_writers);
+    let (services, order_warnings) = holds::add(services, stack, deployed, &moves);
     steps.extend(services);
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
@@ -234,6 +234,11 @@ impl Step {
     pub fn is_release(&self) -> bool {
         let Action::UpdateService { changes, .. } = &self.action else { return false };
         matches!(changes.first(), Some(Change::ReleasedPorts(_) | Change::ReleasedRoutes(_)))
+    }
+
+    /// True if the step releases ports or routes, and keeps the service's program.
+    pub fn only_releases(&self) -> bool {
+        self.is_release() && matches!(self.action, Action::UpdateService { is_redeploy: false, .. })
     }
 
     fn is_removal(&self) -> bool {

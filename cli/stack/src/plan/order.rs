@@ -3,7 +3,7 @@
 //!
 //! If that is impossible, as when two services swap ports, the holder of a port first releases it in an update of its own.
 
-use super::claims::{Claim, blocking_routes_of, exclusive};
+use super::claims::{Claim, exclusive, ports_and_routes, proxy_conflicts};
 use super::graph::required;
 use super::prerequisites::Prerequisites;
 use super::{Deployed, DeployedService};
@@ -113,12 +113,12 @@ fn graph<'s>(sorted: Vec<Prerequisites<'s>>, deployed: &'s Deployed) -> BTreeMap
     let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, Prerequisites { service, waits: dependencies }) in sorted.into_iter().enumerate() {
         let known = deployed.services.get(&service.name);
-        let had = known.map(|known| exclusive(&known.spec, deployed)).unwrap_or_default();
+        let had = known.map(|known| ports_and_routes(&known.spec)).unwrap_or_default();
         let wanted = exclusive(&service.spec, deployed);
-        for claim in had.difference(&wanted).cloned() {
+        for claim in &had - &ports_and_routes(&service.spec) {
             dropped_by.entry(claim).or_default().push(index);
         }
-        let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
+        let needed = wanted.difference(&had).cloned().chain(proxy_conflicts(&service.spec, deployed));
         added.extend(needed.map(|claim| (index, claim)));
         for wait in &dependencies {
             if let Some(other) = by_name.get(wait.service.as_str()).and_then(|other| nodes.get_mut(other)) {

@@ -3,7 +3,7 @@
 //! They keep serving until the deploy has succeeded. The exception is a service whose published port or writable mount another
 //! one takes over, as after a rename. It is removed right before that service starts.
 
-use super::claims::{Claim, blocking_routes_of, exclusive, ports_and_routes};
+use super::claims::{Claim, exclusive, ports_and_routes, proxy_conflicts};
 use super::graph::required;
 use super::outline::group_rollback;
 use super::{Action, Deployed, DeployedService, Removal, Step, data};
@@ -36,7 +36,7 @@ pub fn blocking(orphans: &[String], stack: &Stack, deployed: &Deployed) -> BTree
     }
     let mut blocked = BTreeMap::new();
     for StackService { name, spec, .. } in &stack.services {
-        let mut needed = ports_and_routes(spec).into_iter().chain(blocking_routes_of(spec, deployed));
+        let mut needed = ports_and_routes(spec).into_iter().chain(proxy_conflicts(spec, deployed));
         if let Some(holder) = needed.find_map(|claim| holders.get(&claim).copied()) {
             blocked.insert(name.clone(), String::clone(holder));
         }
@@ -87,7 +87,7 @@ impl<'d> Pruned<'d> {
     ) -> Vec<Step> {
         let had = deployed.services.get(&service.name).map(claims_in_use).unwrap_or_default();
         let wanted = claims(&service.spec, deployed);
-        let needed = wanted.difference(&had).cloned().chain(blocking_routes_of(&service.spec, deployed));
+        let needed = wanted.difference(&had).cloned().chain(proxy_conflicts(&service.spec, deployed));
         let holders = needed.filter_map(|claim| self.holders.get(&claim)).flatten();
         let writers = data::predecessors(self.writers, &service.name, PredecessorKind::Pruned);
         let holders: BTreeSet<&String> = holders.copied().chain(writers.map(|(name, _)| name)).collect();

@@ -21,7 +21,7 @@ impl Plan {
     }
 
     fn planned<'p>(&self, step: &'p Step, kind: StepKind) -> PlannedStep<'p> {
-        let deploys = matches!(kind, StepKind::Deploy | StepKind::Prepare) && !step.is_release();
+        let deploys = matches!(kind, StepKind::Deploy | StepKind::Prepare) && !step.only_releases();
         let outline = ReleaseStep {
             after: step.after.clone(),
             group: step.group,

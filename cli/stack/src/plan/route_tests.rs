@@ -111,6 +111,18 @@ fn pruned_service_goes_first_only_if_it_blocks_a_route() {
 }
 
 #[test]
+fn routes_go_before_a_service_gets_the_port_of_the_proxy() {
+    let routed =
+        "services: {old: {image: o, x-ports: ['a.test:80']}, web: {image: w, x-ports: ['b.test:80']}}";
+    let deployed = Deployed { proxy_ports: vec![80, 443], ..cluster_with(routed) };
+    let own_proxy = one("services: {caddy: {image: c, ports: ['80:80']}, web: {image: w}}");
+    let planned = plan("shop", &own_proxy, &deployed, true).unwrap();
+    let last = planned.all_steps().last().unwrap();
+    assert_eq!(last.name, "shop_caddy");
+    assert_eq!(last.takes_from, ["shop_old", "shop_web"]);
+}
+
+#[test]
 fn routes_are_rejected_below_their_feature_level() {
     let deployed = Deployed { feature_level: ROUTES_LEVEL - 1, ..Deployed::default() };
     let conflicts = plan("shop", &one(&web("'a.test:80'")), &deployed, false).unwrap_err();

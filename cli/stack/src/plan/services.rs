@@ -1,7 +1,7 @@
 //! Plans the steps for services: at most one update for each, unless it has to release a port or route early.
 
 use super::changes::{Change, exact_changes, has_other_container, spec_changes, with_existing_values};
-use super::claims::Claim;
+use super::claims::{Claim, ports_and_routes};
 use super::order::Turn;
 use super::orphans::Pruned;
 use super::outline::group_rollback;
@@ -10,26 +10,32 @@ use super::{Action, Comparison, Deployed, DeployedService, Removal, Step};
 use crate::{Stack, StackService, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{SecretOrConfigKind, StepWait};
+use swarm_services::NewWriter;
 use swarm_spec::ServiceSpec;
 
-pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &mut Pruned<'_>) -> Vec<Step> {
+pub fn steps(
+    turns: Vec<Turn<'_>>,
+    stack: &Stack,
+    deployed: &Deployed,
+    pruned: &mut Pruned<'_>,
+    writers: &[NewWriter],
+) -> Vec<Step> {
     let mut steps = Vec::new();
     // The specs of the services that have released ports or routes.
     let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
     for turn in turns {
         match turn {
             Turn::Release { service, known, claims, after } => {
-                let spec = without(&known.spec, &claims);
+                let goes_back = stack.restores.is_some()
+                    && deployed.can_redeploy()
+                    && may_not_start(known)
+                    && !changes_mode(&known.spec, &service.spec)
+                    && !takes_data(service, writers);
+                let (spec, changes) = release(known, claims, goes_back.then_some(&service.spec));
                 released.insert(&service.name, spec.clone());
-                let mut changes = releases(claims);
-                let effects = spec_changes(&known.spec, &spec).into_iter();
-                changes.extend(effects.filter(|change| matches!(change, Change::TargetPorts { .. })));
-                let (id, spec) = (known.id.clone(), spec.into());
-                steps.push(step(
-                    service,
-                    after,
-                    Action::UpdateService { id, spec, changes, is_redeploy: false },
-                ));
+                let id = known.id.clone();
+                let action = Action::UpdateService { id, spec: spec.into(), changes, is_redeploy: goes_back };
+                steps.push(step(service, after, action));
             }
             Turn::Deploy { service, mut after } => {
                 steps.extend(pruned.make_way_for(service, deployed, &mut after));
@@ -52,6 +58,30 @@ pub fn steps(turns: Vec<Turn<'_>>, stack: &Stack, deployed: &Deployed, pruned: &
         }
     }
     steps
+}
+
+fn takes_data(service: &StackService, writers: &[NewWriter]) -> bool {
+    writers.iter().any(|writer| writer.service == service.name && !writer.predecessors.is_empty())
+}
+
+fn may_not_start(known: &DeployedService) -> bool {
+    known.has_unfinished_update || known.is_rollout_paused || known.is_backing_off || known.has_given_up
+}
+
+/// The taker waits for this update, so a rollback that leaves a broken version gives its `target` at once.
+fn release(
+    known: &DeployedService,
+    claims: BTreeSet<Claim>,
+    target: Option<&ServiceSpec>,
+) -> (ServiceSpec, Vec<Change>) {
+    let current = without(&known.spec, &claims);
+    let mut changes = releases(claims);
+    let effects = spec_changes(&known.spec, &current).into_iter();
+    changes.extend(effects.filter(|change| matches!(change, Change::TargetPorts { .. })));
+    let Some(target) = target else { return (current, changes) };
+    let spec = without(target, &(&ports_and_routes(target) - &ports_and_routes(&current)));
+    changes.extend(exact_changes(&current, &spec));
+    (spec, changes)
 }
 
 pub fn without(spec: &ServiceSpec, claims: &BTreeSet<Claim>) -> ServiceSpec {

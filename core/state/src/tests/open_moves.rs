@@ -67,6 +67,8 @@ fn deploy_that_reverts_an_open_move_passes_its_rehearsal_and_commit() {
     let entry = Entry { request: None, now_ms: log.now_ms, command: change(1, app(1, 1)) };
     assert!(matches!(rehearse(&mut log.state.clone(), &entry), Reply::Service { .. }));
     let holder = StagedStep { command: Some(service(3, app(3, 1))), ..deploy(3, app(3, 1)) };
+    let stuck = log.planned(3, vec![deploy(1, app(1, 2)), keep(2), holder.clone()]);
+    assert!(matches!(log.refused(stuck), Refusal::OpenMove { .. }));
     assert_eq!(log.ask(log.planned(2, vec![deploy(1, app(1, 1)), keep(2), holder])), Reply::Release(2));
 }
 

@@ -46,7 +46,7 @@ pub async fn renew(
 /// `printed`: the warnings that the manager gave before the deploy.
 pub fn print_notices(plan: &Plan, snapshot: &Snapshot, printed: &BTreeSet<String>) {
     let mut warnings = BTreeSet::new();
-    for step in plan.steps.iter().filter(|step| !step.is_release()) {
+    for step in plan.steps.iter().filter(|step| !step.only_releases()) {
         let (Action::CreateService(spec) | Action::UpdateService { spec, .. }) = &step.action else {
             continue;
         };

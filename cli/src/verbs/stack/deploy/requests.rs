@@ -113,7 +113,7 @@ impl<'d> Requests<'d> {
                     reference: id.clone(),
                     document: self.service_document(spec),
                     // A release keeps the old image, which may be from another registry.
-                    registry_login: if step.is_release() { String::new() } else { login() },
+                    registry_login: if step.only_releases() { String::new() } else { login() },
                     is_redeploy: *is_redeploy,
                     knows_host_ip: true,
                     request_id,
@@ -132,12 +132,12 @@ impl<'d> Requests<'d> {
     fn release_of(&self, step: &Step) -> Option<v1::ReleasePart> {
         let mut part =
             v1::ReleasePart { queues_routes: self.route_takers.contains(&step.name), ..self.release };
-        if step.is_release() {
+        if step.only_releases() {
             // The step gives the running program other ports. Canaries would keep the old ones from the next service.
             part.is_rollback = self.past_gates.contains(&step.name);
-            if !self.kept_services.contains(&step.name) {
-                part.number = 0;
-            }
+        }
+        if step.is_release() && !self.kept_services.contains(&step.name) {
+            part.number = 0;
         }
         (part != v1::ReleasePart::default()).then_some(part)
     }

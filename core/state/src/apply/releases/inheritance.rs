@@ -29,7 +29,7 @@ pub fn inherit(
     }
     let mut lost = state.open_moves(&history.stack);
     lost.retain(|open| {
-        !(is_inherited(open, stage) || is_reverted(open, stage) || is_made_final(open, steps))
+        !(is_inherited(open, stage) || is_reverted(state, open, stage) || is_made_final(open, steps))
     });
     lost.first().map_or(Ok(()), |open| Err(open.refusal()))
 }
@@ -38,8 +38,14 @@ fn is_inherited(open: &OpenMove<'_>, stage: &Stage) -> bool {
     stage.replaced.values().any(|replaced| replaced.version.spec.name == open.holder.name)
 }
 
-/// True if the new release itself gives the holder back what it had.
-fn is_reverted(open: &OpenMove<'_>, stage: &Stage) -> bool {
+/// True if the new release itself gives the holder back what it had, and need not wait for the taker's version to start.
+fn is_reverted(state: &State, open: &OpenMove<'_>, stage: &Stage) -> bool {
+    let taker = state.service_of_stack(&stage.stack, &open.taker.name).filter(|taker| !taker.is_good);
+    let mut specs = stage.steps.iter().filter_map(|staged| staged.spec());
+    let first = specs.find(|spec| spec.name.as_str() == open.taker.name);
+    if taker.zip(first).is_some_and(|(taker, first)| taker.spec.template == first.template) {
+        return false;
+    }
     let own = || stage.steps.iter().filter(|staged| staged.step.is_of_service(open.holder.name.as_str()));
     own().rev().find_map(|staged| staged.spec()).is_some_and(|spec| open.is_served_by(spec))
         && (!open.is_of_data() || own().any(|staged| staged.step.takeover.is_some()))
