@@ -218,10 +218,15 @@ impl ReleaseStep {
             && self.handback != Handback::Done(Reversal::Recreation)
     }
 
-    /// The services of the step's handover, including its own. Empty if it takes nothing over.
-    pub fn handover(&self) -> impl Iterator<Item = &str> {
-        let own = self.takes_from.first().map(|_| &self.name);
-        self.takes_from.iter().chain(own).map(String::as_str)
+    /// The services of the step's handover, including its own. Empty if it takes nothing over, or only the routes of services that stay
+    /// until the release has succeeded.
+    pub fn handover(&self, steps: &[Self]) -> Vec<&str> {
+        let is_pruned =
+            |name: &str| steps.iter().any(|step| step.kind == StepKind::Prune && step.name == name);
+        let mut names =
+            Vec::from_iter(self.takes_from.iter().map(String::as_str).filter(|name| !is_pruned(name)));
+        names.extend(names.first().map(|_| self.name.as_str()));
+        names
     }
 
     /// Those of `takes_from` that give up storage.
@@ -293,8 +298,9 @@ impl ReleaseRun {
         self.steps.iter().find_map(|step| Some((step, step.failure()?)))
     }
 
-    /// True if the release changes the service, or waits for it.
+    /// True if the release changes the service, waits for it, or moves a route to it.
     pub fn involves(&self, service: &str) -> bool {
-        self.steps.iter().any(|step| step.is_of_service(service) && step.state != StepState::Unchanged)
+        let mut own = self.steps.iter().filter(|step| step.is_of_service(service));
+        own.any(|step| step.state != StepState::Unchanged || !step.takes_from.is_empty())
     }
 }

@@ -52,7 +52,7 @@ pub fn consequence<'r>(
         });
     }
     let failed = culprit(steps, step)?;
-    if can_undo && members(steps, step).any(takes_group_back) && follows(step, service) {
+    if can_undo && members(steps, step).any(takes_group_back) && follows(steps, step, service) {
         return Some(Consequence::RollBack(failed));
     }
     let is_updating = service.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Updating);
@@ -89,12 +89,12 @@ fn is_handed_back(member: &ReleaseStep) -> bool {
         && matches!(member.handback, Handback::Done(Reversal::Rollback | Reversal::Recreation))
 }
 
-fn follows(step: &ReleaseStep, service: &ServiceFacts) -> bool {
+fn follows(steps: &[ReleaseStep], step: &ReleaseStep, service: &ServiceFacts) -> bool {
     // The planner rolls back after a failed hook, and records that cause.
     let is_left_to_planner = step.rollback == GroupRollback::Asks
         && step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
     // A port or route that the service has taken over would close.
-    let is_taker = !step.takes_from.is_empty();
+    let is_taker = !step.handover(steps).is_empty();
     step.kind != StepKind::Prepare && !is_left_to_planner && !is_taker && may_roll_back(step, service)
 }
 

@@ -20,8 +20,8 @@ pub struct FailedHandover<'r> {
 
 /// Those that still have steps to reverse.
 pub fn failed_handovers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> Vec<FailedHandover<'r>> {
-    let takers = steps.iter().filter(|step| !step.takes_from.is_empty());
-    let handovers = join_overlapping(takers.map(|taker| taker.handover().collect()));
+    let own = steps.iter().map(|step| BTreeSet::from_iter(step.handover(steps)));
+    let handovers = join_overlapping(own.filter(|services| !services.is_empty()));
     handovers.iter().filter_map(|services| FailedHandover::find(services, steps, facts)).collect()
 }
 
@@ -48,7 +48,7 @@ impl<'r> FailedHandover<'r> {
         steps.retain(|(_, step)| step.kind != StepKind::Provide && services.contains(step.name.as_str()));
         let has_begun =
             steps.iter().any(|(_, step)| matches!(step.handback, Handback::Done(_) | Handback::Failed));
-        let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.takes_from.is_empty());
+        let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.handover(all).is_empty());
         let culprit = takers.filter(|taker| has_begun || is_down(taker, facts)).find_map(ended_by)?;
         let handover = Self { culprit, steps, facts };
         let is_due = has_begun

@@ -2,15 +2,17 @@
 //!
 //! Only the open release can reverse such a move, so other commands must not end that release.
 
-use crate::{Refusal, State};
+use crate::{Refusal, State, rollback_target};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    GroupRollback, Handback, ReleaseStep, Service, ServicePort, StepKind, StepState, StoredSpec, Task, Undo,
+    GroupRollback, Handback, ReleaseStep, ReleaseWait, Service, ServicePort, StackHistory, StepKind,
+    StepState, StoredSpec, Task, Undo,
 };
 
 pub struct OpenMove<'s> {
-    stack: &'s str,
-    release: u32,
+    history: &'s StackHistory,
     pub taker: &'s ReleaseStep,
     /// The spec that the holder had before it let go.
     pub holder: &'s StoredSpec,
@@ -19,10 +21,26 @@ pub struct OpenMove<'s> {
 impl OpenMove<'_> {
     pub fn refusal(&self) -> Refusal {
         Refusal::OpenMove {
-            stack: self.stack.into(),
-            number: self.release,
+            number: self.history.last_number,
             holder: self.holder.name.clone(),
             taker: self.taker.name.clone(),
+            help: self.help(),
+        }
+    }
+
+    fn help(&self) -> String {
+        let StackHistory { stack, releases, .. } = self.history;
+        let open = self.history.running();
+        let onward = if open.is_some_and(|(_, run)| run.wait == Some(ReleaseWait::Promotion)) {
+            format!("to finish the move, run `swarmctl stack promote {stack}`")
+        } else {
+            format!("wait until \"{}\" runs or has failed", self.taker.name)
+        };
+        if open.is_some_and(|(release, _)| release.restores.is_none()) && rollback_target(releases).is_some()
+        {
+            format!("{onward}; to undo the move now, run `swarmctl stack rollback --prune {stack}`")
+        } else {
+            onward
         }
     }
 
@@ -42,7 +60,8 @@ impl OpenMove<'_> {
 impl State {
     pub(crate) fn open_moves(&self, stack: &str) -> Vec<OpenMove<'_>> {
         let mut moves = Vec::new();
-        let Some((release, run)) = self.history(stack).and_then(|history| history.running()) else {
+        let Some(history) = self.history(stack) else { return moves };
+        let Some((release, run)) = history.running() else {
             return moves;
         };
         let Some(stage) = self.stage(&run.stage) else { return moves };
@@ -50,25 +69,23 @@ impl State {
             let holders = run.steps.iter().enumerate().filter(|(_, step)| step.has_made_way_for(taker));
             let specs =
                 holders.filter_map(|(position, _)| Some(&*stage.replaced.get(&position)?.version.spec));
-            moves.extend(specs.map(|holder| OpenMove {
-                stack: &stage.stack,
-                release: release.number,
-                taker,
-                holder,
-            }));
+            moves.extend(specs.map(|holder| OpenMove { history, taker, holder }));
         }
-        moves.retain(|open| self.has_let_go(stack, open));
+        moves.retain(|open| release.restores.is_some() || self.has_let_go(stack, open));
         moves
     }
 
     /// A holder keeps a route through its own update, until the taker is stable.
     fn has_let_go(&self, stack: &str, open: &OpenMove<'_>) -> bool {
         let holder = self.service_of_stack(stack, open.holder.name.as_str());
-        open.is_of_data() || holder.is_none_or(|holder| !open.is_served_by(&holder.spec))
+        open.is_of_data()
+            || holder.is_none_or(|holder| holder.spec.routes.is_empty() || !open.is_served_by(&holder.spec))
     }
 
     pub(crate) fn is_taking_over(&self, stack: &str, step: &ReleaseStep) -> bool {
-        !step.takes_from.is_empty() && step.state != StepState::Done && !self.has_taken_over(stack, step)
+        !step.takes_from.is_empty()
+            && !matches!(step.state, StepState::Done | StepState::Unchanged)
+            && !self.has_taken_over(stack, step)
     }
 
     /// True if the step has been taken, and a task of its version has started well.

@@ -423,9 +423,9 @@ pub enum Refusal {
     )]
     NewerRelease { stack: String, number: u32 },
     #[error(
-        "release {number} is moving a port, route or volume from service \"{holder}\" to \"{taker}\", and could not reverse that after this change; wait until \"{taker}\" runs or has failed; to end the move now, run `swarmctl stack rollback --prune {stack}`"
+        "release {number} is moving a port, route or volume from service \"{holder}\" to \"{taker}\", and could not reverse that after this change; {help}"
     )]
-    OpenMove { stack: String, number: u32, holder: DnsName, taker: String },
+    OpenMove { number: u32, holder: DnsName, taker: String, help: String },
     #[error("the release has changed since its step was decided")]
     StepOutdated,
     #[error(

@@ -60,6 +60,8 @@ pub struct DeployedService {
     pub has_given_up: bool,
     /// No task has ever been stable or completed, and all tasks are waiting to be restarted.
     pub is_backing_off: bool,
+    /// The current version has never been stable, and none of its tasks runs. Only set for a rollback.
+    pub has_not_come_up: bool,
     /// Those that have not exited, and the last one of each slot. Only for [`super::services_to_inspect`].
     pub tasks: Vec<DeployedTask>,
     /// The specs of the `tasks` that are not held, and have not exited.

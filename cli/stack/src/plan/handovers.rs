@@ -3,14 +3,18 @@
 use super::claims::{Claim, ports_and_routes, proxy_conflicts};
 use super::graph::Graph;
 use super::rollout::Rollout;
+use super::route_moves::RouteMove;
 use super::{Deployed, DeployedService};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::Until;
 
 /// Names them in the last step of each taker. Call this before the graph gets further waits.
-pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed) {
+pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed, moves: &[RouteMove<'_>]) {
+    // The holder of a route has no step if it is pruned at the end.
+    let may_give =
+        |name: &String| graph.last_step(name).is_some() || moves.iter().any(|moved| moved.holder == name);
     let mut dropped = BTreeMap::new();
-    for (name, known) in deployed.services.iter().filter(|(name, _)| graph.last_step(name).is_some()) {
+    for (name, known) in deployed.services.iter().filter(|(name, _)| may_give(name)) {
         let own = rollouts.iter().find(|rollout| rollout.service.name == *name);
         let kept = own.map(|rollout| ports_and_routes(&rollout.service.spec)).unwrap_or_default();
         dropped.insert(name, &served(known) - &kept);
@@ -50,13 +54,20 @@ mod tests {
     }
 
     #[test]
+    fn pruned_holder_of_a_route_is_named() {
+        let file = |name: &str| format!("services: {{{name}: {{image: a, x-ports: ['a.test:80']}}}}");
+        let steps = plan("shop", &one(&file("b")), &cluster_with(&file("a")), true).unwrap().steps;
+        assert_eq!(steps.last().unwrap().takes_from, ["shop_a"]);
+    }
+
+    #[test]
     fn rollback_of_a_swap_does_not_restart_a_broken_version() {
         let mut deployed =
             cluster_with("services: {a: {image: a, ports: ['2:1']}, b: {image: 'b:2', ports: ['1:1']}}");
         let mut target = one("services: {a: {image: a, ports: ['1:1']}, b: {image: 'b:1', ports: ['2:1']}}");
         target.restores = Some(1);
         for (is_broken, image) in [(false, "b:2"), (true, "b:1")] {
-            deployed.services.get_mut("shop_b").unwrap().has_unfinished_update = is_broken;
+            deployed.services.get_mut("shop_b").unwrap().has_not_come_up = is_broken;
             let steps = plan("shop", &target, &deployed, false).unwrap().steps;
             let release = steps.iter().find(|step| step.is_release()).unwrap();
             let Action::UpdateService { spec, .. } = &release.action else { panic!() };

@@ -28,7 +28,7 @@ pub fn add(
     let mut graph = Graph::new(steps);
     let rollouts =
         Vec::from_iter(stack.services.iter().filter_map(|service| Rollout::of(service, &graph, deployed)));
-    handovers::note(&mut graph, &rollouts, deployed);
+    handovers::note(&mut graph, &rollouts, deployed, moves);
     let is_rollback = stack.restores.is_some();
     let due = if is_rollback { Vec::new() } else { groups::hooks(&rollouts, stack, &graph) };
     let (hooks, idle): (Vec<_>, Vec<_>) = due.into_iter().partition(|hook| hook.owner.has_replicas());

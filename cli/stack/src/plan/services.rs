@@ -65,7 +65,7 @@ fn takes_data(service: &StackService, writers: &[NewWriter]) -> bool {
 }
 
 fn may_not_start(known: &DeployedService) -> bool {
-    known.has_unfinished_update || known.is_rollout_paused || known.is_backing_off || known.has_given_up
+    known.has_not_come_up || known.is_rollout_paused || known.has_given_up
 }
 
 /// The taker waits for this update, so a rollback that leaves a broken version gives its `target` at once.

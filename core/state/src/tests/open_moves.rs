@@ -85,7 +85,9 @@ fn scaling_to_zero_supersedes_a_release_that_tries_the_service() {
 
 #[test]
 fn no_service_gives_way_to_one_that_was_scaled_to_zero() {
-    for (n, successor) in [(1, taker(1)), (4, keep(4))] {
+    let mut queued = keep(1);
+    queued.step.takes_from.push("s3".into());
+    for (n, successor) in [(1, taker(1)), (1, queued), (4, keep(4))] {
         let mut log = stack();
         log.ask(service(3, app(3, 1)));
         log.ask(service(4, app(4, 1)));
@@ -93,4 +95,24 @@ fn no_service_gives_way_to_one_that_was_scaled_to_zero() {
         log.ask(scale(n, 1, 0));
         assert!(is_superseded(&log));
     }
+}
+
+#[test]
+fn fix_inherits_a_move_although_it_also_gets_a_pruned_route() {
+    let mut log = half_moved(removal(2, StepKind::Prune));
+    let mut fix = deploy(1, app(1, 3));
+    fix.step.takes_from.push("s2".into());
+    assert_eq!(log.ask(log.planned(2, vec![fix, removal(2, StepKind::Prune)])), Reply::Release(2));
+    assert_eq!(log.open_run().steps[1].takes_from, ["s2", "s3"]);
+}
+
+#[test]
+fn move_to_a_service_that_runs_already_is_not_open() {
+    let mut log = stack();
+    let mut queued = keep(1);
+    queued.step.takes_from.push("s2".into());
+    log.ask(log.planned(1, vec![queued, deploy(2, app(2, 2))]));
+    log.ask(log.taking(1));
+    log.ask(change(2, app(2, 3)));
+    assert!(is_superseded(&log));
 }

@@ -52,7 +52,7 @@ pub async fn check_changes(
 /// Fails if the command would be rejected now.
 pub async fn check_command(ctx: &ManagerContext, scope: &StackScope, command: Command) -> Result<(), Status> {
     let _running = limit_for(scope).acquire().await;
-    StateCopy::new(ctx, scope).await?.apply(command).map(drop)
+    StateCopy::new(ctx, scope).await?.apply_alone(command).map(drop)
 }
 
 async fn check_one(

@@ -1,7 +1,7 @@
 //! Tries changes on a copy of the state.
 //!
 //! The requests become commands in the same functions as real ones, and the same rules validate them. So a copy cannot accept
-//! what the step of a release would reject, unless the cluster changes in between.
+//! what the real request would reject, unless the cluster changes in between.
 
 use super::{network, secrets_and_configs, service};
 use crate::audit::AuditObject;
@@ -13,7 +13,7 @@ use swarm_model::HostRoutes;
 use swarm_os::now_ms;
 use swarm_proto::required;
 use swarm_proto::v1::{self, planned_change::Request};
-use swarm_state::{Command, Entry, Reply, ServiceChange, State, rehearse};
+use swarm_state::{Command, Entry, Reply, ServiceChange, State, apply, rehearse};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tonic::Status;
@@ -95,7 +95,21 @@ impl StateCopy {
         Ok((command, result))
     }
 
+    /// Tries the command as the step of a release.
     pub fn apply(&mut self, command: Command) -> Result<Reply, Status> {
+        self.apply_with(command, rehearse)
+    }
+
+    /// Tries the command as a request of its own, which an open release may reject.
+    pub fn apply_alone(&mut self, command: Command) -> Result<Reply, Status> {
+        self.apply_with(command, |state, entry| apply(state, state.revision() + 1, entry).reply)
+    }
+
+    fn apply_with(
+        &mut self,
+        command: Command,
+        run: fn(&mut State, &Entry) -> Reply,
+    ) -> Result<Reply, Status> {
         let needed = command.level();
         let level = self.state.cluster().map_or(0, |cluster| cluster.feature_level);
         if needed > level {
@@ -105,7 +119,7 @@ impl StateCopy {
         }
         self.state.check_text(&command).map_err(|e| refusal(&e))?;
         let command = self.scope.admit(&self.state, command).map_err(|e| refusal(&e))?;
-        match rehearse(&mut self.state, &Entry { request: None, now_ms: now_ms(), command }) {
+        match run(&mut self.state, &Entry { request: None, now_ms: now_ms(), command }) {
             Reply::Refused(reason) => Err(refusal(&self.scope.redact(&self.state, reason))),
             reply => Ok(reply),
         }

@@ -55,6 +55,7 @@ pub async fn read(
         let is_backing_off = is_backing_off(client, service).await?;
         if let Some(known) = deployed.services.get_mut(&service.name) {
             known.is_backing_off = is_backing_off;
+            known.has_not_come_up = stack.restores.is_some() && has_not_come_up(client, service).await?;
         }
     }
     Ok(deployed)
@@ -134,6 +135,7 @@ fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliE
             is_rollout_paused: matches!(phase, Some(RolloutPhase::Paused | RolloutPhase::RollbackPaused)),
             has_failed_hook: failed_hook(service).is_some_and(|hook| hook.is_current),
             is_backing_off: false,
+            has_not_come_up: false,
             tasks: Vec::new(),
             running_specs: Vec::new(),
             // A deployment does not retry the failed run of a scheduled job.
@@ -152,6 +154,17 @@ async fn is_backing_off(client: &Client, service: &v1::Service) -> Result<bool, 
     let is_waiting = |status: &v1::TaskStatus| status.state() == TaskState::Starting && status.failures > 0;
     let tasks = client.tasks(&service.id).await?;
     Ok(tasks.iter().any(|task| task.wanted && task.status.as_ref().is_some_and(is_waiting)))
+}
+
+async fn has_not_come_up(client: &Client, service: &v1::Service) -> Result<bool, CliError> {
+    if service.is_good {
+        return Ok(false);
+    }
+    let tasks = client.tasks(&service.id).await?;
+    let current = tasks.iter().filter(|task| task.wanted && task.version == service.version);
+    Ok(!current
+        .flat_map(|task| &task.status)
+        .any(|status| status.state() == TaskState::Running && status.failures == 0))
 }
 
 /// Compares configs here. Managers do not reveal the data of secrets, so a manager compares those.

@@ -15,7 +15,11 @@ use swarm_model::{
 /// The steps of the release, if the target belongs to a service of a handover.
 fn steps_around<'s>(state: &'s State, target: &Target<'_>) -> Option<&'s [ReleaseStep]> {
     let steps = &state.history(target.stack)?.running()?.1.steps;
-    steps.iter().flat_map(ReleaseStep::handover).any(|name| target.step.is_of_service(name)).then_some(steps)
+    steps
+        .iter()
+        .flat_map(|step| step.handover(steps))
+        .any(|name| target.step.is_of_service(name))
+        .then_some(steps)
 }
 
 /// A preparation and the step after it are reversed as one.

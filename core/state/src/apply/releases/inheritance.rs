@@ -2,12 +2,15 @@
 //!
 //! The new plan cannot know of it, because the holder has let go already. Its steps are put before those of the new release, as done.
 
+use super::commit::stable_version;
 use crate::open_moves::OpenMove;
 use crate::{Refusal, Replaced, Stage, StagedStep, State};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{GroupRollback, Handback, ReleaseStep, StackHistory, StepState, Until};
+use swarm_model::{
+    GroupRollback, Handback, ReleaseStep, Service, StackHistory, StepKind, StepState, StoredSpec, Until,
+};
 
 /// Call this with the steps and the stage of a new deploy, before it supersedes the open release. Fails if it would leave a holder
 /// without a way back.
@@ -22,7 +25,7 @@ pub fn inherit(
     let old = OldRelease { steps: &open.steps, replaced: &old_stage.replaced };
     for taker in open.steps.iter().filter(|step| state.is_taking_over(&history.stack, step)) {
         if old.is_sole_taker(taker)
-            && let Some(heir) = heir_of(taker, steps)
+            && let Some(heir) = heir_of(taker, &taker.handover(old.steps), steps)
         {
             old.pass_on(taker, heir, steps, stage);
         }
@@ -40,15 +43,20 @@ fn is_inherited(open: &OpenMove<'_>, stage: &Stage) -> bool {
 
 /// True if the new release itself gives the holder back what it had, and need not wait for the taker's version to start.
 fn is_reverted(state: &State, open: &OpenMove<'_>, stage: &Stage) -> bool {
-    let taker = state.service_of_stack(&stage.stack, &open.taker.name).filter(|taker| !taker.is_good);
+    let taker = state.service_of_stack(&stage.stack, &open.taker.name);
     let mut specs = stage.steps.iter().filter_map(|staged| staged.spec());
     let first = specs.find(|spec| spec.name.as_str() == open.taker.name);
-    if taker.zip(first).is_some_and(|(taker, first)| taker.spec.template == first.template) {
+    if taker.zip(first).is_some_and(|(taker, first)| keeps_unproven_program(taker, first)) {
         return false;
     }
     let own = || stage.steps.iter().filter(|staged| staged.step.is_of_service(open.holder.name.as_str()));
     own().rev().find_map(|staged| staged.spec()).is_some_and(|spec| open.is_served_by(spec))
         && (!open.is_of_data() || own().any(|staged| staged.step.takeover.is_some()))
+}
+
+fn keeps_unproven_program(service: &Service, spec: &StoredSpec) -> bool {
+    service.spec.template == spec.template
+        && stable_version(service).is_none_or(|stable| stable.spec.template != spec.template)
 }
 
 /// True if the taker may have opened the data, and no longer asks for a rollback.
@@ -63,18 +71,19 @@ fn has_opened_data(taker: &ReleaseStep) -> bool {
 }
 
 /// The position of the taker's new step, or that of the service which replaces it in turn. `None` if the new release has other plans.
-fn heir_of(taker: &ReleaseStep, steps: &[ReleaseStep]) -> Option<usize> {
+fn heir_of(taker: &ReleaseStep, members: &[&str], steps: &[ReleaseStep]) -> Option<usize> {
     let mut position = steps.iter().rposition(|step| step.is_of_service(&taker.name))?;
-    let is_replaced = steps.get(position)?.is_removal();
+    // A taker that is to be pruned would keep its routes after a failure.
+    let is_replaced = steps.get(position).filter(|step| step.kind != StepKind::Prune)?.is_removal();
     if is_replaced {
         position = steps.iter().position(|step| step.takes_from == [taker.name.as_str()])?;
     }
     let heir = steps.get(position)?;
-    let is_member = |name: &str| taker.handover().any(|member| member == name);
+    let is_member = |name: &str| members.contains(&name);
     let others = steps.iter().filter(|step| !(is_replaced && step.name == heir.name));
-    let is_replanned = others.flat_map(ReleaseStep::handover).any(is_member)
+    let is_replanned = others.flat_map(|step| step.handover(steps)).any(is_member)
         || steps.iter().any(|step| {
-            taker.takes_from.contains(&step.name) && (step.is_removal() || step.name == heir.name)
+            is_member(&step.name) && step.name != taker.name && (step.is_removal() || step.name == heir.name)
         });
     // A taker that is to be replaced keeps writing if its removal is skipped.
     let may_return = !has_opened_data(taker) || (heir.rollback == GroupRollback::Asks && !is_replaced);
@@ -90,7 +99,8 @@ impl OldRelease<'_> {
     /// The steps of several takers can only be reversed in their order, which the new release does not keep.
     fn is_sole_taker(&self, taker: &ReleaseStep) -> bool {
         let others = self.steps.iter().filter(|step| step.name != taker.name);
-        others.flat_map(ReleaseStep::handover).all(|name| taker.handover().all(|member| member != name))
+        let members = taker.handover(self.steps);
+        others.flat_map(|step| step.handover(self.steps)).all(|name| !members.contains(&name))
     }
 
     fn reversible(&self) -> impl Iterator<Item = (&ReleaseStep, Option<&Replaced>)> {
@@ -115,7 +125,10 @@ impl OldRelease<'_> {
         heir.after.extend(
             taker.after.iter().filter(|wait| wait.until == Until::Promoted && taker.is_pending()).cloned(),
         );
-        heir.takes_from.clone_from(&taker.takes_from);
+        heir.takes_from.extend(taker.takes_from.iter().cloned());
+        heir.takes_from.retain(|name| *name != taker.name);
+        heir.takes_from.sort();
+        heir.takes_from.dedup();
         if let Some(old) = &taker.takeover {
             let takeover = heir.takeover.get_or_insert_default();
             takeover.predecessors.extend(old.predecessors.iter().cloned());

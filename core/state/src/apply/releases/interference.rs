@@ -48,7 +48,9 @@ pub fn note_change(step: &mut Step<'_>, before: &Service, service: &Service) {
 }
 
 fn has_reached(run: &ReleaseRun, service: &str) -> bool {
-    run.steps.iter().any(|own| own.is_of_service(service) && !own.is_pending())
+    run.steps
+        .iter()
+        .any(|own| own.is_of_service(service) && !own.is_pending() && own.state != StepState::Unchanged)
 }
 
 fn supersedes(run: &ReleaseRun, before: &Service, spec: &StoredSpec) -> bool {
@@ -60,8 +62,15 @@ fn supersedes(run: &ReleaseRun, before: &Service, spec: &StoredSpec) -> bool {
 fn has_to_run(run: &ReleaseRun, service: &Service) -> bool {
     let is_open = |step: &&ReleaseStep| step.is_pending() || step.state == StepState::Running;
     let open = || run.steps.iter().filter(is_open);
-    let Some(own) = open().rfind(|step| step.is_of_service(service.spec.name.as_str())) else { return false };
-    let is_unproven = !service.is_good && !own.is_removal() && run.failure().is_none();
+    let name = service.spec.name.as_str();
+    let mut holders =
+        run.steps.iter().filter(|step| step.is_of_service(name)).flat_map(|step| &step.takes_from);
+    if holders.any(|holder| run.steps.iter().any(|step| step.is_of_service(holder) && step.is_pending())) {
+        return true;
+    }
+    let Some(own) = open().rfind(|step| step.is_of_service(name)) else { return false };
+    let is_unproven =
+        !(service.is_good || service.is_restoring() || own.is_removal()) && run.failure().is_none();
     let is_rolling_out = own.kind == StepKind::Deploy || service.is_in_update();
     let is_on_trial = is_rolling_out && !own.is_pending() && !service.awaits_hook();
     let may_replace_another = service.previous.is_none() && open().any(ReleaseStep::is_removal);
