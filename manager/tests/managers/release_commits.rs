@@ -36,7 +36,7 @@ fn deploy(service: &Value) -> Message {
     step(service["Name"].as_str().unwrap(), StepKind::Deploy, Request::CreateService(create))
 }
 
-/// The second step is pending until `shop_db` is scaled to 0.
+/// The second step stays pending, because `shop_db` cannot run.
 fn db_then_web() -> Vec<Message> {
     let wait = StepWait { service: "shop_db".into(), until: Until::Converged, is_required: true };
     let mut web = deploy(&service("shop", "web", 0));
@@ -197,8 +197,15 @@ async fn step_of_a_removed_deployer_fails_and_viewers_get_no_details() {
     let host = Host::first().await;
     let mut admin = host.control().await;
     let mut deployer = connect(&host, "ci", v1::UserRole::Deployer).await;
-    commit(&mut deployer, release("shop", db_then_web())).await.unwrap();
-    wait_for_services(&host, 1).await;
+    // The release only keeps the database, so scaling that to 0 lets it continue.
+    let document = service("shop", "db", 1).to_string();
+    deployer.create_service(v1::CreateServiceRequest { document, ..Default::default() }).await.unwrap();
+    let db = host.manager.read(|state| state.services().next().cloned()).unwrap();
+    let mut messages = release("shop", db_then_web());
+    messages[0].header.as_mut().unwrap().services.insert(db.id.to_string(), db.revision);
+    let kept = ReleaseStep::new("shop_db".into(), StepKind::Keep);
+    messages[1] = Message { step: Some((&kept).into()), ..Default::default() };
+    commit(&mut deployer, messages).await.unwrap();
     admin.remove_user(v1::RemoveUserRequest { reference: "ci".into(), ..Default::default() }).await.unwrap();
     let document = service("shop", "db", 0).to_string();
     let scale = v1::UpdateServiceRequest { reference: "shop_db".into(), document, ..Default::default() };
