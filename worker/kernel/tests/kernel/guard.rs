@@ -67,11 +67,12 @@ fn only_a_members_kernel_can_send_into_a_network() {
     assert_eq!(received(&two, "vxlan0"), before + 3, "only the three pings may arrive");
     // Without the guard the packet arrives, so it is the guard that drops it.
     let before = received(&two, "vxlan0");
-    must(one, &format!("nft delete table inet {GUARD_TABLE}"));
-    assert!(
-        send(one, "192.0.2.2", VNI) && arrives(before, &two, "vxlan0"),
-        "without the guard the packet must arrive"
-    );
+    // The host may load the guard again before the packet is sent.
+    let delete = format!("nft delete table inet {GUARD_TABLE}");
+    eventually("a packet leaves without the guard", || {
+        run(one, &delete).is_ok() && send(one, "192.0.2.2", VNI)
+    });
+    assert!(arrives(before, &two, "vxlan0"), "without the guard the packet must arrive");
 }
 
 /// Proxmox, for example, creates such devices. Since Linux 4.19 their packets belong to the socket of the program that sent the frame.
