@@ -34,7 +34,7 @@ mod metrics;
 use clap::Parser;
 use daemon::Daemon;
 use local_api::socket;
-use process::{core_dumps, directory_locks, log, manual, privileges, proxy, standby, systemd};
+use process::{core_dumps, directory_locks, helper, log, manual, privileges, proxy, standby, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,13 +66,16 @@ fn main() -> ExitCode {
         outcome.map_err(print_error).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
     };
     if args.standby {
-        return exit_code(args.resolve_for_standby().and_then(|config| standby::run(&config)));
+        return exit_code(args.resolve_for_standby().and_then(|config| standby::run_alone(&config)));
+    }
+    if args.daemon_standby {
+        return exit_code(standby::run_for_daemon());
     }
     if args.proxy {
         return exit_code(proxy::run());
     }
     if args.stop_proxies {
-        return exit_code(args.resolve_for_standby().and_then(|config| proxy::stop_all(&config)));
+        return exit_code(args.resolve_for_standby().and_then(|config| helper::stop_all(&config)));
     }
     let settings = args.resolve().and_then(|config| {
         let filter = log::filter(&config.log_level)?;
@@ -92,15 +95,17 @@ fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     core_dumps::disable()?;
     privileges::check()?;
     log::start(config.log_format, filter)?;
+    if let Err(error) = helper::raise_file_limit() {
+        tracing::warn!("{error:#}");
+    }
     if let Some(pid) = config.host_pid {
         swarm_worker::make_names_in_mounts_of(pid)?;
     }
     let locks = directory_locks::DirectoryLocks::acquire(&config.state_dir, &config.run_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("swarmd").build()?;
-    let outcome = runtime.block_on(run(config.clone()));
+    let outcome = runtime.block_on(run(config));
     runtime.shutdown_timeout(RUNTIME_STOP_DEADLINE);
     drop(locks);
-    standby::leave_behind(&config);
     outcome
 }
 

@@ -7,6 +7,8 @@ use swarm_model::{NodeId, SandboxId};
 
 /// The file in `run_dir` of the socket on which a Docker engine finds our network plugin.
 pub const PLUGIN_SOCKET: &str = "docker-plugin.sock";
+/// The file that lists the host's resolvers.
+pub const HOST_RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The read-only Docker API socket in `run_dir`.
 pub const READ_SOCKET: &str = "read/api";
 
@@ -26,7 +28,7 @@ pub struct WorkerConfig {
     pub data_path_port: u16,
     /// Managers (`HOST:PORT`) to try in addition to those of the assignment.
     pub seeds: Vec<String>,
-    /// The file that lists the host's resolvers: `/etc/resolv.conf`.
+    /// [`HOST_RESOLV_CONF`], except in tests.
     pub resolv_conf: PathBuf,
     /// The Docker engine on this host to work with, if any.
     pub docker: Option<DockerConfig>,
@@ -100,9 +102,13 @@ pub(crate) fn data_path_source(addresses: &NodeAddresses) -> DataPathSource {
     DataPathSource { addr: addresses.data_path_addr, is_translated: addresses.is_translated() }
 }
 
-/// The directory with the control sockets of the HTTP proxies.
+/// The directory with the control sockets of the HTTP proxies and the standbys.
 pub(crate) fn proxy_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("proxy")
+}
+
+pub(crate) fn netns_dir(run_dir: &Path) -> PathBuf {
+    run_dir.join("netns")
 }
 
 impl WorkerConfig {
@@ -175,7 +181,7 @@ impl WorkerConfig {
     }
 
     pub(crate) fn netns_dir(&self) -> PathBuf {
-        self.run_dir.join("netns")
+        netns_dir(&self.run_dir)
     }
 
     /// The socket on which a Docker engine finds our network plugin.

@@ -11,6 +11,7 @@
 //! - `sandbox/`, `docker/`: sandboxes, and the engine's network plugin
 //! - `mesh/`, `dns/`: load balancing and service discovery
 //! - `edge/`: supervises the HTTP proxy
+//! - `standby/`: the process that serves names and IPv6 ports, and its supervision
 
 mod cluster;
 mod concurrency;
@@ -24,13 +25,16 @@ mod error;
 mod files;
 #[doc(hidden)]
 pub mod fuzz;
+mod helper_process;
 mod host;
 mod lifecycle;
 mod live;
 mod mesh;
 mod rule_failures;
 mod sandbox;
+mod served;
 mod service_tasks;
+mod standby;
 mod store;
 mod streams;
 #[cfg(test)]
@@ -39,7 +43,8 @@ mod tests;
 pub use cluster::dial::Dial;
 pub use cluster::gossip::NodeLiveness;
 pub use config::{
-    DockerConfig, NodeAddresses, OuterDataPath, PLUGIN_SOCKET, READ_SOCKET, ServicesMode, WorkerConfig,
+    DockerConfig, HOST_RESOLV_CONF, NodeAddresses, OuterDataPath, PLUGIN_SOCKET, READ_SOCKET, ServicesMode,
+    WorkerConfig,
 };
 pub use context::health_board::{Examination, HealthBoard};
 pub use diagnosis::figures::NetworkFigures;
@@ -51,6 +56,7 @@ pub use lifecycle::handle::{PendingRun, WorkerHandle};
 pub use lifecycle::leave::LeaveOutcome;
 pub use lifecycle::start::Worker;
 pub use service_tasks::TaskFigures;
+pub use standby::{STANDBY_NAME, StandbyServer, stop_standbys};
 pub use swarm_gossip::Verdict;
 pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
 // Sets the mount namespace in which network namespaces get their names, takes over what systemd has kept, and mounts sockets into containers.

@@ -1,11 +1,12 @@
-//! The parts of sandboxes that exist only while the daemon runs: open namespaces, DNS servers, and locks.
+//! The parts of sandboxes that exist only while the daemon runs: open namespaces, the upkeep of DNS servers, and locks.
 
+use crate::WorkerError;
 use crate::concurrency::background::BackgroundTasks;
 use crate::dns::engine::DnsRedirect;
-use crate::dns::{DnsNetworks, ForwardTo, NameService, ServerUpkeep};
+use crate::dns::{SandboxNames, ServerUpkeep};
 use crate::rule_failures::RuleFailures;
+use crate::served::Served;
 use crate::store::Sandbox;
-use crate::{WorkerError, dns};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
@@ -17,14 +18,13 @@ use tokio_util::sync::CancellationToken;
 /// One open sandbox.
 pub(crate) struct Live {
     pub(crate) netns: NetNs,
-    /// The networks whose names its DNS server answers.
-    pub(crate) dns_networks: DnsNetworks,
+    pub(crate) names: SandboxNames,
     /// Used only in containers of an engine.
     pub(crate) dns_redirect: DnsRedirect,
     pub(crate) failures: RuleFailures,
     /// Locked by each operation on the sandbox, so that only one runs at a time.
     pub(crate) busy: tokio::sync::Mutex<()>,
-    /// Stops the DNS server and the watch of the process.
+    /// Stops the upkeep of the DNS server and the watch of the process.
     pub(crate) stop: CancellationToken,
     /// True if it shares the daemon's own namespace.
     shares_own_netns: bool,
@@ -37,13 +37,14 @@ pub(crate) struct LiveSandboxes {
     /// The daemon's own namespace. It cannot be attached.
     pub(crate) own_netns: NsId,
     open: Mutex<HashMap<SandboxId, Arc<Live>>>,
+    served: Arc<Served>,
     /// Stops everything that runs for the sandboxes.
     stop: CancellationToken,
 }
 
 impl LiveSandboxes {
-    pub(crate) fn new(own_netns: NsId, stop: CancellationToken) -> Self {
-        Self { own_netns, open: Mutex::new(HashMap::new()), stop }
+    pub(crate) fn new(own_netns: NsId, served: Arc<Served>, stop: CancellationToken) -> Self {
+        Self { own_netns, open: Mutex::new(HashMap::new()), served, stop }
     }
 
     pub(crate) fn get(&self, id: SandboxId) -> Option<Arc<Live>> {
@@ -56,6 +57,7 @@ impl LiveSandboxes {
 
     pub(crate) fn remove(&self, id: SandboxId) {
         self.open.lock().remove(&id);
+        self.served.forget_sandbox(id);
     }
 
     /// Registers a sandbox as the user of a namespace. If another sandbox uses the namespace already, the error is that sandbox's id. Only
@@ -69,7 +71,7 @@ impl LiveSandboxes {
         }
         let live = Arc::new(Live {
             netns,
-            dns_networks: DnsNetworks::new(id),
+            names: SandboxNames::new(id, self.served.clone()),
             dns_redirect: DnsRedirect::default(),
             failures: RuleFailures::of_sandbox(id),
             busy: tokio::sync::Mutex::default(),
@@ -83,33 +85,25 @@ impl LiveSandboxes {
 }
 
 impl Live {
-    /// Everything that the DNS server needs to answer names of the sandbox's networks.
-    pub(crate) fn dns_context(&self, service: &Arc<NameService>, forward_to: ForwardTo) -> dns::Context {
-        dns::Context { service: service.clone(), networks: self.dns_networks.clone(), forward_to }
+    /// Stops everything that runs for the sandbox, in the standby too.
+    pub(crate) fn end(&self) {
+        self.names.end();
+        self.stop.cancel();
     }
 
     /// Starts the DNS server at 127.0.0.11 in the sandbox. A sandbox in the daemon's own namespace gets none: a command there uses the host's
     /// resolvers, and a virtual machine has another server (`crate::sandbox::virtual_machine`).
     ///
     /// A server that cannot start is reported by `doctor` and retried until the sandbox ends, so a caller may ignore the error.
-    pub(crate) async fn serve_names(
-        &self,
-        service: &Arc<NameService>,
-        tasks: &BackgroundTasks,
-    ) -> Result<(), WorkerError> {
+    pub(crate) async fn serve_names(&self, tasks: &BackgroundTasks) -> Result<(), WorkerError> {
         if self.shares_own_netns {
             return Ok(());
         }
-        self.serve(NAME_SERVER, self.dns_context(service, ForwardTo::Host), tasks).await
+        self.serve(NAME_SERVER, tasks).await
     }
 
     /// Starts DNS servers at the other addresses that the plugin gives to the sandbox's runtime. They run until the sandbox ends.
-    pub(crate) async fn serve_runtime(
-        &self,
-        sandbox: &Sandbox,
-        service: &Arc<NameService>,
-        tasks: &BackgroundTasks,
-    ) {
+    pub(crate) async fn serve_runtime(&self, sandbox: &Sandbox, tasks: &BackgroundTasks) {
         if sandbox.owner.is_empty() || self.shares_own_netns {
             return;
         }
@@ -121,31 +115,33 @@ impl Live {
             let is_new = self.further_servers.lock().insert(ip);
             if is_new {
                 // A failure is reported and retried.
-                let _ = self.serve(ip, self.dns_context(service, ForwardTo::Host), tasks).await;
+                let _ = self.serve(ip, tasks).await;
             }
         }
     }
 
     /// Starts the DNS server in a container, where the engine already answers at 127.0.0.11.
-    pub(crate) async fn serve_container(&self, service: &Arc<NameService>, tasks: &BackgroundTasks) {
+    pub(crate) async fn serve_container(&self, tasks: &BackgroundTasks) {
         let upkeep =
             ServerUpkeep { takeover: Some(self.dns_redirect.clone()), ..self.upkeep(NAME_SERVER, tasks) };
         // A failure is reported and retried.
-        let _ = upkeep.start(self.dns_context(service, ForwardTo::engine(&self.netns))).await;
+        let _ = upkeep.start().await;
     }
 
     fn upkeep(&self, ip: Ipv4Addr, tasks: &BackgroundTasks) -> ServerUpkeep {
-        let (netns, failures, stop) = (self.netns.clone(), self.failures.clone(), self.stop.clone());
-        ServerUpkeep { netns, ip, takeover: None, failures, stop, tasks: tasks.clone() }
+        ServerUpkeep {
+            names: self.names.clone(),
+            netns: self.netns.clone(),
+            ip,
+            takeover: None,
+            failures: self.failures.clone(),
+            stop: self.stop.clone(),
+            tasks: tasks.clone(),
+        }
     }
 
-    async fn serve(
-        &self,
-        ip: Ipv4Addr,
-        context: dns::Context,
-        tasks: &BackgroundTasks,
-    ) -> Result<(), WorkerError> {
-        let serving = self.upkeep(ip, tasks).start(context).await;
+    async fn serve(&self, ip: Ipv4Addr, tasks: &BackgroundTasks) -> Result<(), WorkerError> {
+        let serving = self.upkeep(ip, tasks).start().await;
         serving.map_err(|e| WorkerError::Internal(format!("could not start the DNS server at {ip}: {e}")))
     }
 }

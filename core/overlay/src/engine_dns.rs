@@ -4,30 +4,21 @@
 //! engine's and sends them to our server at the same address. Only the first redirect counts, so the engine's rule has no effect.
 //! Our own queries carry a mark that our rule ignores, so they still reach the engine's server.
 //!
-//! The rule applies only while the address is in a set, where it expires unless the daemon renews it. So if the daemon is gone, the
-//! container asks its engine as before.
+//! The rule stays while no server runs. Queries then fail, because the engine would send the cluster's names to external servers.
 
 use crate::table::flow::Flow;
-use crate::table::{Action, Condition, Hook, Object, Rule, Stage, Table};
+use crate::table::{Action, Condition, Hook, Rule, Stage, Table};
 use alloc::vec::Vec;
 use core::net::{Ipv4Addr, SocketAddrV4};
-use core::time::Duration;
 use swarm_model::{NAME_SERVER, Protocol};
 
 pub const NAMES_TABLE: &str = "swarmd_names";
-/// The set in which the name server's address must be renewed.
-pub const NAMES_SET: &str = "held";
 /// The packet mark of our own queries to the engine's server.
 pub const OWN_QUERY_MARK: u32 = 0x7377_646e;
 /// The source address of our own queries. For some minutes the kernel remembers to which server it has sent the queries from an address and
 /// port. If our queries had the same source address as those of the container's programs, a program that uses the same port later would be
 /// sent to the engine's server too.
 pub const OWN_QUERY_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 12);
-
-/// How often the address is renewed.
-pub const RENEW_INTERVAL: Duration = Duration::from_secs(2);
-/// Seconds until the address expires. One renewal may be missed.
-const EXPIRY_S: u32 = 6;
 
 /// Runs just before the engine's chain (priority -100).
 const OUT: Hook = Hook::nat(Stage::Output, -101);
@@ -37,15 +28,13 @@ const PORT: u16 = 53;
 pub fn table(target: SocketAddrV4) -> Table {
     let rule = |protocol| {
         let conditions = [
-            Condition::DestinationIn(NAMES_SET),
+            Condition::Destination(NAME_SERVER),
             Condition::DestinationPort(protocol, PORT),
             Condition::MarkIsNot(OWN_QUERY_MARK),
         ];
         Rule::Typed(Vec::from(conditions), Action::Dnat(target))
     };
-    Table::new(NAMES_TABLE)
-        .object(Object::ExpiringSet { name: NAMES_SET, address: NAME_SERVER, seconds: EXPIRY_S })
-        .hooked("out", OUT, [Protocol::Udp, Protocol::Tcp].map(rule))
+    Table::new(NAMES_TABLE).hooked("out", OUT, [Protocol::Udp, Protocol::Tcp].map(rule))
 }
 
 /// True if a program's queries for the address of `target` go elsewhere, because the flow began while our rule was missing or had another

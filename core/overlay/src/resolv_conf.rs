@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use serde::{Deserialize, Serialize};
 
 /// The C library ignores further servers.
 const MAX_SERVERS: usize = 3;
@@ -36,7 +37,7 @@ pub struct NameServer {
 }
 
 /// The domains that a resolver appends to a short name before it tries the name itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchFirst {
     /// In lower case and without the last dot.
     domains: Vec<String>,

@@ -19,8 +19,7 @@ pub enum Rule {
 pub enum Condition {
     Protocol(Protocol),
     DestinationPort(Protocol, u16),
-    /// The destination address is in the set with this name.
-    DestinationIn(&'static str),
+    Destination(Ipv4Addr),
     InputInterface(&'static str),
     OutputInterface(&'static str),
     MarkIsNot(u32),
@@ -50,8 +49,6 @@ pub enum Action {
 /// A named object that rules refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Object {
-    /// A set of one address, which expires unless it is renewed.
-    ExpiringSet { name: &'static str, address: Ipv4Addr, seconds: u32 },
     /// How many seconds connection tracking remembers a flow in each state.
     Timeouts { name: &'static str, protocol: Protocol, seconds: Vec<(FlowState, u32)> },
 }
@@ -129,7 +126,7 @@ impl Display for Condition {
         match self {
             Self::Protocol(protocol) => write!(f, "meta l4proto {protocol}"),
             Self::DestinationPort(protocol, port) => write!(f, "{protocol} dport {port}"),
-            Self::DestinationIn(set) => write!(f, "ip daddr @{set}"),
+            Self::Destination(ip) => write!(f, "ip daddr {ip}"),
             Self::InputInterface(name) => write!(f, "iifname \"{name}\""),
             Self::OutputInterface(name) => write!(f, "oifname \"{name}\""),
             Self::MarkIsNot(mark) => write!(f, "meta mark != {mark:#x}"),
@@ -167,10 +164,6 @@ impl Display for Action {
 impl Display for Object {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ExpiringSet { name, address, seconds } => write!(
-                f,
-                "set {name} {{ type ipv4_addr; flags timeout; timeout {seconds}s; elements = {{ {address} }}; }}"
-            ),
             Self::Timeouts { name, protocol, seconds } => {
                 write!(f, "ct timeout {name} {{\n    protocol {protocol}\n    l3proto ip\n    policy = ")?;
                 write_list(f, seconds, |f, (state, seconds)| write!(f, "{} : {seconds}", state.name))?;

@@ -83,10 +83,13 @@ pub struct Args {
     /// Do not start the daemon; respond to the Docker engine's plugin calls until it runs
     #[arg(long, hide = true)]
     pub standby: bool,
+    /// Do not start the daemon; serve DNS and IPv6 ports for the daemon that has started this process
+    #[arg(long, hide = true)]
+    pub daemon_standby: bool,
     /// Do not start the daemon; serve HTTP routes for the daemon that has started this process
     #[arg(long, hide = true)]
     pub proxy: bool,
-    /// Do not start the daemon; kill the HTTP proxies that it has left running
+    /// Do not start the daemon; kill the HTTP proxies and the standby that it has left running
     #[arg(long, hide = true)]
     pub stop_proxies: bool,
 }

@@ -227,7 +227,7 @@ impl Launcher {
             addresses: member.node_addresses(),
             data_path_port,
             seeds: member.seeds(),
-            resolv_conf: "/etc/resolv.conf".into(),
+            resolv_conf: swarm_worker::HOST_RESOLV_CONF.into(),
             docker: self.config.docker.clone(),
             docker_api_socket: self.config.docker_api_socket.clone(),
             services: self.config.services.into(),

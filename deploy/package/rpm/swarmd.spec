@@ -35,9 +35,11 @@ if ! getent group swarm >/dev/null; then
 fi
 
 %post
-# The HTTP proxy runs as this user, or else as nobody.
-getent passwd swarmd-proxy >/dev/null ||
-  useradd --system --user-group --no-create-home --home-dir / --shell /sbin/nologin swarmd-proxy || :
+# The HTTP proxy and the standby run as these users, or else as nobody.
+for user in swarmd-proxy swarmd-standby; do
+  getent passwd $user >/dev/null ||
+    useradd --system --user-group --no-create-home --home-dir / --shell /sbin/nologin $user || :
+done
 # Leftovers of a manual installation. systemd and the shell prefer them to the files of this package.
 for old in /etc/systemd/system/swarmd.service /usr/local/bin/swarmd /usr/local/bin/swarmctl; do
   [ ! -f "$old" ] || echo "warning: $old overrides the file of this package; remove it unless that is intended." >&2
@@ -57,7 +59,7 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
   systemctl stop swarmd || :
   # A separate command, because stopping swarmd starts the standby.
   systemctl stop swarmd-standby || :
-  # The HTTP proxy outlives the daemon.
+  # The daemon's HTTP proxy and standby outlive it.
   /usr/bin/swarmd --config /etc/swarmd/swarmd.toml --stop-proxies || :
   echo "Running containers keep their networks until this host restarts."
 fi

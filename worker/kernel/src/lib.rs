@@ -30,7 +30,7 @@ pub use error::KernelError;
 pub use inspect::address_holders::{AddressHolders, address_holders};
 pub use inspect::counters::CounterReader;
 pub use inspect::facts::{
-    DataPathSource, FactsWatch, FastPathMode, check_parent, has_foreign_links, outbound_interfaces,
+    DataPathSource, FactsWatch, FastPathMode, LinkReader, check_parent, outbound_interfaces,
 };
 pub use inspect::interface_addresses::{addresses_in_use, interface_with};
 pub use inspect::inventory::{InterfaceState, interfaces};
@@ -49,7 +49,6 @@ pub use netfilter::nft::{list as list_rules, load as load_rules};
 pub use netfilter::owned_redirects::OwnedRedirects;
 pub use netfilter::policy_counts::{DeniedCount, RuleCount, denied_counts, rule_counts};
 pub use netfilter::redirect::{LoadedRedirect, PortRedirect};
-pub use netfilter::renewal::ExpiringElement;
 pub use netfilter::rule_trace::RuleTrace;
 pub use netfilter::tables::ensure as ensure_table;
 pub use netlink::routes::host_routes;

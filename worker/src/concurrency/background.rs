@@ -29,6 +29,17 @@ impl BackgroundTasks {
         self.tracker.spawn_on(task.boxed(), &self.runtime);
     }
 
+    /// Starts a task that may be dropped wherever it waits.
+    pub(crate) fn spawn_until_stopped<F: Future + Send + 'static>(&self, task: F) {
+        self.spawn(self.stop.clone().run_until_cancelled_owned(task).map(drop));
+    }
+
+    /// Waits until all tasks have ended by themselves.
+    pub(crate) async fn idle(&self) {
+        self.tracker.close();
+        self.tracker.wait().await;
+    }
+
     /// Runs an operation to its end, even if its caller goes away.
     pub(crate) async fn finish<T, F>(&self, work: F) -> Result<T, WorkerError>
     where
@@ -42,8 +53,7 @@ impl BackgroundTasks {
     /// Ends all tasks, and waits for them. May be called twice.
     pub(crate) async fn end(&self, within: Duration) {
         self.stop.cancel();
-        self.tracker.close();
-        if tokio::time::timeout(within, self.tracker.wait()).await.is_err() {
+        if tokio::time::timeout(within, self.idle()).await.is_err() {
             tracing::warn!("operations still in progress at shutdown: {}", self.tracker.len());
         }
     }

@@ -16,8 +16,10 @@ use crate::cluster::session::{Calls, Managers, NodeReport, UnassignedEndpoints};
 use crate::cluster::task_board::TaskBoard;
 use crate::concurrency::background::BackgroundTasks;
 use crate::dns::NameService;
+use crate::dns::podman::AardvarkConfig;
 use crate::live::LiveSandboxes;
 use crate::mesh::Balancer;
+use crate::served::Served;
 use crate::store::{KnownNetworks, Store};
 use crate::{WorkerConfig, WorkerError};
 use edge_status::EdgeStatus;
@@ -47,6 +49,8 @@ pub(crate) struct WorkerContext {
     pub(crate) kernel: Arc<HostKernel>,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) names: Arc<NameService>,
+    pub(crate) aardvark: AardvarkConfig,
+    pub(crate) served: Arc<Served>,
     pub(crate) balancer: Arc<Balancer>,
     pub(crate) edge: EdgeStatus,
     pub(crate) engine: EngineStatus,

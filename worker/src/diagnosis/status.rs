@@ -67,7 +67,7 @@ pub struct WorkerStatus {
 
 pub(crate) fn status_of(host: &WorkerContext) -> WorkerStatus {
     let counters = host.kernel.reconciler.counters();
-    let (names_answered, names_forwarded) = host.names.queries.counts();
+    let (names_answered, names_forwarded) = host.names.query_counts();
     let (managers, port) = host.cluster.assignments.read(|a| (a.managers.clone(), a.settings.data_path_port));
     let facts = host.kernel.facts.facts.borrow().clone();
     let out_of_reach = host.cluster.assignments.read(|assigned| {

@@ -1,90 +1,47 @@
 //! Takes the place of the container engine's name server in containers. `swarm_overlay::engine_dns` writes the rules and gives the reasons.
 
-use crate::WorkerError;
-use nix::sys::socket::{setsockopt, sockopt::Mark};
 use parking_lot::Mutex;
-use std::io;
 use std::net::SocketAddrV4;
+use std::path::Path;
 use std::sync::Arc;
-use swarm_kernel::{ExpiringElement, KernelError, delete_bypassing_queries, ensure_table};
-use swarm_model::NAME_SERVER;
+use swarm_kernel::{KernelError, delete_bypassing_queries, ensure_table};
 use swarm_netns::NetNs;
-use swarm_overlay::engine_dns::{NAMES_SET, NAMES_TABLE, OWN_QUERY_MARK, OWN_QUERY_SOURCE, table};
-use tokio::net::{TcpSocket, UdpSocket};
+use swarm_overlay::engine_dns::{NAMES_TABLE, table};
 
 /// The rule that sends one container's queries to our server.
 #[derive(Clone, Default)]
-pub(crate) struct DnsRedirect(Arc<Mutex<Redirect>>);
-
-#[derive(Default)]
-enum Redirect {
-    /// Our server does not answer yet.
-    #[default]
-    Off,
-    /// The rule with this target is not loaded. The next renewal tries again.
-    Wanted(SocketAddrV4),
-    Loaded(SocketAddrV4, ExpiringElement),
-    /// The sandbox is ending, so a server that starts late must not take over.
-    HandedOver,
+pub(crate) struct DnsRedirect {
+    /// The sandbox is ending, so a server that starts late must not take over. Locked while the rule changes.
+    is_handed_over: Arc<Mutex<bool>>,
 }
 
 impl DnsRedirect {
-    /// Makes the container ask our server at `target`.
-    pub(super) async fn take_over(&self, netns: &NetNs, target: SocketAddrV4) -> Result<(), WorkerError> {
-        self.0.lock().want(target);
-        let redirect = self.0.clone();
-        netns.run_async(move || redirect.lock().load()).await?.map_err(internal)
+    /// Makes the container ask our server at `target`. Returns true if the rule had to be loaded. Works in the calling thread's namespace.
+    pub(super) fn take_over(&self, target: SocketAddrV4) -> Result<bool, KernelError> {
+        let is_handed_over = self.is_handed_over.lock();
+        if *is_handed_over { Ok(false) } else { ensure_table(NAMES_TABLE, Some(&table(target))) }
     }
 
-    /// Renews the rule, so that the container keeps asking our server. Blocks.
-    pub(crate) fn renew(&self, netns: &NetNs) -> Result<(), WorkerError> {
-        let redirect = &mut *self.0.lock();
-        let target = match redirect {
-            Redirect::Off | Redirect::HandedOver => return Ok(()),
-            Redirect::Wanted(target) => *target,
-            Redirect::Loaded(target, element) => match element.renew() {
-                Ok(()) => return Ok(()),
-                // Another program has flushed the container's rules.
-                Err(_) => *target,
-            },
-        };
-        netns.run(|| redirect.load().map(|()| forget_bypassing_queries(target)))?.map_err(internal)
+    /// Makes the container ask the engine's server again, because it may keep running without swarmd.
+    pub(crate) async fn hand_over(&self, netns: &NetNs) {
+        let redirect = self.clone();
+        let removed = netns.run_async(move || redirect.remove()).await;
+        if let Err(e) = removed.unwrap_or_else(|e| Err(e.into())) {
+            tracing::warn!("cannot return a container's DNS queries to its engine: {e}");
+        }
     }
 
-    /// Makes the container ask the engine's server again.
-    pub(crate) async fn hand_over(&self, netns: &NetNs) -> Result<(), WorkerError> {
-        let redirect = self.0.clone();
-        let remove = move || {
-            let mut redirect = redirect.lock();
-            *redirect = Redirect::HandedOver;
-            ensure_table(NAMES_TABLE, None)
-        };
-        netns.run_async(remove).await?.map(drop).map_err(internal)
+    fn remove(&self) -> Result<bool, KernelError> {
+        let mut is_handed_over = self.is_handed_over.lock();
+        *is_handed_over = true;
+        ensure_table(NAMES_TABLE, None)
     }
 }
 
-impl Redirect {
-    fn want(&mut self, target: SocketAddrV4) {
-        if matches!(self, Self::Off) {
-            *self = Self::Wanted(target);
-        }
-    }
-
-    /// Works in the calling thread's namespace.
-    fn load(&mut self) -> Result<(), KernelError> {
-        let target = match self {
-            Self::Off | Self::HandedOver => return Ok(()),
-            Self::Wanted(target) | Self::Loaded(target, _) => *target,
-        };
-        *self = Self::Wanted(target);
-        let is_new = ensure_table(NAMES_TABLE, Some(&table(target)))?;
-        let mut element = ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)?;
-        // In the table of an earlier daemon the element may have expired.
-        if !is_new {
-            element.renew()?;
-        }
-        *self = Self::Loaded(target, element);
-        Ok(())
+/// Removes the rule that an earlier daemon may have loaded in the namespace at this path, if that still exists.
+pub(crate) async fn hand_over_at(path: &Path) {
+    if let Ok(netns) = NetNs::open(path) {
+        DnsRedirect::default().hand_over(&netns).await;
     }
 }
 
@@ -96,51 +53,22 @@ pub(super) fn forget_bypassing_queries(target: SocketAddrV4) {
     }
 }
 
-fn internal(error: KernelError) -> WorkerError {
-    WorkerError::Internal(error.to_string())
-}
-
-/// A socket for one query to the engine's server.
-pub(super) async fn udp(netns: &NetNs) -> io::Result<UdpSocket> {
-    let open = || {
-        let socket = std::net::UdpSocket::bind((OWN_QUERY_SOURCE, 0))?;
-        setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
-        socket.set_nonblocking(true)?;
-        UdpSocket::from_std(socket)
-    };
-    netns.run_async(open).await.map_err(io::Error::other)?
-}
-
-pub(super) async fn tcp(netns: &NetNs) -> io::Result<TcpSocket> {
-    let open = || {
-        let socket = TcpSocket::new_v4()?;
-        setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
-        socket.bind((OWN_QUERY_SOURCE, 0).into())?;
-        Ok(socket)
-    };
-    netns.run_async(open).await.map_err(io::Error::other)?
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_kernel::{list_rules, load_rules};
+    use swarm_kernel::list_rules;
+    use swarm_model::NAME_SERVER;
 
     #[tokio::test]
-    async fn renewal_restores_the_rule_only_while_our_server_answers() {
-        let (netns, redirect) = (NetNs::unnamed().unwrap(), DnsRedirect::default());
-        let is_loaded_after_renewal = || {
-            redirect.renew(&netns).unwrap();
-            netns.run(|| list_rules(&["list", "tables"])).unwrap().unwrap().contains(NAMES_TABLE)
+    async fn server_that_starts_after_the_hand_over_does_not_take_over() {
+        let netns = NetNs::unnamed().unwrap();
+        let redirect = DnsRedirect::default();
+        let takes_over = || {
+            redirect.take_over(SocketAddrV4::new(NAME_SERVER, 53)).unwrap();
+            list_rules(&["list", "tables"]).unwrap().contains(NAMES_TABLE)
         };
-        assert!(!is_loaded_after_renewal());
-        let target = SocketAddrV4::new(NAME_SERVER, 53);
-        redirect.take_over(&netns, target).await.unwrap();
-        netns.run(|| load_rules("flush ruleset")).unwrap().unwrap();
-        assert!(is_loaded_after_renewal());
-        redirect.hand_over(&netns).await.unwrap();
-        assert!(!is_loaded_after_renewal());
-        redirect.take_over(&netns, target).await.unwrap();
-        assert!(!is_loaded_after_renewal(), "a server that starts late has taken over");
+        assert!(netns.run(takes_over).unwrap());
+        redirect.hand_over(&netns).await;
+        assert!(!netns.run(takes_over).unwrap());
     }
 }

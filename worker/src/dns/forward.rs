@@ -14,12 +14,10 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use swarm_netns::NetNs;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -33,20 +31,13 @@ pub(crate) const MAX_QUERIES_PER_SANDBOX: usize = MAX_QUERIES / 2;
 const SILENT_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The server for names that are not ours.
-#[derive(Clone)]
-pub(crate) enum ForwardTo {
+pub(super) enum ForwardTo {
     /// The host's resolvers, if a network of the sandbox leads to the external network.
     Host,
     /// The container engine's server in that namespace. The engine decides what it forwards.
-    Engine(Arc<EngineServer>),
-    /// Podman's server at this address.
-    Aardvark(Arc<AardvarkClient>, IpAddr),
-}
-
-impl ForwardTo {
-    pub(crate) fn engine(netns: &NetNs) -> Self {
-        Self::Engine(Arc::new(EngineServer::new(netns.clone())))
-    }
+    Engine { server: Arc<EngineServer>, leads_outside: bool },
+    /// Podman's server.
+    Aardvark(Arc<AardvarkClient>),
 }
 
 pub(crate) struct Forwarder {
@@ -66,14 +57,12 @@ impl Forwarder {
 
     /// Returns a server's answer, or SERVFAIL if no server has one. `None` if `query` is not a query.
     ///
-    /// `sandbox_slots` limits the queries of this sandbox and has [`MAX_QUERIES_PER_SANDBOX`] permits. `leads_outside` is true if one of its
-    /// networks leads to the external network.
-    pub(crate) async fn ask(
+    /// `sandbox_slots` limits the queries of this sandbox and has [`MAX_QUERIES_PER_SANDBOX`] permits.
+    pub(super) async fn ask(
         &self,
         query: ClientQuery<'_>,
         sandbox_slots: &Semaphore,
         forward_to: &ForwardTo,
-        leads_outside: bool,
     ) -> Option<Vec<u8>> {
         let (Ok(_sandbox_permit), Ok(_global_permit)) =
             (sandbox_slots.try_acquire(), self.free_slots.try_acquire())
@@ -87,8 +76,8 @@ impl Forwarder {
         }
         match forward_to {
             ForwardTo::Host => self.ask_host(query).await,
-            ForwardTo::Aardvark(client, ip) => client.ask(*ip, query).await,
-            ForwardTo::Engine(engine) => engine.ask(query.bytes, query.transport, leads_outside).await,
+            ForwardTo::Aardvark(client) => client.ask(query).await,
+            ForwardTo::Engine { server, leads_outside } => server.ask(query, *leads_outside).await,
         }
     }
 

@@ -25,6 +25,13 @@ pub(super) struct LookupHistory {
 }
 
 impl LookupHistory {
+    /// Clears the history, and returns the last result that was noted.
+    pub(super) fn take(&self) -> Option<bool> {
+        let has_answered = self.has_answered.swap(false, Ordering::Relaxed);
+        let is_unanswered = self.is_unanswered.swap(false, Ordering::Relaxed);
+        (has_answered || is_unanswered).then_some(!is_unanswered)
+    }
+
     pub(super) fn note(&self, is_answered: bool) {
         self.is_unanswered.store(!is_answered, Ordering::Relaxed);
         self.has_answered.fetch_or(is_answered, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! UDP sockets to one name server.
 //!
 //! While there are few queries, each has a socket of its own. When there are more, they share sockets, so that a program that looks up
-//! thousands of names does not use up the daemon's file descriptors.
+//! thousands of names does not use up the process's file descriptors.
 
 use super::reply::{answers, id_and_question};
 use parking_lot::Mutex;
@@ -70,8 +70,12 @@ impl QuerySocket {
         Self { shared, reader, opened: Instant::now() }
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.shared.pending.lock().is_none()
+    }
+
     fn takes_queries(&self) -> bool {
-        !self.reader.is_finished() && self.opened.elapsed() < TAKES_QUERIES
+        !self.has_failed() && self.opened.elapsed() < TAKES_QUERIES
     }
 
     /// Sends a query and waits for its answer. Has no time limit of its own: the caller sets one.
@@ -83,7 +87,14 @@ impl QuerySocket {
         // Clients that share the socket may have chosen the same id, so the first two bytes are replaced, and restored in the answer.
         let mut rewritten = query.to_vec();
         rewritten.splice(..2, reserved.id);
-        self.shared.socket.send(&rewritten).await?;
+        if let Err(error) = self.shared.socket.send(&rewritten).await {
+            // The kernel reports a refusal only once, so the reader does not learn of it.
+            if error.kind() == io::ErrorKind::ConnectionRefused {
+                self.reader.abort();
+                *self.shared.pending.lock() = None;
+            }
+            return Err(error);
+        }
         let mut answer = answered.await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         answer.splice(..2, client_id);
         Ok(answer)

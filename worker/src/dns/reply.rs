@@ -3,9 +3,10 @@
 use std::ops::Range;
 
 const HEADER_BYTES: usize = 12;
-/// QR and AA, in the third byte of the header.
+/// QR, AA and TC, in the third byte of the header.
 const ANSWER_FLAG: u8 = 0x80;
 const AUTHORITATIVE_FLAG: u8 = 0x04;
+const TRUNCATED_FLAG: u8 = 0x02;
 /// RA, in the fourth byte.
 const RECURSION_AVAILABLE_FLAG: u8 = 0x80;
 /// The counts of records in the header.
@@ -59,6 +60,10 @@ pub(super) fn is_final(answer: &[u8]) -> bool {
         Some(NOERROR) => authoritative || is_recursive || !is_empty,
         Some(_) => true,
     }
+}
+
+pub(super) fn is_truncated(answer: &[u8]) -> bool {
+    answer.get(2).is_some_and(|flags| flags & TRUNCATED_FLAG != 0)
 }
 
 fn is_zero(answer: &[u8], count: Range<usize>) -> bool {

@@ -1,15 +1,20 @@
 //! Starts a sandbox's name server and keeps its redirect loaded. Each step that fails is recorded for `doctor` and retried.
+//!
+//! The server does not listen on port 53 itself, because a program in the sandbox may be a name server too, and take that port on all addresses.
 
 use super::engine::{DnsRedirect, forget_bypassing_queries};
-use super::server::{self, Context};
-use super::sockets::{self, Sockets};
+use super::engine_server::EngineServer;
+use super::sandbox_names::SandboxNames;
+use super::server::ADDRESS;
 use crate::concurrency::background::BackgroundTasks;
 use crate::rule_failures::RuleFailures;
+use crate::served::SandboxRole;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use swarm_health::sandbox::RulePurpose;
-use swarm_kernel::{EventSocket, KernelError, LoadedRedirect, foreign_table_changed};
+use swarm_kernel::{EventSocket, KernelError, LoadedRedirect, PortRedirect, foreign_table_changed};
 use swarm_model::Backoff;
 use swarm_netns::NetNs;
 use tokio::io::unix::AsyncFd;
@@ -17,6 +22,8 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+/// The server uses the first free port of these. The kernel assigns none of them to other sockets by itself.
+const PORTS: RangeInclusive<u16> = 61_053..=61_060;
 /// The pause after a failure. It doubles with each further failure, up to [`MAX_RETRY_PAUSE`].
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -25,11 +32,13 @@ const SETTLE: Duration = Duration::from_millis(100);
 /// The maximum number of notifications that are skipped before one check.
 const MAX_DISCARDED: usize = 4096;
 
-/// Reading conntrack entries takes 20 ms of CPU time, and after a restart every container needs it. So one sandbox does it at a time.
+/// Reading conntrack entries takes 20 ms of CPU time, and every new container needs it. So one sandbox does it at a time.
 static CONNTRACK_TURN: Semaphore = Semaphore::const_new(1);
 
 /// One name server in a sandbox.
+#[derive(Clone)]
 pub(crate) struct ServerUpkeep {
+    pub(crate) names: SandboxNames,
     pub(crate) netns: NetNs,
     pub(crate) ip: Ipv4Addr,
     /// Set in a container, where the engine answers at the same address.
@@ -39,69 +48,94 @@ pub(crate) struct ServerUpkeep {
     pub(crate) tasks: BackgroundTasks,
 }
 
+struct Opened {
+    redirect: LoadedRedirect,
+    /// Reports each change of the namespace's rules.
+    rule_events: AsyncFd<EventSocket>,
+    /// False if a container's queries still go to its engine.
+    has_taken_over: bool,
+}
+
 impl ServerUpkeep {
     /// Returns the result of the first attempt. After an error, the attempts continue in the background until the sandbox ends.
-    pub(crate) async fn start(self, context: Context) -> io::Result<()> {
-        match self.open().await {
-            Ok(sockets) => {
-                self.serve(sockets, context).await;
-                Ok(())
-            }
-            Err(error) => {
-                self.tasks.clone().spawn(self.retry_start(context));
-                Err(error)
-            }
+    pub(crate) async fn start(self) -> io::Result<()> {
+        let started = self.try_start().await;
+        if started.is_err() {
+            self.tasks.clone().spawn(self.retry_start());
         }
+        started
     }
 
-    async fn retry_start(self, context: Context) {
+    async fn retry_start(self) {
         let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
         while self.stop.run_until_cancelled(sleep(backoff.next_wait())).await.is_some() {
-            if let Ok(sockets) = self.open().await {
-                return self.serve(sockets, context).await;
+            if self.try_start().await.is_ok() {
+                return;
             }
         }
     }
 
-    async fn open(&self) -> io::Result<Sockets> {
-        let ip = self.ip;
-        let opened = self.netns.run_async(move || sockets::open(ip)).await;
+    async fn try_start(&self) -> io::Result<()> {
+        let upkeep = self.clone();
+        let opened = self.netns.run_async(move || upkeep.open()).await;
         let opened = opened.map_err(io::Error::other).and_then(|opened| opened);
-        self.failures.record(RulePurpose::DnsServer(ip), &opened);
-        opened
+        self.failures.record(RulePurpose::DnsServer(self.ip), &opened);
+        self.tasks.spawn(self.clone().keep(opened?));
+        Ok(())
     }
 
-    async fn serve(self, sockets: Sockets, context: Context) {
-        let Sockets { udp, tcp, redirect, rule_events } = sockets;
-        server::serve((udp, tcp), context, self.stop.clone(), &self.tasks);
-        if let Some(takeover) = &self.takeover {
-            let taken = takeover.take_over(&self.netns, redirect.nat_target()).await;
-            // The regular renewal retries it.
-            self.failures.record(RulePurpose::DnsTakeover, &taken);
+    /// Must run inside the namespace.
+    fn open(&self) -> io::Result<Opened> {
+        swarm_netns::set_loopback_up()?;
+        if self.takeover.is_some() {
+            // Each daemon opens its own, because during an upgrade two standbys would take each other's answers.
+            self.names.put(SandboxRole::EngineClient, EngineServer::open()?);
         }
-        if self.takeover.is_some() || redirect.uses_nat() {
-            self.forget_bypassing_queries_soon(redirect.nat_target());
-        }
-        self.tasks.clone().spawn(self.keep(redirect, rule_events));
+        let port = self.names.listen(self.ip.into(), PORTS)?;
+        self.load_rules(port).map_err(io::Error::other)
     }
 
-    /// Loads the redirect again when other programs flush the namespace's rules, as firewall scripts do before they load their own. Removes
-    /// it when stopped.
-    async fn keep(self, redirect: LoadedRedirect, rule_events: AsyncFd<EventSocket>) {
+    fn load_rules(&self, port: u16) -> Result<Opened, KernelError> {
+        let rule_events = EventSocket::for_rules()?.into_async()?;
+        let (_, dns_port) = ADDRESS;
+        let redirect = PortRedirect { ip: self.ip, from: dns_port, to: port }.load()?;
+        let has_taken_over = self.take_over(redirect, true);
+        Ok(Opened { redirect, rule_events, has_taken_over })
+    }
+
+    /// Leads a container's queries to the redirect, also those of open sockets. Returns false if that has to be tried again. Must run inside
+    /// the namespace.
+    fn take_over(&self, redirect: LoadedRedirect, is_redirect_new: bool) -> bool {
+        let target = redirect.nat_target();
+        let loaded = self.takeover.as_ref().map_or(Ok(false), |takeover| takeover.take_over(target));
+        self.failures.record(RulePurpose::DnsTakeover, &loaded);
+        if matches!(loaded, Ok(true)) || (is_redirect_new && redirect.uses_nat()) {
+            self.forget_bypassing_queries_soon(target);
+        }
+        loaded.is_ok()
+    }
+
+    /// Loads the rules again when other programs flush them, as firewall scripts do before they load their own. Removes the redirect when
+    /// the sandbox ends, but not when the daemon stops.
+    async fn keep(self, Opened { redirect, rule_events, has_taken_over }: Opened) {
         let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
-        let mut retry_pause = None;
-        while self.stop.run_until_cancelled(check_is_due(&rule_events, retry_pause)).await.is_some() {
-            let reloaded = self.run(move || redirect.ensure()).await;
-            self.failures.record(RulePurpose::DnsServer(self.ip), &reloaded);
-            if matches!(reloaded, Ok(true)) && redirect.uses_nat() {
-                self.forget_bypassing_queries_soon(redirect.nat_target());
-            }
-            if reloaded.is_ok() {
+        let mut is_loaded = has_taken_over;
+        loop {
+            if is_loaded {
                 backoff.reset();
             }
-            retry_pause = reloaded.is_err().then(|| backoff.next_wait());
+            let retry_pause = (!is_loaded).then(|| backoff.next_wait());
+            if self.stop.run_until_cancelled(check_is_due(&rule_events, retry_pause)).await.is_none() {
+                break;
+            }
+            let upkeep = self.clone();
+            let checked = self.run(move || Ok(upkeep.take_over(redirect, redirect.ensure()?))).await;
+            self.failures.record(RulePurpose::DnsServer(self.ip), &checked);
+            is_loaded = matches!(checked, Ok(true));
         }
-        if let Err(e) = self.run(move || redirect.remove()).await {
+        if self.names.has_ended()
+            && let Err(e) = self.run(move || redirect.remove()).await
+        {
             tracing::warn!("could not remove the redirect to a sandbox's name server: {e}");
         }
     }

@@ -12,7 +12,6 @@ use super::{RECHECK, RETRY};
 use crate::concurrency::turns::in_turn;
 use crate::context::WorkerContext;
 use crate::context::engine_status::ContainerFiles;
-use crate::dns::{ContainerNetworks, SearchedNetwork};
 use crate::files::bounded::read_beginning;
 use crate::sandbox::{self, EndpointRef};
 use crate::service_tasks::kill_if_replaced;
@@ -25,6 +24,7 @@ use std::time::Duration;
 use swarm_engine::failure::is_plugin_unavailable;
 use swarm_engine::outline::ContainerOutline;
 use swarm_model::{EndpointId, NetworkId, SandboxId};
+use swarm_overlay::dns::{ContainerNetworks, HostChange, SearchChange, SearchedNetwork};
 use swarm_overlay::resolv_conf::ResolvConf;
 use swarm_services::ContainerRole;
 use tokio::sync::Semaphore;
@@ -76,7 +76,7 @@ impl Containers {
         let ids: BTreeSet<&str> = running.iter().map(|container| container.id.as_str()).collect();
         self.host.engine.keep_containers(|id| ids.contains(id));
         self.health.keep(|id| ids.contains(id));
-        self.host.names.engine_names.keep(|id| ids.contains(id));
+        self.forget_names_except(&ids);
         self.named.lock().retain(|id, _| ids.contains(id.as_str()));
         self.check_tasks(&running);
         let has_unnamed = sandbox::has_unnamed_containers(&self.host);
@@ -87,6 +87,14 @@ impl Containers {
             }
         }
         Ok(!has_starting && !has_unnamed)
+    }
+
+    fn forget_names_except(&self, running: &BTreeSet<&str>) {
+        let directory = &self.host.served.directory;
+        let known: Vec<String> = directory.read().host().engine().containers().cloned().collect();
+        for id in known.into_iter().filter(|id| !running.contains(id.as_str())) {
+            directory.change_host(HostChange::DropContainer(id));
+        }
     }
 
     /// Catches up on events about the containers of tasks that the engine has dropped, or sent while the daemon was stopped.
@@ -253,12 +261,13 @@ fn learn_names(
         // Otherwise a name on a macvlan network would hide a service's virtual IP, or a name in the task's own stack.
         order.sort_by_key(|network| matches!(network, SearchedNetwork::OfEngine { .. }));
     }
-    host.names.engine_names.set(&found.id, ContainerNetworks { sandbox, order: order.clone(), names });
+    let networks = ContainerNetworks { sandbox, order: order.clone(), names };
+    host.served.directory.change_host(HostChange::PutContainer(found.id.clone(), networks));
     // If the container is opened only later, it gets the order then.
     if let Some(live) = sandbox.and_then(|sandbox| host.sandboxes.live.get(sandbox)) {
-        live.dns_networks.set_engine_order(order);
+        live.names.change(SearchChange::EngineOrder(order));
         if let Ok(file) = read_beginning(&found.resolv_conf_path) {
-            live.dns_networks.set_search_first(ResolvConf::parse(&file).search_first_in_docker());
+            live.names.change(SearchChange::Domains(ResolvConf::parse(&file).search_first_in_docker()));
         }
     }
 }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::EngineTrouble;
 use swarm_model::{Network, NetworkId};
+use swarm_overlay::dns::HostChange;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -279,7 +280,7 @@ impl Follower<'_> {
             ("container", action) => {
                 self.containers.note_event(&actor.id, action);
                 if action == "die" {
-                    self.host.names.engine_names.remove(&actor.id);
+                    self.host.served.directory.change_host(HostChange::DropContainer(actor.id.clone()));
                 }
                 self.containers.health.handle(&actor.id, action, &actor.attributes);
                 false

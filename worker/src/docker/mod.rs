@@ -37,6 +37,7 @@ use process::{EngineProcess, EngineSearch};
 use restarts::{EngineApi, Restarts};
 use retry_pause::RetryPause;
 pub use standby::Standby;
+pub(crate) use standby::stand_in;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_engine::{DRIVER, MAC_OPTION, NETWORK_OPTION, api, client, process, transport};

@@ -1,13 +1,13 @@
 //! Determines the names of containers on their networks. As in Docker, these are name, aliases and the beginning of the id.
 
 use super::api::{ConnectedContainer, ContainerDetails, EndpointSettings};
-use crate::dns::SearchedNetwork;
 use crate::sandbox::ContainerNames;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use swarm_model::{Alias, DnsName, NetworkId};
+use swarm_overlay::dns::SearchedNetwork;
 
 /// The network that a container joins if no network is specified.
 pub(super) const DEFAULT_NETWORK: &str = "bridge";

@@ -5,6 +5,7 @@ use super::handler::PluginHandler;
 use super::restarts::Restarts;
 use super::{RECHECK, RETRY, plugin_socket};
 use crate::context::WorkerContext;
+use crate::served::SocketRole;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
@@ -13,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::future::IntoFuture;
 use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::failure::NOT_YET;
@@ -23,9 +25,10 @@ pub(super) const MAX_BYTES: usize = 1 << 20;
 const MISSING_BODY: &str = "the engine repeated a request without its body, which happens when swarmd restarts during \
                             the request; start the container again";
 
-/// Opens the socket and serves it until the worker stops.
+/// Opens the socket and serves it until the worker stops. Then the standby serves it.
 pub(super) async fn serve(host: &Arc<WorkerContext>, restarts: &Arc<Restarts>) -> io::Result<()> {
     let listener = plugin_socket::bind(&host.config.plugin_socket())?;
+    host.served.sockets.put(SocketRole::Plugin, [listener.as_fd().try_clone_to_owned()?]);
     let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::max(MAX_BYTES));
     let handler = PluginHandler::new(host.clone(), restarts.clone());
     let serving = axum::serve(listener, routes.with_state(handler)).into_future();

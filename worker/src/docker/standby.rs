@@ -1,8 +1,11 @@
 //! Responds to the engine's plugin calls while the daemon is not running. The engine retries each call for 15 s if it cannot connect, and
 //! makes such calls for every network when it starts, and for every endpoint of a container that stops.
 //!
-//! The standby keeps no state. It rejects allocations, and acknowledges releases: the returning daemon finds out by itself which endpoints
-//! the engine has removed. The daemon may only be restarting, so both kinds of calls wait during the standby's first seconds. When the
+//! The daemon's standby does this on the daemon's own socket. If there is no such standby, as after a reboot with the daemon disabled,
+//! systemd starts one that opens the socket itself.
+//!
+//! The standby rejects allocations, and acknowledges releases: the returning daemon finds out by itself which endpoints
+//! the engine has removed. The daemon may only be restarting, so both kinds of calls wait during the first seconds. When the
 //! daemon replaces the socket, the standby redirects them to their own URL, and the engine sends them again on a new connection. Closing
 //! the connection would not work, because the engine then repeats a call without its body.
 
@@ -16,6 +19,7 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use futures::FutureExt;
 use serde_json::json;
 use std::future::IntoFuture;
 use std::path::{Path, PathBuf};
@@ -29,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 /// In the state directory. Exists while the engine has cluster networks; `leave` removes it with the worker's other files.
 const HAS_NETWORKS_FILE: &str = "worker/engine-networks";
 const NOT_RUNNING: &str = "swarmd is not running on this host; start it";
-/// Until this time after the standby's start, allocations wait for the daemon.
+/// Until this time after the daemon's exit, allocations wait for the daemon.
 const ALLOCATION_HOLD: Duration = Duration::from_secs(10);
 /// The same for releases. It is shorter, because an early response only delays the reuse of an address.
 const RELEASE_HOLD: Duration = Duration::from_secs(3);
@@ -49,7 +53,7 @@ pub struct Standby {
 
 impl Standby {
     /// True if the engine had cluster networks when the daemon last ran. Otherwise the engine never calls the plugin.
-    pub fn is_needed(&self) -> bool {
+    fn is_needed(&self) -> bool {
         self.state_dir.join(HAS_NETWORKS_FILE).exists()
     }
 
@@ -62,22 +66,15 @@ impl Standby {
         let Some((listener, file)) = self.listen()? else { return Ok(()) };
         tracing::info!("responding to the Docker engine until swarmd runs again");
         let replaced = CancellationToken::new();
-        let responder = Responder { started: Instant::now(), replaced: replaced.clone() };
-        let routes = Router::new().fallback(respond).layer(DefaultBodyLimit::max(MAX_BYTES));
-        let serving = axum::serve(listener, routes.with_state(responder))
-            .with_graceful_shutdown(replaced.clone().cancelled_owned());
+        tokio::try_join!(stand_in(listener, replaced.clone()), self.watch(file, replaced).map(Ok)).map(drop)
+    }
+
+    async fn watch(&self, file: SocketFile, replaced: CancellationToken) {
         let link = plugin_link::link_in(&self.plugins);
-        let watching = async {
-            while file.is_at(&link) && self.is_needed() {
-                sleep(CHECK_INTERVAL).await;
-            }
-            replaced.cancel();
-            sleep(EXIT_DEADLINE).await;
-        };
-        tokio::select! {
-            served = serving.into_future() => served,
-            () = watching => Ok(()),
+        while file.is_at(&link) && self.is_needed() {
+            sleep(CHECK_INTERVAL).await;
         }
+        replaced.cancel();
     }
 
     fn listen(&self) -> io::Result<Option<(UnixListener, SocketFile)>> {
@@ -92,6 +89,18 @@ impl Standby {
             plugin_link::create(&socket, &self.plugins).map_err(io::Error::other)?;
         }
         Ok(bound)
+    }
+}
+
+/// Responds in the daemon's place until new connections no longer reach this listener.
+pub(crate) async fn stand_in(listener: UnixListener, replaced: CancellationToken) -> io::Result<()> {
+    let responder = Responder { started: Instant::now(), replaced: replaced.clone() };
+    let routes = Router::new().fallback(respond).layer(DefaultBodyLimit::max(MAX_BYTES));
+    let serving = axum::serve(listener, routes.with_state(responder))
+        .with_graceful_shutdown(replaced.clone().cancelled_owned());
+    tokio::select! {
+        served = serving.into_future() => served,
+        () = replaced.cancelled().then(|()| sleep(EXIT_DEADLINE)) => Ok(()),
     }
 }
 
@@ -125,7 +134,7 @@ async fn respond(State(responder): State<Responder>, uri: Uri, body: Bytes) -> R
     ([(header::CONNECTION, "close")], response).into_response()
 }
 
-/// Until when after the standby's start a call waits for the daemon, and its response if the daemon does not return.
+/// Until when after the daemon's exit a call waits for the daemon, and its response if the daemon does not return.
 fn response_without_daemon(method: &str, body: &[u8]) -> (Duration, Response) {
     let (hold, value) = match parse_call(method, body) {
         Ok(Call::Answer(value)) => (Duration::ZERO, value),

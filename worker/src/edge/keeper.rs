@@ -1,7 +1,7 @@
 //! Keeps one proxy with the current table while this is an edge node.
 
 use super::draining::DrainingProxies;
-use super::process::{RunningProxy, own_executable};
+use super::process::RunningProxy;
 use super::replacement::{Replacement, decide};
 use super::silent_targets::probe_doubted;
 use super::table::{Reachability, WantedRoutes};
@@ -9,6 +9,7 @@ use super::{listeners, router_namespace};
 use crate::cluster::departure::Departure;
 use crate::context::WorkerContext;
 use crate::context::edge_status::ProxyStatus;
+use crate::helper_process::own_executable;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;

@@ -3,30 +3,18 @@
 use super::draining::DrainingProxies;
 use super::table::WantedRoutes;
 use crate::config::proxy_dir;
-use nix::sys::signal::Signal;
-use std::ffi::{CStr, OsStr};
+use crate::helper_process::{kill, own_executable, spawn};
+use std::ffi::CStr;
 use std::io;
-use std::os::fd::OwnedFd;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 use swarm_http::RouteTable;
 use swarm_model::{EdgeAssignment, SiteName};
 use swarm_netns::{NetNs, Process};
-use swarm_proxy::control::{ControlError, FileId, Listeners, ProxyClient, ProxySetup};
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use swarm_proxy::control::{ControlError, Listeners, ProxyClient, ProxySetup};
 
 /// The name of the process. It differs from the daemon's, so that `pgrep -x swarmd` does not report a stopped daemon as running.
 pub const PROXY_NAME: &CStr = c"swarmd-proxy";
-/// This path works even if an upgrade has replaced the binary.
-const EXECUTABLE: &str = "/proc/self/exe";
-/// The ports of a killed proxy are free when it has exited.
-const EXIT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The proxy that accepts connections. Dropping this leaves it running.
 pub(super) struct RunningProxy {
@@ -53,9 +41,10 @@ impl RunningProxy {
         wanted: &WantedRoutes,
     ) -> Result<Self, ControlError> {
         let (client, socket) = ProxyClient::create(&proxy_dir(run_dir)).await?;
-        let child = router.run_async(move || spawn(socket)).await.map_err(io::Error::other)??;
-        let process = child.id().and_then(|pid| Process::open(pid.try_into().ok()?).ok());
-        tokio::spawn(reap(child));
+        let process = router
+            .run_async(move || spawn(PROXY_NAME, "--proxy", socket))
+            .await
+            .map_err(io::Error::other)??;
         let mut proxy = Self::new(client, setup, process);
         if let Err(error) = proxy.configure_and_start(listeners, wanted).await {
             proxy.kill().await;
@@ -140,44 +129,9 @@ pub async fn stop_proxies(run_dir: &Path) {
     for client in ProxyClient::connect_all(&dir).await {
         kill(process_of(&client)).await;
     }
-    let _ = std::fs::remove_dir_all(dir);
-}
-
-pub(super) fn own_executable() -> io::Result<FileId> {
-    std::fs::metadata(EXECUTABLE).map(|file| FileId { device: file.dev(), inode: file.ino() })
+    ProxyClient::sockets(&dir).remove();
 }
 
 fn process_of(client: &ProxyClient) -> Option<Process> {
     Process::open(client.pid()?).ok()
-}
-
-async fn kill(process: Option<Process>) {
-    let Some(process) = process else { return };
-    match process.signal(Signal::SIGKILL) {
-        Ok(()) => drop(timeout(EXIT_DEADLINE, process.exited()).await),
-        Err(error) => tracing::warn!(%error, pid = process.id().pid, "cannot kill the HTTP proxy"),
-    }
-}
-
-/// The child inherits the calling thread's network namespace, and drops its privileges itself. Its standard input is the control socket.
-fn spawn(socket: UnixListener) -> io::Result<Child> {
-    let mut command = Command::new(EXECUTABLE);
-    command.arg0(OsStr::from_bytes(PROXY_NAME.to_bytes())).arg("--proxy").env_clear().current_dir("/");
-    command.stdin(OwnedFd::from(socket)).stdout(Stdio::null()).stderr(log_destination());
-    // In its own process group, the proxy gets no signals from the daemon's terminal.
-    command.process_group(0).spawn()
-}
-
-/// The proxy shares the daemon's journal or log file. It gets no terminal, and no pipe, whose reader would wait for it to exit.
-fn log_destination() -> Stdio {
-    let kind = std::fs::metadata("/proc/self/fd/2").map(|file| file.file_type());
-    if kind.is_ok_and(|kind| kind.is_file() || kind.is_socket()) { Stdio::inherit() } else { Stdio::null() }
-}
-
-async fn reap(mut child: Child) {
-    if let Ok(status) = child.wait().await
-        && !status.success()
-    {
-        tracing::info!("an HTTP proxy has exited with {status}");
-    }
 }

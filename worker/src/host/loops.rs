@@ -94,13 +94,14 @@ struct Reconciled {
     mesh_target: u64,
 }
 
-/// Tells the manager which revision the kernel and the HTTP proxy match. Stopping tasks get their signal when all nodes have done that. This runs apart
+/// Tells the manager which revision the kernel, the standby and the proxy match. Stopping tasks get their signal when all nodes have done that. This runs apart
 /// from [`report_applied_revisions`], so that new names do not wait for load-balancing rules.
 async fn acknowledge_revisions(host: Arc<WorkerContext>, mut reconciled: watch::Receiver<Reconciled>) {
     let work = async {
         while reconciled.changed().await.is_ok() {
             let Reconciled { revision, mesh_target } = *reconciled.borrow_and_update();
             host.balancer.wait_loaded(mesh_target).await;
+            host.served.delivered().await;
             host.balancer.leaving.run_until_cancelled(host.edge.reached(revision, PROXY_WAIT)).await;
             host.cluster.report.programmed.send_replace(revision);
         }

@@ -13,6 +13,7 @@ use crate::diagnosis::status::status_of;
 use crate::host::{local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
 use crate::service_tasks::{TaskFigures, task_figures, task_of_process};
+use crate::standby::stop_standbys;
 use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, edge, mesh};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -317,6 +318,7 @@ impl WorkerHandle {
             // If this fails, `leave` can be repeated, which needs a running reconciler. So the reconciler is stopped only afterwards.
             host.remove_everything().await?;
             shutdown.run(&host).await;
+            stop_standbys(&host.config.run_dir).await;
             swarm_kernel::esp::remove_from_kernel(port).await;
             other_firewalls::remove_from_kernel().await;
             mesh::remove_from_kernel().await;

@@ -33,6 +33,8 @@ impl Shutdown {
     /// Stops all tasks and leaves the kernel as it is. May be called twice.
     pub(crate) async fn run(&self, host: &WorkerContext) {
         host.tasks.end(STOP_DEADLINE).await;
+        // The standby has its own copies.
+        host.served.sockets.close(|_| true);
         host.kernel.reconciler.shutdown().await;
         self.flush.cancel();
         self.writers.close();

@@ -17,13 +17,14 @@ use crate::context::health_board::HealthBoard;
 use crate::context::{ClusterLink, HostKernel, Sandboxes, WorkerContext};
 use crate::diagnosis::requests::{Answerer, findings_of};
 use crate::diagnosis::{health, membership};
+use crate::dns::NameService;
 use crate::dns::podman::AardvarkConfig;
-use crate::dns::{EngineNames, Forwarder, NameService, Queries};
 use crate::host::{loops, other_firewalls, path_mtu};
 use crate::live::LiveSandboxes;
-use crate::mesh::{Balancer, Ipv6Relay};
+use crate::mesh::Balancer;
+use crate::served::Served;
 use crate::store::{Store, held_endpoints};
-use crate::{WorkerConfig, WorkerError, docker, edge, mesh, sandbox, service_tasks, streams};
+use crate::{WorkerConfig, WorkerError, docker, edge, mesh, sandbox, service_tasks, standby, streams};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::os::unix::fs::DirBuilderExt;
@@ -60,20 +61,17 @@ impl Worker {
             let tasks = BackgroundTasks::new();
             let kernel = start_kernel(&config, &store, &tasks).await?;
             let cluster = link_cluster(&config, dial, assignments.clone());
-            let names = NameService {
-                assignments,
-                liveness: cluster.liveness.clone(),
-                forwarder: Forwarder::new(config.resolv_conf.clone()),
-                queries: Queries::default(),
-                engine_names: EngineNames::default(),
-                aardvark: AardvarkConfig::default(),
-            };
-            let live = LiveSandboxes::new(NetNs::current()?.id(), tasks.stop.clone());
+            let directory = &assignments.zones.directory;
+            let served = Arc::new(Served::new(directory.clone()));
+            let adopted = standby::adopt(&config.run_dir, &served).await;
+            let live = LiveSandboxes::new(NetNs::current()?.id(), served.clone(), tasks.stop.clone());
             let host = Arc::new(WorkerContext {
                 cluster,
                 kernel: Arc::new(kernel),
                 sandboxes: Sandboxes::new(store, live),
-                names: Arc::new(names),
+                names: Arc::new(NameService::new(directory.clone(), config.resolv_conf.clone())),
+                aardvark: AardvarkConfig::new(directory.clone()),
+                served,
                 balancer: Arc::new(Balancer::new(tasks.stop.child_token())),
                 edge: EdgeStatus::default(),
                 engine: EngineStatus::default(),
@@ -86,6 +84,7 @@ impl Worker {
             });
             let shutdown = Arc::new(Shutdown::prepare(&host, file));
             sandbox::adopt(&host).await;
+            host.tasks.spawn(standby::keep_standby(host.clone(), adopted));
             let answerer = Answerer::new(host.clone());
             begin_tasks(&host, &shutdown, answerer.clone());
             Ok(WorkerHandle { host, shutdown, answerer })
@@ -150,14 +149,12 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(edge::keep_proxy(host.clone()));
     tasks.spawn(mesh::watch_shadowed(balancer.clone(), host.sandboxes.store.clone(), stop.clone()));
     tasks.spawn(mesh::keep_source_ports_apart(balancer.clone(), stop.clone()));
-    let relay = Ipv6Relay { balancer: balancer.clone(), liveness: liveness.clone(), tasks: tasks.clone() };
-    tasks.spawn(relay.run());
+    tasks.spawn_until_stopped(mesh::keep_ipv6_ports(balancer.clone(), host.served.clone()));
     tasks.spawn(sandbox::watch_paths(host.clone()));
     tasks.spawn(sandbox::watch_ipv6(host.clone()));
     tasks.spawn(sandbox::restore_lost_endpoints(host.clone()));
     tasks.spawn(other_firewalls::keep_open(kernel.clone(), stop.clone()));
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
-    tasks.spawn(sandbox::renew_dns_rules(host.clone()));
     tasks.spawn(service_tasks::keep_removing_files(host.clone()));
     tasks.spawn(streams::keep_removing_staged(host.clone()));
     tasks.spawn(docker::run(host.clone()));

@@ -5,14 +5,13 @@
 mod apply;
 mod ipv6;
 mod lost_targets;
-mod relay;
 mod return_paths;
 mod shadowed;
 mod source_ports;
 mod tables;
 
 pub(crate) use apply::remove_from_kernel;
-pub(crate) use ipv6::Ipv6Relay;
+pub(crate) use ipv6::{descriptor_limit, keep_ipv6_ports};
 pub(crate) use lost_targets::reset_lost_connections;
 pub(crate) use shadowed::watch_shadowed;
 pub(crate) use source_ports::keep_source_ports_apart;
@@ -39,7 +38,7 @@ pub(crate) struct Balancer {
     pub(crate) shadowed: watch::Sender<Vec<ShadowedPort>>,
     /// The tables in the host's namespace, except that of published ports.
     pub(crate) failures: RuleFailures,
-    /// TCP ports on which this daemon accepts IPv6 connections.
+    /// TCP ports on which the standby accepts IPv6 connections.
     ipv6_ports: watch::Sender<BTreeSet<u16>>,
     /// Cancelled when this node leaves: then no new router is created.
     pub(crate) leaving: CancellationToken,
@@ -53,6 +52,11 @@ pub(crate) struct MeshTarget {
 }
 
 impl MeshTarget {
+    /// `None` until the daemon has derived one from an assignment.
+    pub(crate) fn known_mesh(&self) -> Option<Arc<Mesh>> {
+        (self.number > 0).then(|| self.mesh.clone())
+    }
+
     /// True on an edge node, and if a published port can be reached only through a router on this node.
     pub(crate) fn needs_router(&self) -> bool {
         self.mesh.needs_router()

@@ -56,7 +56,7 @@ fn ports_in_use(
     ports: &BTreeSet<HostPort>,
     of_host: &[(Publication, DnsName)],
 ) -> Vec<ShadowedPort> {
-    // The ports on which this daemon itself accepts IPv6 connections. Read before and after the sockets, because they
+    // The ports on which the standby accepts IPv6 connections. Read before and after the sockets, because they
     // may change in the meantime.
     let before = balancer.ipv6_ports.borrow().clone();
     let OpenSockets { listeners: open, ipv6_only } = OpenSockets::read();

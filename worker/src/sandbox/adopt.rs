@@ -9,6 +9,7 @@ use super::podman::serve_podman_names;
 use super::virtual_machine;
 use super::watch::{is_netns_at, watch_process};
 use crate::context::WorkerContext;
+use crate::dns::engine::hand_over_at;
 use crate::live::Live;
 use crate::store::{Link, Origin, Phase, Sandbox, Stage};
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use swarm_netns::{NetNs, NsError, Process};
 
 /// Keeps the sandboxes that still run, and leaves their interfaces as they are. Removes those that were being created or taken down.
 pub(crate) async fn adopt(host: &Arc<WorkerContext>) {
-    remove_leftovers(host);
+    remove_leftovers(host).await;
     let all = host.sandboxes.store.read(|contents| contents.sandboxes.values().cloned().collect::<Vec<_>>());
     let mut gone = BTreeSet::new();
     for sandbox in all {
@@ -46,8 +47,8 @@ pub(crate) async fn adopt(host: &Arc<WorkerContext>) {
 
 async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, process: Option<Process>) {
     drop_unallocated(host, sandbox.id);
-    live.dns_networks
-        .set(host.sandboxes.store.get(sandbox.id).map(|kept| kept.networks()).unwrap_or_default());
+    live.names
+        .set_networks(host.sandboxes.store.get(sandbox.id).map(|kept| kept.networks()).unwrap_or_default());
     host.reveal_own(sandbox.id);
     if let Some(process) = process {
         watch_process(host, sandbox.id, process);
@@ -56,7 +57,7 @@ async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, proce
         for link in sandbox.links.iter().filter(|link| link.stage() == Stage::Lent) {
             watch_arrival(host, sandbox.id, link.endpoint);
         }
-        live.serve_container(&host.names, &host.tasks).await;
+        live.serve_container(&host.tasks).await;
         return;
     }
     // The sandbox's files are gone after a restart of the host. Existing files are left alone, because they may be mounted somewhere.
@@ -69,8 +70,8 @@ async fn resume(host: &Arc<WorkerContext>, sandbox: &Sandbox, live: &Live, proce
         return;
     }
     // A failure is reported and retried.
-    let _ = live.serve_names(&host.names, &host.tasks).await;
-    live.serve_runtime(sandbox, &host.names, &host.tasks).await;
+    let _ = live.serve_names(&host.tasks).await;
+    live.serve_runtime(sandbox, &host.tasks).await;
     serve_podman_names(host, sandbox.id);
     if sandbox.origin == Origin::Tap {
         virtual_machine::serve_tap(host, sandbox.id);
@@ -122,7 +123,10 @@ fn reopen(host: &WorkerContext, sandbox: &Sandbox) -> Result<(Arc<Live>, Option<
         }
         (Ok(netns), _) => netns,
         // The host was restarted. The names that swarmd gave to namespaces are gone, and the path shows a new namespace.
-        (Err(_), Origin::Path(path) | Origin::Engine(Some(path))) => open_and_name(path, &name)?,
+        (Err(_), Origin::Path(path) | Origin::Engine(Some(path))) => {
+            host.served.forget_sandbox(sandbox.id);
+            open_and_name(path, &name)?
+        }
         (Err(_), Origin::Tap) => open_and_name(Path::new(OWN_NETNS), &name)?,
         (Err(e), Origin::Run | Origin::Host | Origin::Process(_) | Origin::Handle)
         | (Err(e), Origin::Engine(None) | Origin::Router) => {
@@ -169,13 +173,19 @@ fn drop_unallocated(host: &WorkerContext, id: SandboxId) {
     });
 }
 
-/// Removes namespace names and directories in the run directory that belong to no listed sandbox.
-fn remove_leftovers(host: &WorkerContext) {
+/// Removes the name servers, namespace names and directories that belong to no listed sandbox.
+async fn remove_leftovers(host: &WorkerContext) {
     let known: BTreeSet<SandboxId> =
         host.sandboxes.store.read(|contents| contents.sandboxes.values().map(|sandbox| sandbox.id).collect());
-    for entry in entries(&host.config.netns_dir()) {
-        let is_leftover = entry.starts_with("sb-") && !known.iter().any(|id| entry.ends_with(id.short()));
-        if is_leftover && let Err(e) = swarm_netns::remove(&host.config.netns_dir().join(&entry)) {
+    for id in host.served.sandboxes().into_iter().filter(|id| !known.contains(id)) {
+        host.served.forget_sandbox(id);
+    }
+    let is_leftover =
+        |entry: &String| entry.starts_with("sb-") && !known.iter().any(|id| entry.ends_with(id.short()));
+    for entry in entries(&host.config.netns_dir()).into_iter().filter(is_leftover) {
+        let path = host.config.netns_dir().join(entry);
+        hand_over_at(&path).await;
+        if let Err(e) = swarm_netns::remove(&path) {
             tracing::warn!("{e}");
         }
     }

@@ -83,13 +83,14 @@ pub(super) async fn connect_link(
         let saved = host.sandboxes.store.saved(allocated.change);
         let (programmed, saved, ()) = tokio::join!(host.program(id), saved, refresh_files(host, id));
         programmed.and(saved)?;
-        live.dns_networks.set(updated.networks());
-        live.serve_runtime(&updated, &host.names, &host.tasks).await;
+        live.names.set_networks(updated.networks());
+        live.serve_runtime(&updated, &host.tasks).await;
+        host.served.delivered().await;
         Ok(())
     };
     if let Err(e) = connected.await {
         unlink(host, id, endpoint);
-        live.dns_networks.set(host.sandboxes.store.get(id).map(|s| s.networks()).unwrap_or_default());
+        live.names.set_networks(host.sandboxes.store.get(id).map(|s| s.networks()).unwrap_or_default());
         tokio::join!(host.apply_and_wait_removed(id), refresh_files(host, id));
         return Err(e);
     }
@@ -120,8 +121,8 @@ pub(super) async fn disconnect_from(
     let sandbox = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
     let link = host.known(|known| select_link(&sandbox, known, network).cloned())?;
     unlink(host, id, link.endpoint);
-    live.dns_networks.set(host.sandboxes.store.get(id).map(|left| left.networks()).unwrap_or_default());
-    tokio::join!(host.apply_and_wait_removed(id), refresh_files(host, id));
+    live.names.set_networks(host.sandboxes.store.get(id).map(|left| left.networks()).unwrap_or_default());
+    tokio::join!(host.apply_and_wait_removed(id), refresh_files(host, id), host.served.delivered());
     host.sandboxes.released(&[link.endpoint], RELEASE_WAIT).await;
     Ok(())
 }

@@ -90,7 +90,7 @@ async fn prepare_netns(
     let Some(live) = given else { return claim(host, id, name_netns(host, id, None).await?) };
     let naming = name_netns(host, id, Some(live.netns.clone()));
     // The sandbox works without DNS too. A failure is reported and retried.
-    let (netns, _) = tokio::join!(naming, live.serve_names(&host.names, &host.tasks));
+    let (netns, _) = tokio::join!(naming, live.serve_names(&host.tasks));
     netns.map(|_| live)
 }
 
@@ -103,7 +103,7 @@ async fn finish(
     allocated: &Allocated,
 ) -> Result<(), WorkerError> {
     let sandbox = host.sandboxes.store.get(id).ok_or_else(WorkerError::sandbox_ended)?;
-    live.dns_networks.set(sandbox.networks());
+    live.names.set_networks(sandbox.networks());
     await_revision(host, allocated.revision).await?;
     check_reachable_from_host(host, &sandbox)?;
     let program = async { if sandbox.links.is_empty() { Ok(()) } else { host.program(id).await } };
@@ -115,9 +115,9 @@ async fn finish(
     };
     let names = async {
         match sandbox.origin {
-            Origin::Run | Origin::Host => live.serve_names(&host.names, &host.tasks).await,
+            Origin::Run | Origin::Host => live.serve_names(&host.tasks).await,
             Origin::Path(_) | Origin::Process(_) | Origin::Handle => {
-                live.serve_runtime(&sandbox, &host.names, &host.tasks).await;
+                live.serve_runtime(&sandbox, &host.tasks).await;
                 Ok(())
             }
             Origin::Tap | Origin::Engine(_) | Origin::Router => Ok(()),
@@ -132,6 +132,7 @@ async fn finish(
     };
     let (programmed, saved, named, written) = tokio::join!(program, saved, names, files);
     programmed.and(saved).and(named).and(written)?;
+    host.served.delivered().await;
     let still_exists = host.sandboxes.store.get(id).is_some_and(|latest| latest.phase.is_desired());
     if still_exists { Ok(()) } else { Err(WorkerError::sandbox_ended()) }
 }

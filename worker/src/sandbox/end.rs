@@ -4,6 +4,7 @@ use super::connect::disconnect_from;
 use super::links::RELEASE_WAIT;
 use crate::WorkerError;
 use crate::context::WorkerContext;
+use crate::dns::engine::hand_over_at;
 use crate::live::Live;
 use crate::store::{Link, Origin, Phase, Sandbox};
 use futures::StreamExt;
@@ -46,7 +47,7 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
     // A concurrent call may have removed the sandboxes from the store while this one waited for the locks.
     let is_listed = host.sandboxes.store.read(|c| ids.iter().any(|id| c.sandboxes.contains(id)));
     let endpoints = if is_listed { mark_removing(host, &ids) } else { Vec::new() };
-    live.iter().for_each(|sandbox| sandbox.stop.cancel());
+    live.iter().for_each(|sandbox| sandbox.end());
     // If another call has removed the sandboxes from the list, it has also waited for the kernel.
     let removed = async {
         if is_listed {
@@ -54,7 +55,7 @@ pub(crate) async fn end_together(host: &Arc<WorkerContext>, ids: BTreeSet<Sandbo
             host.apply_and_wait_removed(first).await;
         }
     };
-    tokio::join!(removed, kill_left_processes(own_namespaces));
+    tokio::join!(removed, kill_left_processes(own_namespaces), host.served.delivered());
     for_each_limited(&ids, |id| remove_files(host, id)).await;
     ids.iter().for_each(|id| host.sandboxes.live.remove(*id));
     if is_listed {
@@ -89,13 +90,13 @@ async fn remove_files(host: &WorkerContext, id: SandboxId) {
 
 /// The container may keep running without swarmd, so its engine has to answer its DNS queries again.
 async fn return_names_to_engine(host: &WorkerContext, id: SandboxId) {
-    let is_container =
-        host.sandboxes.store.get(id).is_some_and(|sandbox| sandbox.origin.is_managed_by_engine());
-    if is_container
-        && let Some(live) = host.sandboxes.live.get(id)
-        && let Err(e) = live.dns_redirect.hand_over(&live.netns).await
-    {
-        tracing::warn!("container {}: {e}", id.short());
+    let Some(Origin::Engine(path)) = host.sandboxes.store.get(id).map(|sandbox| sandbox.origin) else {
+        return;
+    };
+    match (host.sandboxes.live.get(id), path) {
+        (Some(live), _) => live.dns_redirect.hand_over(&live.netns).await,
+        (None, Some(_)) => hand_over_at(&host.config.netns_of(id)).await,
+        (None, None) => {}
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) use connect::{connect, disconnect};
 pub(crate) use container::{
     ContainerNames, EndpointRef, confirm_endpoint, engine_ids, find_container, hand_out,
     has_unnamed_containers, is_task_endpoint, make_interface, name_container, publish_container,
-    refused_if_new, release_endpoint, release_interface, renew_dns_rules, replace_endpoint, reserve_endpoint,
+    refused_if_new, release_endpoint, release_interface, replace_endpoint, reserve_endpoint,
     reserved_for_task, shares_name, task_address, task_endpoint,
 };
 pub(crate) use end::{detach, end_all, remove, remove_without_waiting};

@@ -154,7 +154,8 @@ async fn restore(host: &WorkerContext, id: SandboxId, endpoint: EndpointId) -> R
             stored_link.network = network;
         }
     });
-    live.dns_networks.set(host.sandboxes.store.get(id).map(|sandbox| sandbox.networks()).unwrap_or_default());
+    live.names
+        .set_networks(host.sandboxes.store.get(id).map(|sandbox| sandbox.networks()).unwrap_or_default());
     await_revision(host, revision).await?;
     refresh_files(host, id).await;
     tracing::info!(

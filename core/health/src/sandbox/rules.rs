@@ -11,6 +11,8 @@ use core::net::Ipv4Addr;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RulePurpose {
+    /// The process that serves DNS and published IPv6 ports.
+    Standby,
     /// The sockets at this address, and the redirect of port 53 to them.
     DnsServer(Ipv4Addr),
     /// Sends a container's queries to swarmd instead of the engine.
@@ -32,6 +34,7 @@ impl fmt::Display for RulePurpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DnsServer(ip) => write!(f, "serve DNS at {ip}"),
+            Self::Standby => f.write_str("run swarmd-standby"),
             Self::DnsTakeover => f.write_str("take over DNS from the engine"),
             Self::PodmanDns => f.write_str("take over DNS from Podman"),
             Self::ReturnPath => f.write_str("route replies to the clients of published ports"),
@@ -70,7 +73,8 @@ impl RuleFailure {
             }
         };
         let (code, severity) = match purpose {
-            RulePurpose::DnsServer(_)
+            RulePurpose::Standby
+            | RulePurpose::DnsServer(_)
             | RulePurpose::DnsTakeover
             | RulePurpose::PodmanDns
             | RulePurpose::TapServer => ("dns-not-served", Severity::Broken),
@@ -100,6 +104,9 @@ fn impact(purpose: RulePurpose, owner: RuleOwner<'_>, place: &str) -> String {
         (RulePurpose::DnsServer(_), RuleOwner::Container(_)) | (RulePurpose::DnsTakeover, _) => format!(
             "Cluster names do not resolve {place}, and the engine may send them to external DNS servers."
         ),
+        (RulePurpose::Standby, _) => {
+            format!("DNS queries of containers and IPv6 connections to published ports may fail {place}.")
+        }
         (RulePurpose::DnsServer(ip), _) => format!("DNS queries to {ip} fail {place}."),
         (RulePurpose::PodmanDns, _) => {
             format!(

@@ -1,11 +1,19 @@
 //! Answers DNS queries about endpoints, from the networks that a sandbox is on.
 
+mod directory;
+mod engine_names;
+mod host_names;
 mod ipv6_readings;
 pub mod podman;
 mod stacks;
+mod zone_table;
 
+pub use directory::{Directory, DirectoryChange, Questioner};
+pub use engine_names::{ContainerNetworks, EngineNames, SearchedNetwork};
+pub use host_names::{HostChange, HostNames, SearchChange};
 pub use ipv6_readings::Ipv6Readings;
 pub use stacks::{Caller, Callers};
+pub use zone_table::{ZoneChange, ZoneTable};
 
 use crate::resolv_conf::{SearchFirst, without_domain};
 use alloc::collections::BTreeMap;
@@ -13,6 +21,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use serde::{Deserialize, Serialize};
 use stacks::StackServices;
 use swarm_model::{DnsName, Endpoint, EndpointId, NodeId, Readiness, SEARCH_DOMAIN, is_localhost};
 
@@ -23,7 +32,7 @@ pub const TTL_S: u32 = 5;
 pub const MAX_NAME: usize = 253;
 
 /// The names and addresses of one network. Names are in lower case.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Zone {
     network: String,
     endpoints: BTreeMap<EndpointId, EndpointNames>,
@@ -35,7 +44,7 @@ pub struct Zone {
 }
 
 /// The names and addresses of an endpoint, for removing them again.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct EndpointNames {
     /// The name and the aliases. Reverse lookups return the first: the container's name for a task, as in Docker, else the endpoint's name.
     names: Vec<String>,
@@ -48,7 +57,7 @@ struct EndpointNames {
     readiness: Readiness,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct NamedAddress {
     ip: IpAddr,
     endpoint: EndpointId,

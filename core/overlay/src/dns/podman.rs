@@ -9,6 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use serde::{Deserialize, Serialize};
 use swarm_model::SEARCH_DOMAIN;
 
 /// The search domain of Podman's networks.
@@ -17,14 +18,14 @@ const PODMAN_DOMAIN: &str = "dns.podman";
 const INTERNAL_SUFFIX: &str = "%int";
 
 /// A Podman network that has a name server.
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PodmanNetwork {
     is_internal: bool,
     servers: Vec<IpAddr>,
     containers: Vec<PodmanContainer>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct PodmanContainer {
     id: String,
     ips: Vec<IpAddr>,

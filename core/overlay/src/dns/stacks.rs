@@ -8,16 +8,16 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use swarm_model::{
-    AssignedTask, DnsName, EndpointId, NodeId, SandboxId, ServiceId, StackService, TASKS_PREFIX, TaskId,
-    stack_name,
+    AssignedTask, DnsName, EndpointId, NodeId, SandboxId, ServiceId, StackService, TASKS_PREFIX, stack_name,
 };
 
 /// How many removed services a zone remembers: as many as a cluster can have.
 const MAX_REMOVED: usize = 1_000;
 
 /// A task of a stack that looks up names.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     stack: String,
     /// True once the task's service has been removed.
@@ -25,7 +25,7 @@ pub struct Caller {
 }
 
 /// The tasks of one node that belong to a stack.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Callers(BTreeMap<SandboxId, Caller>);
 
 impl Callers {
@@ -34,24 +34,31 @@ impl Callers {
     }
 
     pub fn put(&mut self, task: &AssignedTask) {
-        let sandbox = task.id.sandbox();
+        self.set(task.id.sandbox(), self.caller_for(task));
+    }
+
+    /// The caller that a task becomes with this assignment; `None` outside a stack.
+    pub fn caller_for(&self, task: &AssignedTask) -> Option<Caller> {
         match stack_name(&task.service_labels) {
-            Some(stack) => drop(self.0.insert(sandbox, Caller { stack: stack.into(), is_removed: false })),
+            Some(stack) => Some(Caller { stack: stack.into(), is_removed: false }),
             // The task of a removed service has neither labels nor a template, but runs until it has stopped.
             None if task.template.is_empty() => {
-                self.0.entry(sandbox).and_modify(|caller| caller.is_removed = true);
+                self.get(&task.id.sandbox()).map(|caller| Caller { is_removed: true, ..caller.clone() })
             }
-            None => drop(self.0.remove(&sandbox)),
+            None => None,
         }
     }
 
-    pub fn drop_task(&mut self, task: TaskId) {
-        self.0.remove(&task.sandbox());
+    pub(super) fn set(&mut self, sandbox: SandboxId, caller: Option<Caller>) {
+        match caller {
+            Some(caller) => self.0.insert(sandbox, caller),
+            None => self.0.remove(&sandbox),
+        };
     }
 }
 
 /// The services of stacks on one network. Their names and aliases are in lower case.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StackServices {
     services: BTreeMap<ServiceId, ServiceNames>,
     /// By stack and alias, the names of the services. A service's name counts as an alias. No empty maps or sets.
@@ -60,7 +67,7 @@ pub(super) struct StackServices {
     removed: VecDeque<ServiceNames>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ServiceNames {
     stack: String,
     name: String,

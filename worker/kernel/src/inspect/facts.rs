@@ -10,6 +10,7 @@ use crate::notifications::receive::EventSocket;
 use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_model::{NodeId, destinations_in_use};
@@ -280,10 +281,24 @@ pub fn check_parent(ifname: &str) -> Result<(), KernelError> {
     }
 }
 
-/// True if the calling thread's namespace has interfaces that are up and were not made by us, not counting the loopback.
-pub fn has_foreign_links() -> Result<bool, KernelError> {
-    let foreign = |link: &Link| link.up && !link.loopback && !link.alias.starts_with("swarmd ");
-    Ok(links(&mut NetlinkSocket::route()?)?.iter().any(foreign))
+/// Reads the links of one namespace. A process without privileges can use its descriptor, but cannot change anything with it.
+pub struct LinkReader(NetlinkSocket);
+
+impl LinkReader {
+    /// Opens a descriptor for the calling thread's namespace.
+    pub fn open() -> std::io::Result<OwnedFd> {
+        NetlinkSocket::route().map_err(std::io::Error::other)?.as_fd().try_clone_to_owned()
+    }
+
+    pub fn new(descriptor: OwnedFd) -> Self {
+        Self(descriptor.into())
+    }
+
+    /// True if the namespace has interfaces that are up and were not made by us, not counting the loopback.
+    pub fn has_foreign_links(&mut self) -> Result<bool, KernelError> {
+        let foreign = |link: &Link| link.up && !link.loopback && !link.alias.starts_with("swarmd ");
+        Ok(links(&mut self.0)?.iter().any(foreign))
+    }
 }
 
 /// The interfaces by which forwarded packets may leave the host.

@@ -197,10 +197,6 @@ impl Expressions {
         self.compare(nf::NOT_EQUAL, bytes)
     }
 
-    pub(super) fn require_in(&mut self, set: &str) -> &mut Self {
-        self.add("lookup", |m| numbers(m.attr_text(nf::LOOKUP_SET, set), &[(nf::LOOKUP_FROM, VALUE)]))
-    }
-
     /// Writes the value into a field of the UDP or TCP header, and corrects the checksum at this offset.
     pub(super) fn store_field(&mut self, field: Field, checksum_offset: u32) -> &mut Self {
         self.add("payload", |m| {

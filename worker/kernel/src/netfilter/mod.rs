@@ -10,7 +10,6 @@ pub mod nft;
 pub mod owned_redirects;
 pub mod policy_counts;
 pub mod redirect;
-pub mod renewal;
 pub mod rule_trace;
 pub mod tables;
 mod transaction;

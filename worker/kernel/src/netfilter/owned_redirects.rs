@@ -1,4 +1,4 @@
-//! Redirects connections that programs in a namespace open, for as long as the daemon runs.
+//! Redirects connections that programs in a namespace open, for as long as a process holds a socket.
 //!
 //! The table belongs to a netlink socket. The kernel deletes the table when the socket closes, also after a crash, and no other program
 //! can change or flush it.
@@ -9,6 +9,7 @@ use crate::KernelError;
 use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::{NFT_FAMILY_IPV4, NFT_FAMILY_IPV6};
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd};
 use swarm_model::Protocol;
 use swarm_overlay::table::{Hook, Stage};
 
@@ -41,6 +42,13 @@ impl OwnedRedirects {
                 }
             }
         })
+    }
+}
+
+/// A copy of the descriptor keeps the table too.
+impl AsFd for OwnedRedirects {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.owner.as_fd()
     }
 }
 

@@ -40,12 +40,10 @@ mod nf {
     pub const SET_DATA_LENGTH: u16 = 7;
     pub const SET_DESCRIPTION: u16 = 9;
     pub const SET_ID: u16 = 10;
-    pub const SET_TIMEOUT: u16 = 11;
     pub const SET_USERDATA: u16 = 13;
     pub const DESCRIPTION_SIZE: u16 = 1;
     /// `NFT_SET_ANONYMOUS | NFT_SET_CONSTANT | NFT_SET_MAP`: a map that is part of one rule.
     pub const ANONYMOUS_MAP: u32 = 0x0b;
-    pub const WITH_TIMEOUT: u32 = 0x10;
     pub const VERDICTS: u32 = 0xffff_ff00;
     pub const ELEMENTS_SET_ID: u16 = 4;
     pub const ELEMENT_DATA: u16 = 2;
@@ -179,13 +177,6 @@ impl<'t> Transaction<'t> {
             message
                 .attr(NFTA_RULE_USERDATA, &userdata(for_nft::COMMENT, &[comment.as_bytes(), &[0]].concat()));
         }
-    }
-
-    /// Adds a set with one address, which expires after this many seconds.
-    pub(super) fn expiring_set(&mut self, name: &str, address: Ipv4Addr, seconds: u32) {
-        let set = self.set(name, nf::WITH_TIMEOUT, for_nft::IPV4_ADDRESS);
-        self.messages.attr(nf::SET_TIMEOUT, &(u64::from(seconds) * 1000).to_be_bytes());
-        self.elements(set, &[(address.octets(), None)]);
     }
 
     /// Adds a map from addresses to chains, for one rule.

@@ -35,15 +35,8 @@ impl<'t> TypedTable<'t> {
 
     /// Adds the same contents as `nft` does for [`Table::creation`].
     pub(super) fn add_to(&self, transaction: &mut Transaction<'_>) {
-        for object in &self.table.objects {
-            match object {
-                Object::ExpiringSet { name, address, seconds } => {
-                    transaction.expiring_set(name, *address, *seconds)
-                }
-                Object::Timeouts { name, protocol, seconds } => {
-                    transaction.timeouts(name, *protocol, seconds)
-                }
-            }
+        for Object::Timeouts { name, protocol, seconds } in &self.table.objects {
+            transaction.timeouts(name, *protocol, seconds);
         }
         for chain in &self.table.chains {
             transaction.chain(&chain.name, chain.hook);
@@ -65,7 +58,7 @@ fn require(rule: &mut Expressions, condition: &Condition) {
             .require_protocol(protocol)
             .load_field(Field::DESTINATION_PORT)
             .require_equal(&port.to_be_bytes()),
-        Condition::DestinationIn(set) => rule.load_field(Field::DESTINATION).require_in(set),
+        Condition::Destination(ip) => rule.load_field(Field::DESTINATION).require_equal(&ip.octets()),
         Condition::InputInterface(name) => rule.load_meta(Meta::InputInterface).require_equal(&padded(name)),
         Condition::OutputInterface(name) => {
             rule.load_meta(Meta::OutputInterface).require_equal(&padded(name))

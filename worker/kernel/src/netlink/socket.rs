@@ -7,9 +7,9 @@ use super::wire::{self, HEADER, Messages, Received};
 use crate::KernelError;
 use netlink_sys::Socket;
 use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
+use nix::sys::socket::{MsgFlags, recv, send, setsockopt, sockopt};
 use nix::sys::time::{TimeVal, TimeValLike};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 /// Bytes sent with one system call: about 400 table entries.
 const PIECE_BYTES: usize = 32 * 1024;
@@ -23,7 +23,7 @@ const DUMP_BYTES: usize = 64 * 1024;
 const ANSWER_BYTES: usize = 8 * 1024;
 
 pub struct NetlinkSocket {
-    socket: Socket,
+    socket: OwnedFd,
     sequence: u32,
 }
 
@@ -63,6 +63,18 @@ enum End {
     CutOff(Errno),
 }
 
+impl From<OwnedFd> for NetlinkSocket {
+    fn from(socket: OwnedFd) -> Self {
+        Self { socket, sequence: 1 }
+    }
+}
+
+impl AsFd for NetlinkSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
 impl NetlinkSocket {
     /// Opens a socket for the links, addresses, routes and neighbors of the calling thread's namespace.
     pub fn route() -> Result<Self, KernelError> {
@@ -86,7 +98,7 @@ impl NetlinkSocket {
 
     fn open(protocol: isize) -> Result<Self, KernelError> {
         let socket = open_socket(protocol).map_err(|e| KernelError::io("open a netlink socket", e))?;
-        Ok(Self { socket, sequence: 1 })
+        Ok(socket.into())
     }
 
     /// Sends all messages and returns those that failed; the others took effect. Only the last message of each piece asks for an
@@ -270,7 +282,8 @@ impl NetlinkSocket {
     }
 
     fn send(&self, bytes: &[u8]) -> Result<(), KernelError> {
-        let sent = self.socket.send(bytes, 0).map_err(|e| KernelError::io("send to the kernel", e))?;
+        let sent = send(self.socket.as_raw_fd(), bytes, MsgFlags::empty())
+            .map_err(|e| KernelError::io("send to the kernel", std::io::Error::from(e)))?;
         if sent == bytes.len() {
             return Ok(());
         }
@@ -293,7 +306,7 @@ impl NetlinkSocket {
 }
 
 /// Opens a netlink socket with a large receive buffer, short error answers and extended error messages.
-fn open_socket(protocol: isize) -> std::io::Result<Socket> {
+fn open_socket(protocol: isize) -> std::io::Result<OwnedFd> {
     let mut socket = Socket::new(protocol)?;
     socket.bind_auto()?;
     socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
@@ -302,7 +315,7 @@ fn open_socket(protocol: isize) -> std::io::Result<Socket> {
     // All supported kernels have both options. Without them, answers would only be longer and have no message.
     let _ = socket.set_cap_ack(true);
     let _ = socket.set_ext_ack(true);
-    Ok(socket)
+    socket.as_fd().try_clone_to_owned()
 }
 
 /// Enlarges the receive buffer for bursts. Only with CAP_NET_ADMIN may it exceed the system's limit.

@@ -10,7 +10,6 @@ use netlink_sys::Socket;
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
-use swarm_overlay::engine_dns::NAMES_TABLE;
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement};
 use swarm_overlay::{
     Allowed, EXPOSED_PORT_PREFIX, FORWARDING_TABLE, FilterElement, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX,
@@ -235,7 +234,7 @@ fn is_foreign_change(bytes: &[u8]) -> bool {
 
 fn is_foreign_table(bytes: &[u8]) -> bool {
     let table = |body| wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_TABLE).map(wire::text);
-    let ours = |body| matches!(table(body), Some(TABLE | GUARD_TABLE | NAMES_TABLE | FORWARDING_TABLE));
+    let ours = |body| matches!(table(body), Some(TABLE | GUARD_TABLE | FORWARDING_TABLE));
     // This message ends each transaction, and names no table.
     let new_generation = NFT | NFT_NEW_GEN;
     wire::split(bytes).any(|m| m.kind != new_generation && !ours(m.body))
@@ -273,7 +272,6 @@ pub fn parse_notification(kind: u16, body: &[u8]) -> Option<Notification> {
 fn nftables(kind: u16, body: &[u8]) -> Option<Notification> {
     // In messages about a table or a part of it, the first attribute is the table's name.
     let table = wire::attr(body, NFGENMSG_BYTES, NFTA_ELEMS_TABLE).map(wire::text);
-    // `NAMES_TABLE` is ours too, but its one element is renewed all the time, so its notifications are ignored.
     let is_watched = matches!(table, Some(TABLE | GUARD_TABLE | FORWARDING_TABLE));
     match kind {
         NFT_NEW_GEN => None,

@@ -3,10 +3,10 @@
 use crate::net::must;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use swarm_kernel::{ExpiringElement, ensure_table, load_rules};
+use swarm_kernel::{ensure_table, load_rules};
 use swarm_model::{Id, NAME_SERVER, Readiness};
 use swarm_netns::NetNs;
-use swarm_overlay::engine_dns::{self, NAMES_SET, NAMES_TABLE};
+use swarm_overlay::engine_dns;
 use swarm_overlay::mesh::{Mesh, Standing, Table, VirtualService, timeouts};
 use swarm_overlay::table::Rule;
 
@@ -80,19 +80,4 @@ fn changed_or_emptied_table_is_replaced_whole() {
     assert_eq!(rules(&ns), rules(&reference));
     assert!(ns.run(|| ensure_table(table.name, None)).unwrap().unwrap());
     assert_eq!(rules(&ns).trim(), "");
-}
-
-#[test]
-fn element_is_renewed_from_outside_until_its_table_is_gone() {
-    let ns = NetNs::unnamed().unwrap();
-    ensure(&ns, &engine_dns::table(SocketAddrV4::new(NAME_SERVER, 53)));
-    let mut element = ns.run(|| ExpiringElement::open(NAMES_TABLE, NAMES_SET, NAME_SERVER)).unwrap().unwrap();
-    let set = format!("set ip {NAMES_TABLE} {NAMES_SET}");
-    for _ in 0..2 {
-        must(&ns, &format!("nft flush {set}"));
-        element.renew().unwrap();
-        assert!(must(&ns, &format!("nft list {set}")).contains("127.0.0.11 expires"));
-    }
-    must(&ns, "nft flush ruleset");
-    assert!(element.renew().is_err());
 }

@@ -1,6 +1,5 @@
 //! The proxy's end of the control socket, and the main loop of its process.
 
-use super::channel::Frame;
 use super::message::{Listeners, ProxySetup, Request, Response};
 use crate::Proxy;
 use parking_lot::Mutex;
@@ -8,22 +7,18 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_channel::{Frame, accept_next, accept_parent};
 use swarm_model::Scheme;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 /// The process exits after this time even if connections are left.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(600);
-/// `accept` fails while the process has no descriptor left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-const BACKLOG: i32 = 128;
 
 /// Runs a proxy until it has drained. `socket` comes from [`super::ProxyClient::create`].
 pub async fn serve(socket: std::os::unix::net::UnixListener) -> io::Result<()> {
-    // From now on the kernel reports this process as the peer of new connections.
-    rustix::net::listen(&socket, BACKLOG)?;
-    let (socket, first) = accept_first(socket).await?;
+    let (socket, first) = accept_parent(socket).await?;
     let server =
         Arc::new(Server { proxy: Proxy::new(), serving: Mutex::new(None), drain: CancellationToken::new() });
     tokio::spawn(server.clone().serve_parent(first));
@@ -36,17 +31,10 @@ pub async fn serve(socket: std::os::unix::net::UnixListener) -> io::Result<()> {
 
 /// Tells the daemon why this process cannot be a proxy.
 pub async fn report_failure(socket: std::os::unix::net::UnixListener, reason: String) -> io::Result<()> {
-    let (_, mut stream) = accept_first(socket).await?;
+    let (_, mut stream) = accept_parent(socket).await?;
     Frame::receive(&mut stream).await?;
     let response = Frame::new(&Response::Failed(reason), Vec::new())?;
     response.send(&mut stream).await
-}
-
-async fn accept_first(socket: std::os::unix::net::UnixListener) -> io::Result<(UnixListener, UnixStream)> {
-    socket.set_nonblocking(true)?;
-    let socket = UnixListener::from_std(socket)?;
-    let (first, _) = socket.accept().await?;
-    Ok((socket, first))
 }
 
 struct Server {
@@ -67,10 +55,7 @@ impl Server {
 
     async fn accept_daemons(self: Arc<Self>, socket: UnixListener) {
         loop {
-            match socket.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(self.clone().serve_daemon(stream))),
-                Err(_) => sleep(ACCEPT_PAUSE).await,
-            }
+            tokio::spawn(self.clone().serve_daemon(accept_next(&socket).await));
         }
     }
 

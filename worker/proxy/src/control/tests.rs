@@ -1,10 +1,9 @@
-use super::channel::{Frame, VERSION};
 use super::message::{Request, Response};
 use super::{FileId, Listeners, ProxyClient, ProxySetup, report_failure, serve};
 use std::net::TcpListener;
 use std::time::Duration;
+use swarm_channel::Frame;
 use swarm_http::RouteTable;
-use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
@@ -57,15 +56,6 @@ async fn unknown_request_fails_and_the_connection_stays_usable() {
     assert!(matches!(Frame::receive(&mut stream).await.unwrap().decode(), Ok(Response::Failed(_))));
     Frame::new(&Request::Ping, Vec::new()).unwrap().send(&mut stream).await.unwrap();
     assert!(matches!(Frame::receive(&mut stream).await.unwrap().decode(), Ok(Response::Done)));
-}
-
-#[tokio::test]
-async fn oversized_frame_and_unknown_version_are_rejected() {
-    for header in [[VERSION, 0xff, 0, 0, 0], [VERSION + 1, 0, 0, 0, 0]] {
-        let (mut sender, mut receiver) = UnixStream::pair().unwrap();
-        sender.write_all(&header).await.unwrap();
-        assert!(timeout(DEADLINE, Frame::receive(&mut receiver)).await.unwrap().is_err());
-    }
 }
 
 #[tokio::test]

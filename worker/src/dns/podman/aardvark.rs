@@ -1,18 +1,14 @@
 //! Forwards queries to aardvark-dns from inside a container, because the source address selects the container's `--dns` servers.
 
-use crate::dns::message::{ClientQuery, Transport, failure};
-use crate::dns::pool::QuerySocket;
-use crate::dns::upstream::exchange;
-use nix::sys::socket::{setsockopt, sockopt::Mark};
+use crate::dns::inside_client::{InsideClient, client_sockets};
+use crate::dns::message::{ClientQuery, failure};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
-use swarm_netns::NetNs;
-use swarm_overlay::engine_dns::OWN_QUERY_MARK;
-use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::Semaphore;
 
-/// Queries at a time. Each has a socket of its own, so further queries wait.
+/// Queries at a time. Further queries wait, so that all answers fit into the socket's buffer.
 const MAX_QUERIES: usize = 128;
 /// aardvark-dns gives its servers five seconds in total, and then does not respond.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(6);
@@ -23,61 +19,43 @@ const FIRST_SOURCE_PORT: u16 = 0xf000;
 const BIND_ATTEMPTS: usize = 16;
 
 pub(crate) struct AardvarkClient {
-    netns: NetNs,
+    client: InsideClient,
     free_slots: Semaphore,
 }
 
 impl AardvarkClient {
     pub(crate) const PORT: u16 = 53;
 
-    pub(crate) fn new(netns: NetNs) -> Self {
-        Self { netns, free_slots: Semaphore::new(MAX_QUERIES) }
+    /// Opens the sockets for [`Self::new`]. Must run inside the namespace.
+    pub(crate) fn open(server: IpAddr) -> io::Result<[OwnedFd; 2]> {
+        let any =
+            if server.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+        let sources: [SocketAddr; BIND_ATTEMPTS] =
+            std::array::from_fn(|_| SocketAddr::new(any, random_source_port()));
+        client_sockets(UdpSocket::bind(sources.as_slice())?, SocketAddr::new(server, Self::PORT))
     }
 
-    /// Returns the response of the server at `ip`, or SERVFAIL.
-    pub(in crate::dns) async fn ask(&self, ip: IpAddr, query: ClientQuery<'_>) -> Option<Vec<u8>> {
-        let asking = self.exchange(SocketAddr::new(ip, Self::PORT), query);
-        match tokio::time::timeout(RESPONSE_DEADLINE, asking).await {
+    pub(crate) fn new(sockets: [OwnedFd; 2], server: IpAddr) -> Self {
+        Self {
+            client: InsideClient::new(sockets, SocketAddr::new(server, Self::PORT)),
+            free_slots: Semaphore::new(MAX_QUERIES),
+        }
+    }
+
+    /// Returns the server's response, or SERVFAIL.
+    pub(in crate::dns) async fn ask(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
+        match tokio::time::timeout(RESPONSE_DEADLINE, self.exchange(query)).await {
             Ok(Ok(answer)) => Some(answer),
             Ok(Err(_)) | Err(_) => failure(query.bytes),
         }
     }
 
-    async fn exchange(&self, server: SocketAddr, query: ClientQuery<'_>) -> io::Result<Vec<u8>> {
+    async fn exchange(&self, query: ClientQuery<'_>) -> io::Result<Vec<u8>> {
         let _slot = self.free_slots.acquire().await.map_err(io::Error::other)?;
-        // Before release 1.12, aardvark-dns accepts no TCP connections.
-        if query.transport == Transport::Tcp
-            && let Ok(stream) = self.open(move || tcp(server)).await?.connect(server).await
-        {
-            return exchange(stream, query.bytes).await;
-        }
-        QuerySocket::new(self.open(move || udp(server)).await?).ask(query.bytes).await
-    }
-
-    async fn open<S: Send + 'static>(
-        &self,
-        open: impl FnOnce() -> io::Result<S> + Send + 'static,
-    ) -> io::Result<S> {
-        self.netns.run_async(open).await.map_err(io::Error::other)?
+        self.client.ask(query).await
     }
 }
 
-fn tcp(server: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = if server.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
-    Ok(socket)
-}
-
-fn udp(server: SocketAddr) -> io::Result<UdpSocket> {
-    let any = if server.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
-    let random_source = || {
-        let port = FIRST_SOURCE_PORT | u16::from_be_bytes(swarm_identity::random::bytes());
-        SocketAddr::new(any, port)
-    };
-    let sources: [SocketAddr; BIND_ATTEMPTS] = std::array::from_fn(|_| random_source());
-    let socket = std::net::UdpSocket::bind(sources.as_slice())?;
-    setsockopt(&socket, Mark, &OWN_QUERY_MARK)?;
-    socket.connect(server)?;
-    socket.set_nonblocking(true)?;
-    UdpSocket::from_std(socket)
+fn random_source_port() -> u16 {
+    FIRST_SOURCE_PORT | u16::from_be_bytes(swarm_identity::random::bytes())
 }

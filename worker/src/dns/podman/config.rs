@@ -3,6 +3,7 @@
 
 use crate::concurrency::background::BackgroundTasks;
 use crate::files::bounded::read_at_most;
+use crate::served::SharedDirectory;
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use std::collections::BTreeMap;
@@ -12,10 +13,11 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
+use swarm_overlay::dns::HostChange;
 use swarm_overlay::dns::podman::PodmanNetwork;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 /// Podman has no setting for this path. It creates the directory before it calls netavark.
 const NETWORKS_DIR: &str = "/run/containers/networks";
@@ -30,47 +32,58 @@ const FILE_CHANGED: AddWatchFlags =
 /// The networks by the names of their files.
 type Networks = BTreeMap<OsString, Arc<PodmanNetwork>>;
 
-#[derive(Default)]
+#[derive(Clone)]
 pub(crate) struct AardvarkConfig {
-    networks: watch::Sender<Networks>,
+    directory: Arc<SharedDirectory>,
+    changed: watch::Sender<()>,
     /// Locked by the task that watches the files.
     watcher: Arc<Mutex<()>>,
 }
 
 impl AardvarkConfig {
-    /// Starts to watch the files unless that is being done, so a host without Podman containers watches nothing.
-    pub(crate) fn subscribe(&self, tasks: &BackgroundTasks) -> watch::Receiver<Networks> {
-        if let Ok(watcher) = self.watcher.clone().try_lock_owned() {
-            let (networks, stop) = (self.networks.clone(), tasks.stop.clone());
-            tasks.spawn(async move {
-                let _watcher = watcher;
-                let Some(Err(e)) = stop.run_until_cancelled(follow(&networks)).await else { return };
-                networks.send_replace(Networks::new());
-                // The directory is missing if another program than Podman calls netavark.
-                if e.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!("cannot resolve names on Podman's networks: {CONFIG_DIR}: {e}");
-                }
-            });
-        }
-        self.networks.subscribe()
+    pub(crate) fn new(directory: Arc<SharedDirectory>) -> Self {
+        Self { directory, changed: watch::Sender::new(()), watcher: Arc::default() }
     }
-}
 
-/// Reads without a blocking task, because the files are small and `/run` is in memory.
-async fn follow(networks: &watch::Sender<Networks>) -> io::Result<Infallible> {
-    let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
-    let readable = register(inotify.as_fd().try_clone_to_owned()?)?;
-    networks.send_replace(watch_and_read_all(&inotify)?);
-    loop {
-        let events = readable.async_io(Interest::READABLE, |_| Ok(inotify.read_events()?)).await?;
-        for event in events {
-            match event.name.filter(|_| event.mask.intersects(FILE_CHANGED)) {
-                // netavark rewrites files in place, one after the other. So the other files may be incomplete now.
-                Some(name) => networks.send_modify(|networks| read_file(name, networks)),
-                // The directory has appeared or gone, or events were lost.
-                None => drop(networks.send_replace(watch_and_read_all(&inotify)?)),
+    /// Notifies when the directory has other Podman networks. Starts to watch the files unless that is being done, so a host without Podman
+    /// containers watches nothing.
+    pub(crate) fn subscribe(&self, tasks: &BackgroundTasks) -> watch::Receiver<()> {
+        if let Ok(watcher) = self.watcher.clone().try_lock_owned() {
+            tasks.spawn_until_stopped(self.clone().watch(watcher));
+        }
+        self.changed.subscribe()
+    }
+
+    async fn watch(self, _watcher: OwnedMutexGuard<()>) {
+        let Err(e) = self.follow().await;
+        self.publish(&Networks::new());
+        // The directory is missing if another program than Podman calls netavark.
+        if e.kind() != io::ErrorKind::NotFound {
+            tracing::warn!("cannot resolve names on Podman's networks: {CONFIG_DIR}: {e}");
+        }
+    }
+
+    /// Reads without a blocking task, because the files are small and `/run` is in memory.
+    async fn follow(&self) -> io::Result<Infallible> {
+        let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
+        let readable = register(inotify.as_fd().try_clone_to_owned()?)?;
+        let mut networks = watch_and_read_all(&inotify)?;
+        loop {
+            self.publish(&networks);
+            for event in readable.async_io(Interest::READABLE, |_| Ok(inotify.read_events()?)).await? {
+                match event.name.filter(|_| event.mask.intersects(FILE_CHANGED)) {
+                    // netavark rewrites files in place, one after the other. So the other files may be incomplete now.
+                    Some(name) => read_file(name, &mut networks),
+                    // The directory has appeared or gone, or events were lost.
+                    None => networks = watch_and_read_all(&inotify)?,
+                }
             }
         }
+    }
+
+    fn publish(&self, networks: &Networks) {
+        self.directory.change_host(HostChange::PodmanNetworks(networks.values().cloned().collect()));
+        self.changed.send_replace(());
     }
 }
 

@@ -15,6 +15,7 @@ use swarm_kernel::{InterfaceArrival, KernelError};
 use swarm_model::{EndpointId, SandboxId};
 use swarm_netns::{MountChanges, NetNs, NsError};
 use swarm_overlay::PortName;
+use swarm_overlay::dns::SearchChange;
 use tokio::time::{Instant, sleep};
 
 /// An engine that has not used an endpoint within this time has given up, or was killed.
@@ -115,8 +116,9 @@ async fn claim_if_arrived(
     // The container may have joined another network while its namespace was opened.
     let networks =
         host.sandboxes.store.get(sandbox.id).map_or_else(|| sandbox.networks(), |latest| latest.networks());
-    live.dns_networks.set(networks);
-    live.dns_networks.set_engine_order(host.names.engine_names.order(sandbox.id));
+    live.names.set_networks(networks);
+    let order = host.served.directory.read().host().engine().order(sandbox.id);
+    live.names.change(SearchChange::EngineOrder(order));
     let (port, former_name) = (PortName::of_endpoint(link.endpoint), link.ifname.clone());
     let internal = |e: KernelError| WorkerError::Internal(e.to_string());
     let arrival =
@@ -172,14 +174,17 @@ async fn open_container(
         }
     };
     let busy = live.busy.lock().await;
+    // A server without the networks would forward their names.
+    live.names.set_networks(sandbox.networks());
     let path = host.config.netns_of(sandbox.id);
     let mounting = tokio::task::spawn_blocking(move || netns.bind_at(&path));
-    let (mounted, ()) = tokio::join!(mounting, live.serve_container(&host.names, &host.tasks));
+    let (mounted, ()) = tokio::join!(mounting, live.serve_container(&host.tasks));
     if let Err(e) = mounted
         .map_err(|e| WorkerError::Internal(e.to_string()))
         .and_then(|result| result.map_err(Into::into))
     {
-        live.stop.cancel();
+        live.dns_redirect.hand_over(&live.netns).await;
+        live.end();
         host.sandboxes.live.remove(sandbox.id);
         return Err(e);
     }

@@ -8,14 +8,12 @@
 //! interface, and then the engine moves it back.
 
 mod arrival;
-mod dns_rules;
 mod naming;
 mod publish;
 mod release;
 mod task;
 
 pub(super) use arrival::{release_if_unused, watch_arrival};
-pub(crate) use dns_rules::renew_dns_rules;
 pub(crate) use naming::{ContainerNames, is_task_endpoint, name_container, shares_name};
 pub(crate) use publish::publish_container;
 pub(crate) use release::{EndpointRef, release_endpoint, release_interface};

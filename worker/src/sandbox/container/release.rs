@@ -91,7 +91,7 @@ pub(crate) async fn release_endpoint(host: Arc<WorkerContext>, reference: Endpoi
         end(&host, id).await;
     } else {
         if let Some(live) = &live {
-            live.dns_networks.set(remaining);
+            live.names.set_networks(remaining);
         }
         host.apply_and_wait_removed(id).await;
     }

@@ -9,7 +9,7 @@ mod filter;
 pub(crate) mod fuzz;
 
 use crate::context::WorkerContext;
-use crate::dns::{Answerer, ForwardTo};
+use crate::dns::Answerer;
 use crate::rule_failures::RuleFailures;
 use ipnet::IpNet;
 use nix::errno::Errno;
@@ -42,7 +42,7 @@ struct TapServer {
 /// Answers the requests of a sandbox's virtual machine until the sandbox ends.
 pub(crate) fn serve_tap(host: &Arc<WorkerContext>, id: SandboxId) {
     let Some(live) = host.sandboxes.live.get(id) else { return };
-    let names = Arc::new(Answerer::new(live.dns_context(&host.names, ForwardTo::Host)));
+    let names = Arc::new(Answerer::new(host.names.clone(), id));
     let server =
         TapServer { host: host.clone(), id, names, failures: live.failures.clone(), stop: live.stop.clone() };
     host.tasks.spawn(async move {

@@ -3,13 +3,15 @@
 //! The first network that knows a name answers, in the engine's order. Otherwise a container's `db` could be that of another project, which
 //! only shares a network of the cluster with it.
 
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use swarm_model::{NetworkId, SandboxId};
 
 /// One of a container's networks.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum SearchedNetwork {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SearchedNetwork {
     OfCluster(NetworkId),
     OfEngine {
         /// The engine's id.
@@ -20,42 +22,39 @@ pub(crate) enum SearchedNetwork {
 }
 
 /// What the engine has said about its running containers, by their ids.
-#[derive(Default)]
-pub(crate) struct EngineNames(Mutex<HashMap<String, ContainerNetworks>>);
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct EngineNames(BTreeMap<String, ContainerNetworks>);
 
-#[derive(Default)]
-pub(crate) struct ContainerNetworks {
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ContainerNetworks {
     /// `None` if the container is on no network of the cluster.
-    pub(crate) sandbox: Option<SandboxId>,
-    pub(crate) order: Vec<SearchedNetwork>,
+    pub sandbox: Option<SandboxId>,
+    pub order: Vec<SearchedNetwork>,
     /// The container's own names on each network of the engine.
-    pub(crate) names: BTreeMap<String, Vec<String>>,
+    pub names: BTreeMap<String, Vec<String>>,
 }
 
 impl EngineNames {
-    pub(crate) fn set(&self, container: &str, networks: ContainerNetworks) {
-        self.0.lock().insert(container.to_owned(), networks);
+    pub(super) fn set(&mut self, container: &str, networks: ContainerNetworks) {
+        self.0.insert(container.into(), networks);
     }
 
     /// The order in which a container's networks are searched; empty if the engine has not described it yet.
-    pub(crate) fn order(&self, sandbox: SandboxId) -> Vec<SearchedNetwork> {
-        let containers = self.0.lock();
-        let found = containers.values().find(|container| container.sandbox == Some(sandbox));
+    pub fn order(&self, sandbox: SandboxId) -> Vec<SearchedNetwork> {
+        let found = self.0.values().find(|container| container.sandbox == Some(sandbox));
         found.map(|container| container.order.clone()).unwrap_or_default()
     }
 
-    pub(crate) fn remove(&self, container: &str) {
-        self.0.lock().remove(container);
+    pub(super) fn remove(&mut self, container: &str) {
+        self.0.remove(container);
     }
 
-    /// Forgets containers that are gone.
-    pub(crate) fn keep(&self, is_running: impl Fn(&str) -> bool) {
-        self.0.lock().retain(|container, _| is_running(container));
+    pub fn containers(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
     }
 
     fn has(&self, network: &str, name: &str) -> bool {
-        let containers = self.0.lock();
-        let mut names = containers.values().filter_map(|container| container.names.get(network)).flatten();
+        let mut names = self.0.values().filter_map(|container| container.names.get(network)).flatten();
         names.any(|known| known.eq_ignore_ascii_case(name))
     }
 
@@ -88,6 +87,8 @@ impl EngineNames {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::string::ToString;
+    use alloc::vec;
     use swarm_model::Id;
 
     #[test]
@@ -103,9 +104,9 @@ mod tests {
             SearchedNetwork::OfCluster(second),
             of_engine("last", &[]),
         ];
-        let names = EngineNames::default();
+        let mut names = EngineNames::default();
         let on = |network: &str, name: &str| ContainerNetworks {
-            names: BTreeMap::from([(network.to_owned(), vec![name.to_owned()])]),
+            names: BTreeMap::from([(network.into(), vec![name.into()])]),
             ..ContainerNetworks::default()
         };
         names.set("a", on("shop", "db"));
@@ -117,7 +118,7 @@ mod tests {
         assert_eq!(searched("mail"), [first, second]);
         assert_eq!(searched("web"), [first, second, new]);
         names.remove("a");
-        assert_eq!(searched("db"), [first, second, new]);
+        assert_eq!(names.networks_to_search("db", &[second, new, first], &order), [first, second, new]);
         assert_eq!(names.networks_to_search("db", &[second, first], &[]), [second, first]);
     }
 }

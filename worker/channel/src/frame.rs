@@ -13,31 +13,31 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use zeroize::Zeroizing;
 
-/// A daemon kills a proxy of another version, and loses its connections. Prefer the compatible changes that `message.rs` describes.
-pub(super) const VERSION: u8 = 1;
+/// A daemon kills a helper of another version, and loses its connections. Prefer compatible changes of the messages.
+const VERSION: u8 = 1;
 /// Leaves 64 KiB of certificates for each of `MAX_ROUTES` hosts.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
-const MAX_DESCRIPTORS: usize = 2;
+const MAX_DESCRIPTORS: usize = 3;
 const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS));
 
-pub(super) struct Frame {
+pub struct Frame {
     /// May contain private keys.
     message: Zeroizing<Vec<u8>>,
-    pub(super) descriptors: Vec<OwnedFd>,
+    pub descriptors: Vec<OwnedFd>,
 }
 
 impl Frame {
-    pub(super) fn new(message: &impl Serialize, descriptors: Vec<OwnedFd>) -> io::Result<Self> {
+    pub fn new(message: &impl Serialize, descriptors: Vec<OwnedFd>) -> io::Result<Self> {
         let message = rmp_serde::to_vec_named(message).map_err(io::Error::other)?;
         Ok(Self { message: Zeroizing::new(message), descriptors })
     }
 
     /// The error omits the decoder's text, which can quote the message.
-    pub(super) fn decode<T: DeserializeOwned>(&self) -> io::Result<T> {
+    pub fn decode<T: DeserializeOwned>(&self) -> io::Result<T> {
         rmp_serde::from_slice(&self.message).map_err(|_| io::Error::other("unknown control message"))
     }
 
-    pub(super) async fn send(&self, stream: &mut UnixStream) -> io::Result<()> {
+    pub async fn send(&self, stream: &mut UnixStream) -> io::Result<()> {
         let length = check_length(u32::try_from(self.message.len()).unwrap_or(u32::MAX))?;
         let socket = &*stream;
         socket.async_io(Interest::WRITABLE, || send_version(socket, &self.descriptors)).await?;
@@ -45,7 +45,7 @@ impl Frame {
         stream.write_all(&self.message).await
     }
 
-    pub(super) async fn receive(stream: &mut UnixStream) -> io::Result<Self> {
+    pub async fn receive(stream: &mut UnixStream) -> io::Result<Self> {
         let socket = &*stream;
         let descriptors = socket.async_io(Interest::READABLE, || receive_version(socket)).await?;
         let length = check_length(stream.read_u32().await?)?;
@@ -89,5 +89,23 @@ fn receive_version(socket: &UnixStream) -> io::Result<Vec<OwnedFd>> {
         (0, _) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the control socket was closed")),
         (_, [VERSION]) => Ok(descriptors),
         (_, [version]) => Err(io::Error::other(format!("unknown control protocol version {version}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::time::timeout;
+
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    #[tokio::test]
+    async fn oversized_frame_and_unknown_version_are_rejected() {
+        for header in [[VERSION, 0xff, 0, 0, 0], [VERSION + 1, 0, 0, 0, 0]] {
+            let (mut sender, mut receiver) = UnixStream::pair().unwrap();
+            sender.write_all(&header).await.unwrap();
+            assert!(timeout(DEADLINE, Frame::receive(&mut receiver)).await.unwrap().is_err());
+        }
     }
 }

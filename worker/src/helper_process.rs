@@ -1,0 +1,59 @@
+//! Starts and kills the processes that outlive the daemon: the proxy and the standby.
+
+use nix::sys::signal::Signal;
+use std::ffi::{CStr, OsStr};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::UnixListener;
+use std::process::Stdio;
+use std::time::Duration;
+use swarm_netns::Process;
+use swarm_proxy::control::FileId;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+/// This path works even if an upgrade has replaced the binary.
+const EXECUTABLE: &str = "/proc/self/exe";
+/// The ports of a killed helper are free when it has exited.
+const EXIT_DEADLINE: Duration = Duration::from_secs(2);
+
+pub(crate) fn own_executable() -> io::Result<FileId> {
+    std::fs::metadata(EXECUTABLE).map(|file| FileId { device: file.dev(), inode: file.ino() })
+}
+
+/// The child inherits the calling thread's network namespace, and drops its privileges itself. Its standard input is the control socket.
+/// Returns `None` if it has exited already.
+pub(crate) fn spawn(name: &'static CStr, flag: &str, socket: UnixListener) -> io::Result<Option<Process>> {
+    let mut command = Command::new(EXECUTABLE);
+    command.arg0(OsStr::from_bytes(name.to_bytes())).arg(flag).env_clear().current_dir("/");
+    command.stdin(OwnedFd::from(socket)).stdout(Stdio::null()).stderr(log_destination());
+    // In its own process group, the helper gets no signals from the daemon's terminal.
+    let child = command.process_group(0).spawn()?;
+    let process = child.id().and_then(|pid| Process::open(pid.try_into().ok()?).ok());
+    tokio::spawn(reap(name, child));
+    Ok(process)
+}
+
+pub(crate) async fn kill(process: Option<Process>) {
+    let Some(process) = process else { return };
+    match process.signal(Signal::SIGKILL) {
+        Ok(()) => drop(timeout(EXIT_DEADLINE, process.exited()).await),
+        Err(error) => tracing::warn!(%error, pid = process.id().pid, "cannot kill a helper process"),
+    }
+}
+
+/// A helper shares the daemon's journal or log file. It gets no terminal, and no pipe, whose reader would wait for it to exit.
+fn log_destination() -> Stdio {
+    let kind = std::fs::metadata("/proc/self/fd/2").map(|file| file.file_type());
+    if kind.is_ok_and(|kind| kind.is_file() || kind.is_socket()) { Stdio::inherit() } else { Stdio::null() }
+}
+
+async fn reap(name: &CStr, mut child: Child) {
+    if let Ok(status) = child.wait().await
+        && !status.success()
+    {
+        tracing::info!("{} has exited with {status}", name.to_string_lossy());
+    }
+}
