@@ -18,8 +18,6 @@ const REQUESTS: [(&str, &str); 2] = [
     ("port", "timeout 5 wget -qO- http://127.0.0.1:8080/a"),
     ("route", "timeout 5 wget -qO- --tries 1 --header Host:shop.example.test http://127.0.0.1/a"),
 ];
-const CUT_OFF: &str = "ip link set eth0 down";
-const RECONNECT: &str = "ip link set eth0 up && ip route add default via 10.88.0.253";
 /// The bounds of how long a fault lasts, in seconds.
 const LASTS: (usize, usize) = (1, 9);
 /// The time for the stack to be whole again.
@@ -108,8 +106,7 @@ fn stack_file() -> String {
 fn kill_host(engine: &Engine<'_>) -> Result<()> {
     let host = engine.host;
     let processes = host.sh("docker ps -q | xargs -r docker inspect -f '{{.State.Pid}}' | xargs")?.ok()?;
-    host.sh(CUT_OFF)?.ok()?;
-    host.kill()?;
+    host.fail()?;
     host.kill_proxies()?;
     engine.kill()?;
     host.sh(&format!("kill -9 {processes}; true"))?.ok()?;
@@ -122,7 +119,7 @@ fn inject(world: &World, engine: &Engine<'_>, fault: Fault, lasts: usize, round:
         Fault::KillDaemon => host.kill()?,
         Fault::RestartDaemon => host.stop()?,
         Fault::KillEngine => engine.kill()?,
-        Fault::CutOff => host.sh(CUT_OFF)?.ok().map(drop)?,
+        Fault::CutOff => host.disconnect()?,
         Fault::KillHost => kill_host(engine)?,
         Fault::Update => {
             let update = format!("docker service update -d --env-add ROUND={round} shop_web");
@@ -133,10 +130,9 @@ fn inject(world: &World, engine: &Engine<'_>, fault: Fault, lasts: usize, round:
     match fault {
         Fault::KillDaemon | Fault::RestartDaemon => host.start(),
         Fault::KillEngine => engine.start(&[]),
-        Fault::CutOff => host.sh(RECONNECT)?.ok().map(drop),
+        Fault::CutOff => host.reconnect(),
         Fault::KillHost => {
-            host.sh(RECONNECT)?.ok()?;
-            host.start()?;
+            host.recover()?;
             engine.start(&[])
         }
         Fault::Update => Ok(()),

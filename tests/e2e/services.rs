@@ -190,7 +190,7 @@ fn tasks_of_a_lost_host_run_elsewhere_and_end_at_its_return() {
         .ok()?;
         all_run(h1, "web", 3)?;
         let left = container_of(h3, "web", "")?;
-        h3.kill()?;
+        h3.fail()?;
         eventually("the task of h3 runs elsewhere", || {
             let tasks = running(h1, "web")?;
             ensure!(tasks.len() == 3 && !tasks.iter().any(|task| task.contains(" h3 ")), "{tasks:#?}");
@@ -198,7 +198,7 @@ fn tasks_of_a_lost_host_run_elsewhere_and_end_at_its_return() {
             Ok(())
         })?;
         h3.sh(&format!("docker inspect --format '{{{{.State.Running}}}}' {left} | grep true"))?.ok()?;
-        h3.start()?;
+        h3.recover()?;
         eventually("the duplicate ends", || {
             let running = h3.sh("docker ps -q")?.ok()?;
             ensure!(running.is_empty(), "{running}");

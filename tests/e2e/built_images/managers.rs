@@ -23,7 +23,7 @@ fn new_node_gets_the_image_after_the_receiving_manager_died() {
         let engine = Engine::start_on(h4, w.dir())?;
         h4.start()?;
         web_project(w, h1, DATA)?.ctl("stack deploy --detach shop")?.ok()?;
-        h1.kill()?;
+        h1.fail()?;
         join(h4, h2)?;
         scale(h2, 2)?;
         let first = wait_for_page(h4, "shop_web", "one")?;
@@ -99,7 +99,7 @@ fn only_manager_is_demoted_after_its_successor_has_the_images() {
             Ok(())
         })?;
         ensure!(stored_bytes(h1)? > DATA, "{:?}", stored_files(h1)?);
-        h1.kill()?;
+        h1.fail()?;
         let _engine = Engine::start_on(h2, w.dir())?;
         scale(h2, 2)?;
         wait_for_page(h2, "shop_web", "one").map(drop)

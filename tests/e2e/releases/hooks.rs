@@ -146,12 +146,12 @@ fn no_step_is_repeated_when_the_leader_or_its_node_is_lost() {
         shop.create("hold-a")?;
         shop.deploy(Web { version: 2, replicas: 2, ..HOOKED }, "-d")?.ok()?;
         shop.wait_for_steps("a1 b1 a2")?;
-        node.kill()?;
+        node.fail()?;
         within(LOST_NODE_LIMIT, "the hook fails", || {
             ensure_contains(&shop.ctl("service inspect shop_web")?.ok()?, &["result unknown"])
         })?;
         shop.remove("hold-a")?;
-        node.start()?;
+        node.recover()?;
         w.wait_until_ready(4)?;
         shop.wait_for_results(&["succeeded", "failed"])?;
         shop.wait_for_versions("11")?;
