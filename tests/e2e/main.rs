@@ -15,6 +15,7 @@ mod contexts;
 mod contract;
 mod copies;
 mod daemon_crashes;
+mod daemon_grace;
 mod data_path;
 mod data_plane;
 mod deployers;

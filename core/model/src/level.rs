@@ -8,6 +8,8 @@ pub const FEATURE_LEVEL: u32 = 12;
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
 /// The first level at which files of a project travel with a release, and nodes mount them.
 pub const PROJECT_FILES_LEVEL: u32 = 12;
+/// The first level at which a node without a session keeps its tasks while its host responds.
+pub const CRASH_GRACE_LEVEL: u32 = 12;
 /// The first level at which a slot keeps its anonymous volumes on its node.
 pub const ANONYMOUS_VOLUMES_LEVEL: u32 = 12;
 /// The first level at which a release knows which of its services were in the stack's files.

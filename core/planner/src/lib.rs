@@ -15,6 +15,7 @@
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
+//! `grace` decides whether a node without a session keeps its tasks.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -32,6 +33,7 @@ mod counts;
 mod drain;
 mod drain_order;
 mod gate;
+mod grace;
 mod hook;
 mod image_cleanup;
 mod load;
@@ -68,6 +70,7 @@ pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
+pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
 pub use lost::is_task_lost;
 pub use move_result::{MoveResult, move_result};

@@ -6,8 +6,8 @@
 use swarm_model::{Node, NodeState, Task};
 use swarm_state::State;
 
-/// How long tasks stay on a Down node whose daemon has announced a restart.
-const ANNOUNCED_STOP_MS: u64 = 2 * 60_000;
+/// How long tasks stay on a Down node whose daemon has announced a restart, or has crashed on a live host.
+pub const ANNOUNCED_STOP_MS: u64 = 2 * 60_000;
 
 /// True if the node is down, or has no engine. A daemon that is restarting gets some time first.
 pub fn is_node_lost(node: &Node, now_ms: u64) -> bool {

@@ -5,6 +5,7 @@ mod anonymous;
 mod canaries;
 mod drain_safety;
 mod drains;
+mod graces;
 mod hooks;
 mod image_cleanup;
 mod lost;

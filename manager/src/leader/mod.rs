@@ -8,6 +8,7 @@ mod corrections;
 mod departures;
 mod feature_level;
 mod hand_overs;
+mod host_probes;
 mod image_cleanup;
 mod leader_log;
 mod liveness;
@@ -29,6 +30,7 @@ pub use departures::{Departure, next_departure};
 pub use feature_level::{ManagerReport, next_feature_level};
 use futures::StreamExt;
 pub use hand_overs::run_hand_overs;
+use host_probes::HostProbes;
 pub use image_cleanup::remove_unused_images;
 pub use leader_log::log_leader_changes;
 use liveness::{Contacts, GracePeriods, Liveness, StateChange, StateSince};
@@ -82,6 +84,7 @@ struct Rounds {
     /// When this manager became the leader after an election among several voters.
     elected_at: Option<Instant>,
     liveness: Liveness,
+    host_probes: HostProbes,
     newest_secrets: secret_rotation::NewestGeneration,
     departures: Backoff<DepartureAttempt>,
     levels: Backoff<feature_level::KnownLevels>,
@@ -93,6 +96,8 @@ impl Rounds {
     async fn run(&mut self, ctx: &ManagerContext) {
         let status = ctx.raft.status();
         let current_leader = leader(&status);
+        let leads = current_leader == Leader::Here;
+        self.host_probes.run_round(ctx, leads).await;
         match &current_leader {
             Leader::Here => {}
             Leader::There(member) => self.forward_reports(ctx, member).await,
@@ -102,7 +107,6 @@ impl Rounds {
                 return;
             }
         }
-        let leads = current_leader == Leader::Here;
         if leads != self.leads {
             // A leader and a follower watch different nodes, so the grace periods begin again.
             self.liveness = Liveness::default();
@@ -145,7 +149,7 @@ impl Rounds {
             self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
         let grace_periods = grace_periods.after_election(since_election, ctx.raft.timing().election_delay());
         let unreachable = ctx.no_answer_reports.unreachable_nodes(Instant::now());
-        let changes = ctx.replica.read(|state| {
+        let mut changes = ctx.replica.read(|state| {
             let nodes = || state.nodes().filter(|node| view.is_responsible_for(state, node));
             let served: BTreeSet<NodeId> =
                 nodes().filter(|node| view.is_served(ctx, state, node)).map(|node| node.id).collect();
@@ -159,6 +163,7 @@ impl Rounds {
                 grace_periods,
             )
         });
+        changes.retain(|change| !self.host_probes.delays_down(ctx, &change.node));
         let proposals = changes
             .into_iter()
             .map(|change| record_state_change(ctx, change, unreachable.contains(&change.node)));

@@ -90,6 +90,15 @@ impl NoAnswerReports {
 
     /// The nodes that at least two others get no response from.
     pub fn unreachable_nodes(&self, now: Instant) -> BTreeSet<NodeId> {
+        self.nodes_reported_by(MIN_REPORTERS, now)
+    }
+
+    /// The nodes that any other gets no response from.
+    pub fn suspects(&self, now: Instant) -> BTreeSet<NodeId> {
+        self.nodes_reported_by(1, now)
+    }
+
+    fn nodes_reported_by(&self, min_reporters: usize, now: Instant) -> BTreeSet<NodeId> {
         let mut reports = self.own_reports();
         let mut stored = self.0.lock();
         stored
@@ -101,7 +110,7 @@ impl NoAnswerReports {
         for NoAnswerReport { by, of } in reports.into_iter().filter(|report| report.by != report.of) {
             reporters.entry(of).or_default().insert(by);
         }
-        reporters.into_iter().filter(|(_, by)| by.len() >= MIN_REPORTERS).map(|(of, _)| of).collect()
+        reporters.into_iter().filter(|(_, by)| by.len() >= min_reporters).map(|(of, _)| of).collect()
     }
 }
 

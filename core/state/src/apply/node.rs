@@ -4,7 +4,7 @@ use super::{Step, eviction, key_generations};
 use crate::limits::{MAX_HOSTNAME_BYTES, MAX_MESSAGE_BYTES, MAX_NODES, MAX_VERSION_BYTES};
 use crate::size;
 use crate::tables::Session;
-use crate::{AdmitNode, AnnounceStop, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply};
+use crate::{AdmitNode, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use swarm_model::{
@@ -149,11 +149,16 @@ pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refu
     Ok(Reply::Done)
 }
 
-/// Records that the node's daemon is restarting. Its tasks count as running in the meantime.
-pub fn announce_stop(step: &mut Step<'_>, stop: &AnnounceStop) -> Result<Reply, Refusal> {
-    let mut node = active_node_copy(step, stop.node)?;
-    check_session(step, stop.node, stop.session)?;
-    node.announced_stop = true;
+/// Records whether the node's daemon is expected back. Its tasks count as running in the meantime.
+pub fn set_grace(
+    step: &mut Step<'_>,
+    id: NodeId,
+    session: SessionId,
+    has_grace: bool,
+) -> Result<Reply, Refusal> {
+    let mut node = active_node_copy(step, id)?;
+    check_session(step, id, session)?;
+    node.announced_stop = has_grace;
     put(step, node);
     Ok(Reply::Done)
 }

@@ -8,11 +8,11 @@ use super::services::{ServiceChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL, GROWTH_LEVEL,
-    HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
-    POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL,
-    ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, VOLUME_MOVES_LEVEL,
-    highest_level,
+    ANONYMOUS_VOLUMES_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL,
+    GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL,
+    ORPHANS_LEVEL, POLICY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
+    RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -84,6 +84,7 @@ impl Command {
             | Self::RenewCertificate { .. }
             | Self::SetAcmeAccount(_) => ROUTES_LEVEL,
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
+            Self::EndGrace { .. } => CRASH_GRACE_LEVEL,
             Self::AdvanceRelease(_) => RELEASE_RUNS_LEVEL,
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
         }

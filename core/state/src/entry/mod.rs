@@ -185,7 +185,7 @@ pub enum Command {
     },
     /// From the leader. → `Done`.
     JudgeVersion(JudgeVersion),
-    /// From the dispatcher. → `Done`.
+    /// From the dispatcher, or from the leader for a daemon that has crashed. → `Done`.
     AnnounceStop(AnnounceStop),
     /// From the leader: no node sends new connections to these tasks anymore. At most `MAX_HAND_OVERS_PER_COMMAND`. → `Done`.
     FinishHandOvers(Vec<TaskId>),
@@ -251,6 +251,12 @@ pub enum Command {
     Promote(Promote),
     /// From the leader, since `RELEASE_RUNS_LEVEL`. → The reply to the command of a step, otherwise `Done`.
     AdvanceRelease(Box<AdvanceRelease>),
+    /// From the leader, since `CRASH_GRACE_LEVEL`: undoes `AnnounceStop`, because the host has failed. Rejected if a newer session
+    /// exists. → `Done`.
+    EndGrace {
+        node: NodeId,
+        session: SessionId,
+    },
 }
 
 impl Command {

@@ -9,6 +9,7 @@ use super::streams::{MAX_WAITING, StreamRequest, Streams};
 use crate::WorkerConfig;
 use crate::cluster::assignment::Assignments;
 use crate::concurrency::background::BackgroundTasks;
+use nix::sys::socket::{Backlog, listen};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -74,7 +75,14 @@ async fn bind_datagrams() -> UdpSocket {
 }
 
 async fn bind_streams() -> TcpListener {
-    bind_when_free("TCP", || async { TcpListener::bind(&wildcard_addresses()[..]).await }).await
+    bind_when_free("TCP", listen_for_streams).await
+}
+
+async fn listen_for_streams() -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(&wildcard_addresses()[..]).await?;
+    // The leader's probes queue up while this daemon is frozen. With a full queue, the host would look dead.
+    listen(&listener, Backlog::MAXALLOWABLE)?;
+    Ok(listener)
 }
 
 async fn bind_when_free<T, F: Future<Output = io::Result<T>>>(kind: &str, bind: impl Fn() -> F) -> T {

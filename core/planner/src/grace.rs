@@ -1,0 +1,162 @@
+//! Decides whether a node that has lost its session keeps its tasks, from probes of its host.
+//!
+//! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and `lost` waits for the node. Silence
+//! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none.
+
+use crate::lost::{ANNOUNCED_STOP_MS, is_node_lost};
+use crate::timers::Now;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState};
+use swarm_state::{AnnounceStop, Command, State};
+
+/// A host has failed when it has missed this many probes in a row.
+const MAX_MISSED_PROBES: u32 = 2;
+/// A daemon that loses its session again within this time has not recovered.
+const RECOVERY_MS: u64 = 10_000;
+const MAX_PARALLEL_PROBES: usize = 256;
+
+/// What one manager knows about the hosts of the nodes that take tasks.
+#[derive(Debug, Default)]
+pub struct HostWatch {
+    hosts: BTreeMap<NodeId, WatchedHost>,
+}
+
+#[derive(Debug, Default)]
+struct WatchedHost {
+    last_probe_ms: Option<u64>,
+    is_being_probed: bool,
+    /// Until then, silence ends no grace, because a firewall may drop all probes. So every manager probes every host once in advance.
+    has_ever_responded: bool,
+    /// Only the leader has doubts.
+    doubt: Option<Doubt>,
+    outage: Option<Outage>,
+}
+
+/// The results of the probes since a node lost its session or was reported as unreachable.
+#[derive(Debug, Clone, Copy, Default)]
+struct Doubt {
+    has_responded: bool,
+    missed_probes: u32,
+}
+
+impl Doubt {
+    fn is_undecided(self) -> bool {
+        !self.has_responded && self.missed_probes == 0
+    }
+
+    fn has_failed(self) -> bool {
+        self.missed_probes >= MAX_MISSED_PROBES
+    }
+}
+
+/// When a node was first and last seen without a session. The short sessions of a crash loop do not end an outage.
+#[derive(Debug, Clone, Copy)]
+struct Outage {
+    first_ms: u64,
+    last_ms: u64,
+}
+
+impl HostWatch {
+    /// Call this in each round. `suspects`: the nodes that any other node cannot reach. They are probed before their sessions time
+    /// out, so that the probe does not delay a failover.
+    pub fn observe(&mut self, state: &State, suspects: &BTreeSet<NodeId>, leads: bool, now: Now) {
+        self.hosts.retain(|id, _| state.node(id).is_some_and(|node| is_watched(state, node)));
+        for node in state.nodes().filter(|node| is_watched(state, node)) {
+            let host = self.hosts.entry(node.id).or_default();
+            host.track_outage(node, now.steady_ms);
+            let is_doubted = !is_ready(node) || suspects.contains(&node.id);
+            let needs_probes = leads && is_doubted && !is_node_lost(node, now.wall_ms);
+            host.doubt = needs_probes.then_some(host.doubt.unwrap_or_default());
+        }
+    }
+
+    /// Returns the nodes to probe now. Each needs a call of [`Self::finish_probe`].
+    pub fn begin_probes(&mut self, now: Now) -> Vec<NodeId> {
+        let running = self.hosts.values().filter(|host| host.is_being_probed).count();
+        let mut due: Vec<_> = self.hosts.iter_mut().filter(|(_, host)| host.is_probe_due()).collect();
+        due.sort_by_key(|(_, host)| (host.doubt.is_none(), host.last_probe_ms));
+        due.truncate(MAX_PARALLEL_PROBES.saturating_sub(running));
+        for (_, host) in &mut due {
+            host.is_being_probed = true;
+            host.last_probe_ms = Some(now.steady_ms);
+        }
+        due.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    pub fn finish_probe(&mut self, node: &Node, has_responded: bool) {
+        let Some(host) = self.hosts.get_mut(&node.id) else { return };
+        host.is_being_probed = false;
+        host.has_ever_responded |= has_responded;
+        let Some(doubt) = &mut host.doubt else { return };
+        let may_have_rebooted = doubt.has_failed() && !is_ready(node);
+        if !has_responded {
+            doubt.missed_probes = doubt.missed_probes.saturating_add(1);
+        } else if !may_have_rebooted {
+            *doubt = Doubt { has_responded, missed_probes: 0 };
+        }
+    }
+
+    /// The commands that begin and end graces.
+    pub fn commands(&self, state: &State) -> Vec<Command> {
+        self.hosts.iter().filter_map(|(id, host)| host.command(state, state.node(id)?)).collect()
+    }
+
+    /// True if the node must not become Down yet, because it may still get a grace.
+    pub fn delays_down(&self, state: &State, node: &NodeId) -> bool {
+        let Some((host, node)) = self.hosts.get(node).zip(state.node(node)) else { return false };
+        host.may_get_grace(node) && (host.doubt.is_none_or(Doubt::is_undecided) || host.is_alive())
+    }
+}
+
+impl WatchedHost {
+    fn track_outage(&mut self, node: &Node, now_ms: u64) {
+        if !is_ready(node) {
+            let first_ms = self.outage.map_or(now_ms, |outage| outage.first_ms);
+            self.outage = Some(Outage { first_ms, last_ms: now_ms });
+        } else if self.outage.is_some_and(|outage| now_ms.saturating_sub(outage.last_ms) >= RECOVERY_MS) {
+            self.outage = None;
+            // The probe in advance may have fallen into the outage.
+            self.last_probe_ms = None;
+        }
+    }
+
+    fn is_probe_due(&self) -> bool {
+        !self.is_being_probed && (self.doubt.is_some() || self.last_probe_ms.is_none())
+    }
+
+    fn is_alive(&self) -> bool {
+        self.doubt.is_some_and(|doubt| doubt.has_responded && !doubt.has_failed())
+    }
+
+    fn may_get_grace(&self, node: &Node) -> bool {
+        let outage_ms = self.outage.map_or(0, |outage| outage.last_ms.saturating_sub(outage.first_ms));
+        // A host that shuts down stops its engine first.
+        let runs_containers = node.engine.as_ref().is_some_and(|engine| !engine.is_away);
+        node.status.state == NodeState::Unknown
+            && !node.announced_stop
+            && runs_containers
+            && outage_ms < ANNOUNCED_STOP_MS
+    }
+
+    fn command(&self, state: &State, node: &Node) -> Option<Command> {
+        let has_died = self.doubt?.has_failed() && self.has_ever_responded;
+        let session = state.session(&node.id)?.id;
+        if has_died && node.announced_stop && !is_ready(node) {
+            return Some(Command::EndGrace { node: node.id, session });
+        }
+        let begins_grace = self.is_alive() && self.may_get_grace(node);
+        begins_grace.then_some(Command::AnnounceStop(AnnounceStop { node: node.id, session }))
+    }
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.state == NodeState::Ready
+}
+
+fn is_watched(state: &State, node: &Node) -> bool {
+    state.feature_level() >= CRASH_GRACE_LEVEL
+        && node.engine.is_some()
+        && node.status.state != NodeState::Disconnected
+        && state.session(&node.id).is_some()
+}

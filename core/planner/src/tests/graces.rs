@@ -1,0 +1,129 @@
+//! Tests when a node without a session keeps its tasks.
+
+use super::*;
+use alloc::collections::BTreeSet;
+
+/// A leader that watches h2.
+struct Watcher {
+    cluster: Cluster,
+    watch: HostWatch,
+    suspects: BTreeSet<swarm_model::NodeId>,
+}
+
+impl Watcher {
+    fn new() -> Self {
+        Self { cluster: Cluster::new(), watch: HostWatch::default(), suspects: BTreeSet::new() }
+    }
+
+    fn crash(&mut self) {
+        let state = NodeState::Unknown;
+        self.cluster.ask(Command::SetNodeStatus {
+            node: id(2),
+            state,
+            message: String::new(),
+            session: None,
+        });
+    }
+
+    fn stop(&mut self) {
+        self.cluster.ask(Command::AnnounceStop(AnnounceStop { node: id(2), session: id(2) }));
+        self.crash();
+    }
+
+    fn run(&mut self, seconds: u32, responds: bool) {
+        for _ in 0..seconds {
+            self.cluster.now_ms += 1000;
+            let now = Now { wall_ms: self.cluster.now_ms, steady_ms: self.cluster.now_ms };
+            self.watch.observe(&self.cluster.state, &self.suspects, true, now);
+            for node in self.watch.begin_probes(now) {
+                self.watch.finish_probe(self.cluster.state.node(&node).unwrap(), responds);
+            }
+            for command in self.watch.commands(&self.cluster.state) {
+                self.cluster.ask(command);
+            }
+        }
+    }
+
+    fn delays_down(&self) -> bool {
+        self.watch.delays_down(&self.cluster.state, &id(2))
+    }
+
+    fn keeps_tasks_when_down(&mut self) -> bool {
+        assert!(!self.delays_down());
+        self.cluster.lose(2);
+        !crate::lost::is_node_lost(self.cluster.state.node(&id(2)).unwrap(), self.cluster.now_ms)
+    }
+}
+
+#[test]
+fn crash_on_a_live_host_gets_two_minutes_across_leaders() {
+    let mut leader = Watcher::new();
+    leader.run(1, true);
+    leader.crash();
+    assert!(leader.delays_down(), "the host has not been probed since");
+    leader.run(1, true);
+    assert!(leader.keeps_tasks_when_down());
+    leader.watch = HostWatch::default();
+    leader.run(119, true);
+    assert!(leader.keeps_tasks_when_down());
+    leader.run(1, true);
+    assert!(!leader.keeps_tasks_when_down());
+}
+
+#[test]
+fn silent_suspect_is_lost_without_another_probe() {
+    let mut leader = Watcher::new();
+    leader.run(1, true);
+    leader.suspects.insert(id(2));
+    leader.run(1, false);
+    leader.crash();
+    assert!(!leader.keeps_tasks_when_down());
+}
+
+#[test]
+fn silence_ends_a_grace_and_a_reboot_does_not_renew_it() {
+    for end_daemon in [Watcher::crash, Watcher::stop] {
+        let mut leader = Watcher::new();
+        end_daemon(&mut leader);
+        for responds in [true, false, true, false] {
+            leader.run(1, responds);
+            assert!(leader.keeps_tasks_when_down());
+        }
+        for responds in [false, true] {
+            leader.run(1, responds);
+            assert!(!leader.keeps_tasks_when_down());
+        }
+    }
+}
+
+#[test]
+fn host_that_reboots_before_it_is_down_gets_no_grace() {
+    let mut leader = Watcher::new();
+    leader.crash();
+    leader.run(5, false);
+    leader.run(5, true);
+    assert!(!leader.keeps_tasks_when_down());
+}
+
+#[test]
+fn silence_ends_a_clean_stop_only_if_probes_have_worked() {
+    for is_filtered in [true, false] {
+        let mut leader = Watcher::new();
+        leader.run(1, !is_filtered);
+        leader.stop();
+        leader.run(5, false);
+        assert_eq!(leader.keeps_tasks_when_down(), is_filtered);
+    }
+}
+
+#[test]
+fn crash_loop_gets_no_grace_after_two_minutes_until_it_recovers() {
+    let mut leader = Watcher::new();
+    for (ready_seconds, keeps_tasks) in [(1, true), (1, true), (1, true), (1, false), (10, true)] {
+        leader.cluster.connect(2);
+        leader.run(ready_seconds, true);
+        leader.crash();
+        leader.run(50, true);
+        assert_eq!(leader.keeps_tasks_when_down(), keeps_tasks);
+    }
+}

@@ -1,0 +1,75 @@
+//! Tests that tasks stay on a live host whose daemon is away, and leave a host that does not respond.
+
+mod slow {
+    use crate::services::{all_run, container_of, form, swarm, wait_for_engines};
+    use anyhow::{Result, ensure};
+    use swarm_tests::docker::{Engine, IMAGE};
+    use swarm_tests::{Host, Setup, eventually, scenario};
+
+    /// Runs a task on `node` that could move to `manager`, and returns its container.
+    fn run_task_on(node: &Host, manager: &Host) -> Result<String> {
+        manager.ctl(&format!("node update --availability pause {}", manager.name))?.ok()?;
+        let create = "docker service create -d --no-resolve-image --stop-grace-period 0s --name web";
+        swarm(manager, &format!("{create} {IMAGE} sleep 10000"))?.ok()?;
+        all_run(manager, "web", 1)?;
+        manager.ctl(&format!("node update --availability active {}", manager.name))?.ok()?;
+        container_of(node, "web", "")
+    }
+
+    fn wait_until_down(node: &Host, manager: &Host) -> Result<()> {
+        eventually("the node is Down", || {
+            ensure!(manager.nodes()?.iter().any(|row| row.hostname == node.name && row.status == "Down"));
+            Ok(())
+        })
+    }
+
+    fn ensure_task_stayed(node: &Host, manager: &Host, container: &str) -> Result<()> {
+        let tasks = all_run(manager, "web", 1)?;
+        ensure!(tasks.iter().all(|task| task.contains(&node.name)), "{tasks:?}");
+        ensure!(container_of(node, "web", "")? == container, "the container was replaced");
+        Ok(())
+    }
+
+    #[test]
+    fn killed_leader_keeps_its_task_until_its_host_fails() {
+        scenario(Setup::hosts(3).quick_elections(), |w| {
+            let h1 = w.host(1);
+            let h2 = w.host(2);
+            let _engines = [Engine::start_on(h1, w.dir())?, Engine::start_on(h2, w.dir())?];
+            w.form(&["manager", "manager"])?;
+            wait_for_engines(h2, 2)?;
+            let container = run_task_on(h1, h2)?;
+            h1.kill()?;
+            wait_until_down(h1, h2)?;
+            h1.start()?;
+            w.wait_until_ready(3)?;
+            ensure_task_stayed(h1, h2, &container)?;
+
+            h1.kill()?;
+            wait_until_down(h1, h2)?;
+            h1.disconnect()?;
+            container_of(h2, "web", "").map(drop)
+        });
+    }
+
+    #[test]
+    fn frozen_daemon_keeps_its_task_but_a_firewalled_host_does_not() {
+        scenario(Setup::hosts(2), |w| {
+            let _engines = form(w, 2)?;
+            let h1 = w.host(1);
+            let h2 = w.host(2);
+            let container = run_task_on(h2, h1)?;
+            h2.freeze()?;
+            wait_until_down(h2, h1)?;
+            h2.thaw()?;
+            w.wait_until_ready(2)?;
+            ensure_task_stayed(h2, h1, &container)?;
+
+            // With a rate limit on ICMP errors, most probes would only time out.
+            h2.sh("echo 0 >/proc/sys/net/ipv4/icmp_ratemask")?.ok()?;
+            let chain = "chain input { type filter hook input priority 0; iifname eth0 reject; }";
+            h2.sh(&format!("echo 'table ip partition {{ {chain}; }}' | nft -f -"))?.ok()?;
+            container_of(h1, "web", "").map(drop)
+        });
+    }
+}
