@@ -64,7 +64,7 @@ fn manager_ends_when_its_disk_fails_and_the_others_go_on() {
 }
 
 /// Gives the host a small disk for its state. To be called before its daemon starts.
-fn mount_small_disk(host: &Host) -> Result<()> {
+pub(crate) fn mount_small_disk(host: &Host) -> Result<()> {
     let dir = host.state_dir();
     let dir = dir.display();
     host.sh(&format!("mkdir -p {dir} && mount -t tmpfs -o size=160m tmpfs {dir}"))?.ok().map(drop)
@@ -72,14 +72,14 @@ fn mount_small_disk(host: &Host) -> Result<()> {
 
 /// Fills the disk except for 8 MiB, which writes in progress still need. If the disk became full in the middle of a write, that
 /// would count as a broken disk.
-fn fill_disk(host: &Host) -> Result<()> {
+pub(crate) fn fill_disk(host: &Host) -> Result<()> {
     let dir = host.state_dir();
     let dir = dir.display();
     let left = "$(($(stat -f -c '%a * %S' .) - 8388608))";
     host.sh(&format!("cd {dir} && fallocate -l {left} ballast"))?.ok().map(drop)
 }
 
-fn free_disk(host: &Host) -> Result<()> {
+pub(crate) fn free_disk(host: &Host) -> Result<()> {
     host.sh(&format!("rm {}/ballast", host.state_dir().display()))?.ok().map(drop)
 }
 

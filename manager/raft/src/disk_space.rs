@@ -1,40 +1,65 @@
 //! Decides when the disk under the log counts as full, before writes fail.
 //!
 //! If a write to the log fails because the disk is full, the manager has to stop. So it takes no new commands once less
-//! than the reserve is free. The reserve is for what it must still write: entries in progress, a vote, and a leader's
-//! first entry.
+//! than the reserve is free. The reserve is for what it must still write: entries in progress, a vote, a leader's
+//! first entry, and the commands that `disk_reserve.rs` admits.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use nix::sys::statfs::{EXT4_SUPER_MAGIC, statfs};
 use nix::sys::statvfs::statvfs;
+use nix::unistd::geteuid;
 
-/// Returns how many bytes a file system has free for this process.
+/// Returns how many bytes a file system has free for any user.
 type FreeSpaceLookup = dyn Fn(&Path) -> io::Result<u64> + Send + Sync;
 
 /// Looks up free space. Tests replace the lookup.
 #[derive(Clone)]
-pub struct FreeSpace(Arc<FreeSpaceLookup>);
+pub struct FreeSpace {
+    for_any_user: Arc<FreeSpaceLookup>,
+    for_root: fn(&Path) -> Option<u64>,
+}
 
 impl FreeSpace {
     /// Uses `ask` instead of asking the kernel.
     pub fn from_fn(ask: impl Fn(&Path) -> io::Result<u64> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(ask))
+        Self { for_any_user: Arc::new(ask), for_root: |_| None }
     }
 
     pub fn bytes_at(&self, path: &Path) -> io::Result<u64> {
-        (self.0)(path)
+        (self.for_any_user)(path)
+    }
+
+    /// Includes the blocks that are reserved for root. `None` if this process cannot count on any.
+    pub(crate) fn bytes_for_root_at(&self, path: &Path) -> Option<u64> {
+        (self.for_root)(path)
     }
 }
 
 impl Default for FreeSpace {
     fn default() -> Self {
-        Self::from_fn(|path| {
-            let file_system = statvfs(path)?;
-            Ok(file_system.blocks_available().saturating_mul(file_system.fragment_size()))
-        })
+        Self { for_any_user: Arc::new(free_for_any_user), for_root: free_for_root }
     }
+}
+
+fn free_for_any_user(path: &Path) -> io::Result<u64> {
+    let file_system = statvfs(path)?;
+    Ok(file_system.blocks_available().saturating_mul(file_system.fragment_size()))
+}
+
+/// ext4 reports up to this many blocks as free that not even root can use.
+const EXT4_INTERNAL_BLOCKS: u64 = 4096;
+
+/// By default, an ext4 file system that a container has filled to 100% still has 5% for root.
+fn free_for_root(path: &Path) -> Option<u64> {
+    if !geteuid().is_root() || statfs(path).ok()?.filesystem_type() != EXT4_SUPER_MAGIC {
+        return None;
+    }
+    let file_system = statvfs(path).ok()?;
+    let blocks = file_system.blocks_free().saturating_sub(EXT4_INTERNAL_BLOCKS);
+    Some(blocks.max(file_system.blocks_available()).saturating_mul(file_system.fragment_size()))
 }
 
 impl std::fmt::Debug for FreeSpace {

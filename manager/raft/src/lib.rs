@@ -15,6 +15,7 @@ mod cipher;
 mod config;
 #[cfg(test)]
 mod conformance;
+mod disk_reserve;
 mod disk_space;
 mod error;
 mod export;

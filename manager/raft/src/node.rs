@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use crate::api::{Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, SenderCheck, Status};
 use crate::apply::Raft;
 use crate::config::{RaftConfig, StoreKey, Timing};
+use crate::disk_reserve::DiskReserve;
 use crate::disk_space::{largest_file, required_bytes, with_margin};
 use crate::error::{MemberError, ProposeError, ReadError, StartError, WaitError};
 use crate::file_check::FileCheck;
@@ -69,6 +70,7 @@ struct Inner {
     /// The timeouts that fit the measured round trips to the voters.
     suitable_timing: watch::Receiver<Timing>,
     disk: watch::Receiver<DiskState>,
+    reserve: DiskReserve,
     /// See [`RaftConfig`].
     reserve_bytes: u64,
     snapshots_dir: PathBuf,
@@ -122,10 +124,21 @@ impl RaftNode {
 
     /// Commits one command and returns its reply. Does not retry.
     pub async fn propose(&self, command: Vec<u8>) -> Result<Committed, ProposeError> {
+        let has_space = self.disk() != DiskState::Full;
+        self.commit(command, has_space).await
+    }
+
+    /// Like [`RaftNode::propose`], but may use the space that is left on a full disk.
+    pub async fn propose_essential(&self, command: Vec<u8>) -> Result<Committed, ProposeError> {
+        let has_space = self.disk() != DiskState::Full || self.inner.reserve.try_take(&[command.len()]);
+        self.commit(command, has_space).await
+    }
+
+    async fn commit(&self, command: Vec<u8>, has_space: bool) -> Result<Committed, ProposeError> {
         if command.len() > MAX_COMMAND_BYTES {
             return Err(ProposeError::TooLarge { bytes: command.len(), limit: MAX_COMMAND_BYTES });
         }
-        if self.disk() == DiskState::Full {
+        if !has_space {
             if self.inner.is_leader() {
                 return Err(ProposeError::DiskFull);
             }
@@ -255,7 +268,7 @@ impl RaftNode {
         (status::role(&metrics), status::leader(&metrics))
     }
 
-    /// The state of the disk under the log. Unless it can be written, this manager stores no changes.
+    /// The state of the disk under the log. Unless it is writable, this manager may reject any change.
     pub fn disk(&self) -> DiskState {
         *self.inner.disk.borrow()
     }
@@ -289,6 +302,7 @@ impl RaftNode {
             own_id: self.inner.id,
             heartbeats,
             disk: self.inner.disk.clone(),
+            reserve: self.inner.reserve.clone(),
             files: self.inner.files.clone(),
             reports: self.inner.reports.clone(),
         };

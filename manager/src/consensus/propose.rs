@@ -228,7 +228,12 @@ impl Proposer {
             Ok(command) => Entry { request: Some(request), now_ms: now_ms(), command },
             Err(done) => return Ok(*done),
         };
-        let committed = self.raft.propose(entry.encode()?).await?;
+        let encoded = entry.encode()?;
+        let committed = if entry.command.is_essential() {
+            self.raft.propose_essential(encoded).await?
+        } else {
+            self.raft.propose(encoded).await?
+        };
         Ok(Done { index: committed.index, reply: Reply::decode(&committed.reply)? })
     }
 

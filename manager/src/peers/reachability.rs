@@ -227,7 +227,7 @@ fn count_quorum(status: &Status, reachable: &ManagerReachability) -> Quorum {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let voters = count(status.voters.len());
     let heard = count(status.voters.keys().filter(|id| reachable.heard.contains(id)).count());
-    // A manager with a full disk still votes, so a leader may have a majority with its help. But it stores no
+    // A manager with a full disk still votes, so a leader may have a majority with its help. But it may reject
     // entries, so it does not count as reachable.
     let working = count(status.voters.keys().filter(|id| reachable.presence(**id).takes_part()).count());
     let leader = if heard >= majority(voters) { reachable.leader } else { None };

@@ -76,6 +76,44 @@ fn ensure_all_serve(sites: &[Site], limit: Duration) -> Result<()> {
 
 mod slow {
     use super::*;
+    use crate::disks::{fill_disk, free_disk, mount_small_disk};
+    use crate::http_routes::NINETY_DAYS;
+    use swarm_tests::{World, wait_until_writable};
+
+    #[test]
+    fn only_server_serves_after_a_reboot_with_a_full_disk() {
+        scenario(Setup::hosts(1), reboot_with_full_disks);
+    }
+
+    #[test]
+    fn three_managers_serve_after_a_reboot_with_full_disks() {
+        scenario(Setup::hosts(3), reboot_with_full_disks);
+    }
+
+    fn reboot_with_full_disks(w: &World) -> Result<()> {
+        w.hosts().iter().try_for_each(mount_small_disk)?;
+        let cluster = Cluster::form_with(w, 1, "manager", NINETY_DAYS)?;
+        // The task cannot start without its secret, which a reboot removes from the node.
+        std::fs::write(w.dir().join("password"), "secret")?;
+        let secret = "    secrets: [password]\nsecrets: {password: {file: ./password}}\n";
+        cluster.deploy(&(WEB.yaml() + secret))?.ok()?;
+        w.hosts().iter().try_for_each(|host| cluster.wait_until_served(host))?;
+
+        cluster.engines[0].stop()?;
+        for host in w.hosts() {
+            host.kill()?;
+            host.kill_proxies()?;
+            host.clear_run_dir()?;
+            fill_disk(host)?;
+        }
+        w.hosts().iter().try_for_each(|host| host.start())?;
+        cluster.engines[0].start(&[])?;
+        w.hosts().iter().try_for_each(|host| cluster.wait_until_served(host))?;
+        ensure!(cluster.ctl("network create early")?.code != 0, "a full disk accepted a new network");
+
+        w.hosts().iter().try_for_each(free_disk)?;
+        wait_until_writable("there is space again", w.host(1), "late").map(drop)
+    }
 
     #[test]
     fn removed_node_closes_the_ports_of_its_routes() {

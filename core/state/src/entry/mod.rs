@@ -8,6 +8,7 @@
 //! managers have reported that they know it.
 
 pub mod access;
+mod essential;
 pub mod gates;
 pub mod jobs;
 mod level;

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::{HAND_OVER, Inner, members};
 use crate::api::DiskState;
 use crate::config::RaftConfig;
+use crate::disk_reserve::DiskReserve;
 use crate::disk_space::{is_full, largest_file, required_bytes};
 use crate::log::LogHandle;
 
@@ -27,9 +28,11 @@ const HAND_OVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs as long as the node exists.
 pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfig) {
-    let (log, node) = (node.log.clone(), Arc::downgrade(node));
+    let log = node.log.clone();
+    let reserve = node.reserve.clone();
+    let node = Arc::downgrade(node);
     tokio::spawn(async move {
-        let mut disk = Disk { log, config, space: Space::default(), space_query: None };
+        let mut disk = Disk { log, config, reserve, space: Space::default(), space_query: None };
         let mut last_handover: Option<Instant> = None;
         while node.strong_count() > 0 {
             let before = *state.borrow();
@@ -53,6 +56,7 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
 struct Disk {
     log: LogHandle,
     config: RaftConfig,
+    reserve: DiskReserve,
     space: Space,
     /// A query for the free space that the file system has not completed yet.
     space_query: Option<JoinHandle<Option<Space>>>,
@@ -62,6 +66,8 @@ struct Disk {
 struct Space {
     is_full: bool,
     free_bytes: u64,
+    /// What this process can write, which may be more than `free_bytes`.
+    usable_bytes: u64,
 }
 
 impl Disk {
@@ -84,6 +90,10 @@ impl Disk {
         let Ok(result) = timeout(HANGS_AFTER, query).await else { return false };
         self.space_query = None;
         if let Ok(Some(space)) = result {
+            self.reserve.set_usable(space.usable_bytes);
+            if !space.is_full {
+                self.reserve.refill();
+            }
             self.space = space;
         }
         true
@@ -114,7 +124,8 @@ fn check_space(was_full: bool, config: &RaftConfig) -> Option<Space> {
         0 => 0,
         reserve => required_bytes(reserve, largest_file(&config.snapshots_dir())),
     };
-    Some(Space { is_full: is_full(was_full, free, needed), free_bytes: free })
+    let usable_bytes = config.free_space.bytes_for_root_at(&config.dir).unwrap_or(free);
+    Some(Space { is_full: is_full(was_full, free, needed), free_bytes: free, usable_bytes })
 }
 
 /// Transfers leadership if this manager leads and another voter can take over. Returns whether it tried.

@@ -22,6 +22,7 @@ use super::{Inner, RaftNode, disk_watch, round_trips, snapshot_schedule};
 use crate::api::{Dial, DiskState, ReplicatedStateMachine};
 use crate::apply::{Applier, Raft};
 use crate::config::{RaftConfig, Timing};
+use crate::disk_reserve::DiskReserve;
 use crate::error::StartError;
 use crate::file_check::{FileCheck, FileStatus};
 use crate::log::{DiskEngine, LogStore, RunEvidence, run_blocking};
@@ -98,6 +99,7 @@ pub fn start(
             caught_up: AtomicBool::new(false),
             suitable_timing,
             disk,
+            reserve: DiskReserve::default(),
             reserve_bytes: config.reserve_bytes,
             snapshots_dir: config.snapshots_dir(),
             files,

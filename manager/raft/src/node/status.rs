@@ -69,7 +69,8 @@ fn just_heard(metrics: &RaftMetrics<Types>, timing: &Timing) -> BTreeSet<u64> {
 }
 
 /// Chooses the voter that takes over from a leader that stops: the reachable voter with the longest log. That voter can
-/// lead at once, without waiting for entries.
+/// lead at once, without waiting for entries. Among equals it is the next lower ID, in a ring, so that two voters with full disks
+/// do not just hand over to each other.
 pub fn choose_successor(metrics: &RaftMetrics<Types>, timing: &Timing) -> Option<u64> {
     let matched = metrics.replication.as_ref()?;
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
@@ -77,6 +78,8 @@ pub fn choose_successor(metrics: &RaftMetrics<Types>, timing: &Timing) -> Option
     let candidates = heard.iter().filter(|id| **id != metrics.id && voters.contains(id));
     let just_heard = just_heard(metrics, timing);
     candidates
-        .max_by_key(|id| (just_heard.contains(id), next_index(&matched.get(id).copied().flatten())))
+        .max_by_key(|id| {
+            (just_heard.contains(id), next_index(&matched.get(id).copied().flatten()), **id < metrics.id)
+        })
         .copied()
 }

@@ -19,6 +19,7 @@ use super::snapshot::{SnapshotHeader, collect, next_chunk};
 use super::validate;
 use crate::api::{DiskState, SenderCheck};
 use crate::apply::Raft;
+use crate::disk_reserve::DiskReserve;
 use crate::file_check::FileCheck;
 use crate::member_reports::MemberReports;
 use crate::types::{Entry, Snapshot, Types};
@@ -32,6 +33,7 @@ pub struct RaftServiceParts {
     pub own_id: u64,
     pub heartbeats: HeartbeatHandler,
     pub disk: watch::Receiver<DiskState>,
+    pub reserve: DiskReserve,
     pub files: FileCheck,
     /// Where the votes of other members are noted.
     pub reports: MemberReports,
@@ -47,6 +49,7 @@ pub struct RaftService {
     raft: Raft,
     heartbeats: HeartbeatHandler,
     disk: watch::Receiver<DiskState>,
+    reserve: DiskReserve,
     files: FileCheck,
     reports: MemberReports,
     check: SenderCheck,
@@ -56,9 +59,9 @@ pub struct RaftService {
 
 impl RaftService {
     pub(crate) fn new(parts: RaftServiceParts, check: SenderCheck) -> Self {
-        let RaftServiceParts { own_id, heartbeats, disk, files, reports } = parts;
+        let RaftServiceParts { own_id, heartbeats, disk, reserve, files, reports } = parts;
         let raft = heartbeats.raft.clone();
-        Self { own_id, raft, heartbeats, disk, files, reports, check, installing: Semaphore::new(1) }
+        Self { own_id, raft, heartbeats, disk, reserve, files, reports, check, installing: Semaphore::new(1) }
     }
 
     fn check_sender(&self, connection: &Extensions, from: u64) -> Result<(), Status> {
@@ -83,6 +86,7 @@ impl RaftService {
     ) -> impl FnMut(&Envelope<AppendEntriesRequest<Types>>) -> Result<(), Status> + Send + use<> {
         let (check, raft) = (self.check.clone(), self.raft.clone());
         let (disk, files) = (self.disk.clone(), self.files.clone());
+        let reserve = self.reserve.clone();
         let mut last_check: Option<(u64, Instant)> = None;
         move |message: &Envelope<AppendEntriesRequest<Types>>| {
             // The connection stays the same within a stream, but the rights of its peer can change.
@@ -98,7 +102,7 @@ impl RaftService {
             validate::append(message.from, &message.body)?;
             validate::heartbeat(message)?;
             files.refuse_if_outdated()?;
-            check_disk(&message.body, *disk.borrow())
+            check_disk(&message.body, *disk.borrow(), &reserve)
         }
     }
 }
@@ -186,11 +190,26 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
     }
 }
 
-/// Rejects commands while the disk is full or hangs. A leader's first entry and membership changes are small and rare, so
-/// they are accepted. This way a group whose disks are all full still has a leader and can be read.
-fn check_disk(request: &AppendEntriesRequest<Types>, disk: DiskState) -> Result<(), Status> {
-    let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
-    if request.entries.iter().any(is_command) { disk.check_writable() } else { Ok(()) }
+/// Rejects commands while the disk hangs, or is full and its reserve is used up. Any command may use a follower's reserve, because
+/// a rejected one would block the essential commands after it.
+///
+/// A leader's first entry and membership changes are small and rare, so they are always accepted. This way a group whose disks are
+/// all full still has a leader and can be read.
+fn check_disk(
+    request: &AppendEntriesRequest<Types>,
+    disk: DiskState,
+    reserve: &DiskReserve,
+) -> Result<(), Status> {
+    let sizes: Vec<usize> = request.entries.iter().filter_map(command_bytes).collect();
+    if sizes.is_empty() || (disk == DiskState::Full && reserve.try_take(&sizes)) {
+        return Ok(());
+    }
+    disk.check_writable()
+}
+
+fn command_bytes(entry: &Entry) -> Option<usize> {
+    let EntryPayload::Normal(command) = &entry.payload else { return None };
+    Some(command.0.len())
 }
 
 impl DiskState {

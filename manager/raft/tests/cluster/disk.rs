@@ -1,6 +1,8 @@
 //! Tests managers whose disk is full.
 
-use swarm_raft::{ProposeError, Role};
+use std::time::Duration;
+
+use swarm_raft::{DiskState, ProposeError, Role};
 
 use crate::rig::{Rig, SHORT_TIMING};
 
@@ -8,7 +10,7 @@ use crate::rig::{Rig, SHORT_TIMING};
 async fn leader_with_full_disk_hands_over_and_catches_up_later() {
     let rig = Rig::group(3).await;
     rig.propose(&[1], b"before").await;
-    rig.full.lock().insert(1);
+    rig.full.lock().insert(1, 0);
     let leader = rig.leader(&[2, 3]).await;
     rig.propose(&[leader], b"meanwhile").await;
     rig.propose(&[leader], b"and more").await;
@@ -26,7 +28,7 @@ async fn leader_with_full_disk_hands_over_and_catches_up_later() {
 async fn group_with_full_disks_is_readable_and_recovers() {
     let rig = Rig::group_with(3, SHORT_TIMING).await;
     rig.propose(&[1, 2, 3], b"before").await;
-    rig.full.lock().extend([1, 2, 3]);
+    rig.full.lock().extend([(1, 0), (2, 0), (3, 0)]);
     let refused = loop {
         let leader = rig.leader(&[1, 2, 3]).await;
         match rig.nodes[&leader].raft.propose(b"too much".to_vec()).await {
@@ -55,4 +57,27 @@ async fn group_with_full_disks_is_readable_and_recovers() {
         }
     }
     assert_eq!(rig.wait_until_equal().await.last().unwrap(), b"after");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_with_nearly_full_disks_commits_only_essential_commands() {
+    const POLL: Duration = Duration::from_millis(20);
+    let rig = Rig::group_with(3, SHORT_TIMING).await;
+    rig.full.lock().extend([1, 2, 3].map(|id| (id, 30 << 20)));
+    let commit = async {
+        while rig.nodes.values().any(|node| node.raft.disk() != DiskState::Full) {
+            tokio::time::sleep(POLL).await;
+        }
+        loop {
+            let leader = rig.leader(&[1, 2, 3]).await;
+            let raft = &rig.nodes[&leader].raft;
+            raft.propose(b"ordinary".to_vec()).await.unwrap_err();
+            if raft.propose_essential(b"essential".to_vec()).await.is_ok() {
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), commit).await.unwrap();
+    assert_eq!(rig.wait_until_equal().await.last().unwrap(), b"essential");
 }

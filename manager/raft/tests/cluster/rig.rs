@@ -227,8 +227,8 @@ pub struct Rig {
     pub nodes: BTreeMap<u64, Node>,
     /// Raft IDs whose messages are rejected.
     pub refused_senders: Arc<Mutex<HashSet<u64>>>,
-    /// Raft IDs whose disk is full.
-    pub full: Arc<Mutex<HashSet<u64>>>,
+    /// Raft IDs whose disk is full, and the bytes that are left on it.
+    pub full: Arc<Mutex<BTreeMap<u64, u64>>>,
     /// Raft IDs that await [`RaftNode::confirm_files`] after a start.
     pub unchecked: HashSet<u64>,
     /// The storage keys of nodes that no longer use [`STORE_KEY`].
@@ -261,12 +261,12 @@ impl Rig {
         let command_log = CommandLog::default();
         let dial = Arc::new(Dialler { me: id, network: self.network.clone() });
         let full = self.full.clone();
-        let free = move |_: &Path| Ok(if full.lock().contains(&id) { 0 } else { u64::MAX });
+        let free = move |_: &Path| Ok(full.lock().get(&id).copied().unwrap_or(u64::MAX));
         let defaults = RaftConfig { timing: self.timing, ..config(id, &self.dir(id)) };
         let key = self.keys.get(&id).unwrap_or(&defaults.key).clone();
         let awaits_file_check = self.unchecked.contains(&id);
         let free_space = FreeSpace::from_fn(free);
-        let config = RaftConfig { key, reserve_bytes: 1, free_space, awaits_file_check, ..defaults };
+        let config = RaftConfig { key, reserve_bytes: 64 << 20, free_space, awaits_file_check, ..defaults };
         let raft = RaftNode::start(config, command_log.clone(), dial).await?;
         let refused_senders = self.refused_senders.clone();
         let service =
