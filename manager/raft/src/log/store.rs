@@ -97,6 +97,21 @@ impl LogHandle {
         Some(Acknowledged { vote, last })
     }
 
+    /// Has an idle writer record which entry was committed last. That otherwise waits for the next entry, and a manager that
+    /// crashes and finds no quorum would lack the last change, such as the removal of a user.
+    pub fn flush_committed(&self) {
+        let Some(shared) = self.shared.upgrade() else { return };
+        let is_idle = matches!(*shared.disk_activity.lock(), DiskActivity::Idle(_));
+        let is_pending = shared.committed.lock().is_some();
+        if is_idle
+            && is_pending
+            && let Some(ops) = self.ops.upgrade()
+        {
+            // If the queue is full, a flush follows anyway.
+            let _ = ops.try_send(Op::Flush);
+        }
+    }
+
     /// How long the writer has been waiting for the disk. If it has been idle for `probe_after`, this asks it for a small
     /// write, so that the next call tells whether the disk responds.
     pub fn disk_delay(&self, probe_after: Duration) -> Duration {

@@ -40,6 +40,8 @@ pub enum Op {
     Reseal(RangeInclusive<u64>, oneshot::Sender<io::Result<()>>),
     /// Write a little, to see whether the disk responds.
     Probe,
+    /// Flush, which records the entry that was committed last.
+    Flush,
 }
 
 /// The state that the writer shares with the readers.
@@ -143,7 +145,7 @@ impl AcknowledgedTracker {
                 self.acknowledged_file.write(&self.in_file, &shared.cipher)?;
                 self.acknowledged_file.sync()?;
             }
-            Op::ChangeKey(..) | Op::Reseal(..) => {}
+            Op::ChangeKey(..) | Op::Reseal(..) | Op::Flush => {}
         }
         Ok(())
     }
@@ -238,14 +240,14 @@ fn write_op(records: &Records<'_>, op: &Op) -> Result<(), LogError> {
         }
         Op::ChangeKey(key, _) => records.change_key(key),
         Op::Reseal(range, _) => records.reseal(range),
-        Op::Probe => Ok(()),
+        Op::Probe | Op::Flush => Ok(()),
     }
 }
 
-/// Whether somebody waits until the request is on disk.
+/// Whether the request must reach the disk now.
 fn needs_flush(op: &Op) -> bool {
     match op {
-        Op::Append { .. } | Op::Vote(..) | Op::ChangeKey(..) | Op::Reseal(..) => true,
+        Op::Append { .. } | Op::Vote(..) | Op::ChangeKey(..) | Op::Reseal(..) | Op::Flush => true,
         Op::TruncateAfter(_) | Op::Purge(_) | Op::Probe => false,
     }
 }
@@ -268,7 +270,7 @@ fn complete_requests(shared: &SharedLog, batch: Vec<Op>) {
                 let _ = done.send(result);
             }
             Op::ChangeKey(_, done) | Op::Reseal(_, done) => drop(done.send(result)),
-            Op::TruncateAfter(_) | Op::Purge(_) | Op::Probe => {}
+            Op::TruncateAfter(_) | Op::Purge(_) | Op::Probe | Op::Flush => {}
         }
     }
 }

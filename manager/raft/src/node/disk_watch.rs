@@ -40,6 +40,7 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
             disk.log_change(before, current);
             if current == DiskState::Writable {
                 last_handover = None;
+                disk.log.flush_committed();
             } else if last_handover.is_none_or(|at| at.elapsed() > HAND_OVER_INTERVAL) {
                 let has_tried = try_hand_over(&node).await;
                 if has_tried {
