@@ -17,7 +17,7 @@ macro_rules! control_rpcs {
             // ---- Cluster
             // The caller may want to know why there is no leader.
             GetCluster get_cluster(GetClusterRequest) -> GetClusterResponse {
-                roles: Viewers, deployer: Scoped, audit: denials, freshness: Any,
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: LastKnown,
                 action: "view the cluster",
                 handler: |call| cluster::get(call.ctx, call.permit.scope()).await,
             }
@@ -49,7 +49,7 @@ macro_rules! control_rpcs {
             }
             // The caller may be waiting for the quorum to return.
             WatchEvents watch_events(WatchEventsRequest) -> EventStream {
-                roles: Viewers, deployer: Denied, audit: denials, freshness: Any,
+                roles: Viewers, deployer: Denied, audit: denials, freshness: LastKnown,
                 action: "watch events",
                 handler: |call| events::watch(call.ctx, call.permit),
             }
@@ -124,7 +124,7 @@ macro_rules! control_rpcs {
                 handler: |call| node::remove(call.ctx, call.permit, &call.object).await,
             }
             Examine examine(ExamineRequest) -> ExamineResponse {
-                roles: Viewers, deployer: Denied, audit: denials, freshness: Any,
+                roles: Viewers, deployer: Denied, audit: denials, freshness: LastKnown,
                 action: "run diagnostics on nodes",
                 handler: |call| health::examine(call.ctx, &call.permit).await,
             }

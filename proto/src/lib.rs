@@ -50,7 +50,7 @@ pub use v1::Farewell as LeaveNotice;
 /// The address of a manager, and how often it has changed.
 pub use v1::Whereabouts as ManagerAddress;
 
-/// Name of request metadata on the local socket. With it, a manager without a quorum may answer from its own
+/// Name of request metadata. With it, a manager without a quorum may answer from its own
 /// state, which may be out of date.
 pub const ACCEPT_STALE: &str = "swarm-accept-stale";
 /// Name of the response metadata that marks a response from the manager's own state.

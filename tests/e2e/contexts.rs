@@ -35,7 +35,11 @@ fn context_and_list_work_while_the_first_manager_is_lost() {
         filter.block(&others.map(|other| wire::one_way(&first.ip, &other.ip)))?;
         filter.block(&others.map(|other| wire::one_way(&other.ip, &first.ip)))?;
         wait_until_writable("the other managers have a leader", second, "majority")?;
-        eventually("the context finds the majority", || laptop.ctl("service ls")?.ok())?;
+        eventually("the context finds the majority", || {
+            let listed = laptop.ctl("service ls")?;
+            ensure!(!listed.stderr.contains("out of date"), "{listed}");
+            listed.ok()
+        })?;
 
         first.kill()?;
         for hosts in [format!("{},{}", first.ip, second.ip), format!("{} -H {}", second.ip, first.ip)] {

@@ -56,6 +56,7 @@ mod limits;
 mod local;
 mod locking;
 mod lost_addresses;
+mod lost_quorum;
 mod managers;
 mod many_sandboxes;
 mod matrix;

@@ -1,7 +1,7 @@
 //! Chooses one of several managers: the first that responds and knows a leader.
 //!
 //! A manager that is cut off from the others still accepts connections, so each one is asked for its quorum. If none has a leader, the
-//! first that responded is used anyway: `doctor` works without a quorum, and other requests wait for the election.
+//! first that responded is used anyway: lists and `doctor` work without a quorum, and other requests wait for the election.
 
 use super::{call, identity};
 use crate::args::connection::without_repeats;

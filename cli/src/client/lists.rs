@@ -1,9 +1,9 @@
 //! Fetches the lists that waiting commands poll. Each page has its own deadline.
 
-use super::{Client, call};
+use super::{Client, allowing_stale, call_allowing_stale};
 use crate::error::{CliError, exit, list_help};
 use swarm_proto::{all_pages, v1};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 /// The first failover may happen during an election, and choose a manager that turns out to be cut off.
 const MAX_FAILOVERS: usize = 2;
@@ -65,13 +65,22 @@ impl Client {
 
     /// Sends a request that changes nothing, and repeats it on another manager if this one is lost or has no quorum. `send` must call
     /// [`Self::control`] each time.
-    pub async fn read<Q: Clone, R, F>(&self, request: Q, send: impl Fn(Q) -> F) -> Result<R, CliError>
+    pub async fn read<Q: Clone, R, F>(
+        &self,
+        request: Q,
+        send: impl Fn(Request<Q>) -> F,
+    ) -> Result<R, CliError>
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
         let mut failovers = 0;
         loop {
-            let result = call(send(request.clone())).await;
+            let attempt = if self.accepts_stale {
+                allowing_stale(request.clone())
+            } else {
+                Request::new(request.clone())
+            };
+            let result = call_allowing_stale(send(attempt)).await;
             let is_unavailable = result.as_ref().is_err_and(|error| error.exit_code() == exit::UNAVAILABLE);
             if !is_unavailable || failovers == MAX_FAILOVERS || !self.fail_over().await {
                 return result;

@@ -20,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::control_client::ControlClient;
@@ -51,6 +51,8 @@ pub struct Client {
     /// The channel and its manager's address. A failover replaces them, for all clones.
     current: Arc<Mutex<(Channel, Option<String>)>>,
     target: Target,
+    /// See [`Self::connect_for_display`].
+    accepts_stale: bool,
 }
 
 impl Client {
@@ -63,16 +65,32 @@ impl Client {
                 (connection.channel, Some(connection.address))
             }
         };
-        Ok(Self { current: Arc::new(Mutex::new((channel, manager))), target })
+        Ok(Self { current: Arc::new(Mutex::new((channel, manager))), target, accepts_stale: false })
+    }
+
+    /// For a command that only prints what it reads. Without a quorum, [`Self::read`] then warns and returns the last known state.
+    pub async fn connect_for_display(target: &Target) -> Result<Self, CliError> {
+        Ok(Self { accepts_stale: true, ..Self::connect(target).await? })
+    }
+
+    /// Whether a new connection would go to another manager, and that one has a quorum.
+    pub async fn has_quorum_elsewhere(&self) -> bool {
+        let chosen = self.choose_again().await;
+        chosen.is_some_and(|chosen| chosen.managers.is_some() && Some(chosen.address) != self.manager())
+    }
+
+    /// `None` if there is no choice, or if no manager responds.
+    async fn choose_again(&self) -> Option<Connection> {
+        let Host::Managers(given) = &self.target.host else { return None };
+        if self.target.context.is_none() && given.len() == 1 {
+            return None;
+        }
+        remote(&self.target, given).await.ok()
     }
 
     /// Chooses a manager again, after a request has found the present one unavailable. Returns false if none is better.
     pub async fn fail_over(&self) -> bool {
-        let Host::Managers(given) = &self.target.host else { return false };
-        if self.target.context.is_none() && given.len() == 1 {
-            return false;
-        }
-        let Ok(connection) = remote(&self.target, given).await else { return false };
+        let Some(connection) = self.choose_again().await else { return false };
         let mut current = self.current();
         let is_better = connection.managers.is_some() || current.1.as_ref() != Some(&connection.address);
         *current = (connection.channel, Some(connection.address));
@@ -208,13 +226,14 @@ pub fn allowing_stale<T>(message: T) -> Request<T> {
     request
 }
 
-/// Like [`call`], for a request made by [`allowing_stale`]. Prints a warning if the response may be stale.
+/// Like [`call`], for a request made by [`allowing_stale`]. Warns of the first response that may be stale.
 pub async fn call_allowing_stale<T>(
     pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CliError> {
+    static WARNING: Once = Once::new();
     let response = within(DEADLINE, pending).await?;
     if response.metadata().contains_key(STALE) {
-        say(STALE_WARNING);
+        WARNING.call_once(|| say(STALE_WARNING));
     }
     Ok(response.into_inner())
 }

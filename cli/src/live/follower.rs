@@ -88,6 +88,9 @@ impl Follower {
                     }
                     let includes_cluster = pending.cluster;
                     let pause = match self.refetch(std::mem::take(&mut pending)).await {
+                        Ok(Link::Stale) if self.client.has_quorum_elsewhere().await => {
+                            return CliError::Unavailable("the manager has lost its quorum".into());
+                        }
                         // Most of the time was spent waiting for a leader, which puts no load on the cluster.
                         Ok(Link::Stale) => MIN_PAUSE,
                         Ok(_) => began.elapsed() * PAUSE_FACTOR,

@@ -87,6 +87,7 @@ macro_rules! all_methods {
             Streams { OpenStream } => Viewers, Scoped, Record, "open streams to nodes";
             Streams { AttachStream, AwaitStreamEnd } => Nodes, Denied, Record, "serve streams as a node";
             Dispatcher { Session } => Nodes, Denied, Record, "open a node's session";
+            Dispatcher { ListDialBacks } => Nodes, Denied, Record, "serve streams as a node";
             Dispatcher { Leave } => Nodes, Denied, Record, "make a node leave the cluster";
             Attachments { CreateEndpoints, ReleaseEndpoints, NameEndpoint, LabelEndpoint }
                 => Nodes, Denied, Record, "change a node's endpoints";

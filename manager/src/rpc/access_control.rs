@@ -4,8 +4,8 @@ use crate::access::{
     ApiListener, Authorized, CallOrigin, Caller, Denied, Method, authorize, authorize_by_certificate,
     is_former_node,
 };
-use crate::consensus::Linearizer;
-use crate::replica::StateReplica;
+use crate::consensus::{Linearizer, NotFresh};
+use crate::peers::Peers;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,17 @@ const FRESH_RECORDS_DEADLINE: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub struct AccessControl {
-    replica: Arc<StateReplica>,
+    peers: Arc<Peers>,
     linearizer: Linearizer,
+}
+
+/// Which records may authorize a caller after a restart of this manager.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Records {
+    /// Only those that a leader has confirmed since, because older ones may grant permissions that were withdrawn.
+    Recovered,
+    /// Without a quorum, also those from this manager's disk. Only for calls that change nothing.
+    LastKnown,
 }
 
 /// A permitted request, and where it came from.
@@ -32,13 +41,23 @@ pub struct Admitted<R> {
 }
 
 impl AccessControl {
-    pub fn new(replica: Arc<StateReplica>, linearizer: Linearizer) -> Self {
-        Self { replica, linearizer }
+    pub fn new(peers: Arc<Peers>, linearizer: Linearizer) -> Self {
+        Self { peers, linearizer }
     }
 
     /// Admits a call of `method` that arrived on `listener`.
     pub async fn admit<R>(
         &self,
+        listener: ApiListener,
+        method: Method,
+        request: Request<R>,
+    ) -> Result<Admitted<R>, Status> {
+        self.admit_by(Records::Recovered, listener, method, request).await
+    }
+
+    pub async fn admit_by<R>(
+        &self,
+        records: Records,
         listener: ApiListener,
         method: Method,
         request: Request<R>,
@@ -51,35 +70,56 @@ impl AccessControl {
         let caller = match origin.forwarded {
             Some(caller) => {
                 // The peer must be a manager: only managers may call `Propose`.
-                self.authorise_caller(origin.connection, Method::Propose, ()).await?;
+                self.authorise(records, &origin.connection, Method::Propose).await?;
                 caller
             }
             None => origin.connection,
         };
-        let permit = self.authorise_caller(caller, method, request.into_inner()).await?;
+        let request = request.into_inner();
+        let permit = self.authorise(records, &caller, method).await?.map(|()| request);
         Ok(Admitted { permit, addr: origin.addr, forwarded })
     }
 
-    /// Authorizes a caller. It waits until this manager has caught up after a restart, because older records may still
-    /// grant permissions that were withdrawn since. If the caller is not on record, the records may be out of date. So
-    /// they are updated, and the caller is checked again.
+    /// Authorizes a caller by [`Records::Recovered`].
     pub async fn authorise_caller<R>(
         &self,
         caller: Caller,
         method: Method,
         request: R,
     ) -> Result<Authorized<R>, Status> {
+        Ok(self.authorise(Records::Recovered, &caller, method).await?.map(|()| request))
+    }
+
+    /// If the caller is not on record, the records may be out of date. So they are updated, and the caller is checked again.
+    async fn authorise(
+        &self,
+        records: Records,
+        caller: &Caller,
+        method: Method,
+    ) -> Result<Authorized<()>, Status> {
         // The local operator needs no records, and must be able to look at a manager whose Raft does not
         // work.
-        if caller != Caller::LocalOperator {
-            self.linearizer.recovered().await?;
+        if *caller != Caller::LocalOperator {
+            self.wait_for(records).await?;
         }
-        let mut result = self.authorise_now(&caller, method);
+        let mut result = self.authorise_now(caller, method);
         if matches!(result, Err(Denied::NotMember { .. } | Denied::NotAUser { .. })) {
             self.linearizer.barrier().await?;
-            result = self.authorise_now(&caller, method);
+            result = self.authorise_now(caller, method);
         }
-        Ok(result?.map(|()| request))
+        Ok(result?)
+    }
+
+    async fn wait_for(&self, records: Records) -> Result<(), NotFresh> {
+        let is_disk_enough = || records == Records::LastKnown && self.peers.other_epochs.lacks_quorum();
+        if is_disk_enough() {
+            return Ok(());
+        }
+        match self.linearizer.recovered().await {
+            // A manager needs a few seconds after its start to find that there is no quorum.
+            Err(NotFresh::Recovering) if is_disk_enough() => Ok(()),
+            result => result,
+        }
     }
 
     /// Authorizes a caller for requests that must work without a quorum. If the caller is not on record and no leader
@@ -120,11 +160,11 @@ impl AccessControl {
     }
 
     fn is_former(&self, node: NodeId) -> bool {
-        self.replica.read(|state| is_former_node(state, node))
+        self.peers.replica.read(|state| is_former_node(state, node))
     }
 
     fn authorise_now(&self, caller: &Caller, method: Method) -> Result<Authorized<()>, Denied> {
-        self.replica.read(|state| authorize(caller.clone(), method, (), state))
+        self.peers.replica.read(|state| authorize(caller.clone(), method, (), state))
     }
 }
 

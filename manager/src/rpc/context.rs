@@ -59,8 +59,9 @@ impl ManagerContext {
     pub fn new(peers: Peers, audit: Audit, blobs: Arc<BlobStore>, config: &ManagerConfig) -> Self {
         let (replica, raft, links) = (peers.replica.clone(), peers.raft.clone(), peers.links.clone());
         let linearizer = Linearizer::new(raft.clone(), links.clone());
+        let peers = Arc::new(peers);
         Self {
-            access: AccessControl::new(replica.clone(), linearizer.clone()),
+            access: AccessControl::new(peers.clone(), linearizer.clone()),
             proposer: Proposer::new(raft.clone(), links, replica.clone()),
             backups: Arc::new(tokio::sync::Semaphore::new(1)),
             tasks: TaskTracker::new(),
@@ -71,7 +72,7 @@ impl ManagerContext {
             health: ClusterHealth::default(),
             own_host: OwnHost::default(),
             streams: NodeStreams::default(),
-            peers: Arc::new(peers),
+            peers,
             audit,
             blobs,
             transfers: Transfers::default(),

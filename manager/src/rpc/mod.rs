@@ -26,5 +26,5 @@ mod unhealthy_jobs;
 mod unhealthy_releases;
 mod unhealthy_services;
 
-pub use access_control::{AccessControl, Admitted, calling_node};
+pub use access_control::{AccessControl, Admitted, Records, calling_node};
 pub use context::{ManagerContext, request_id};

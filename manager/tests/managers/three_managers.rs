@@ -1,5 +1,6 @@
 //! A cluster of three managers: any of them responds, and one may fail.
 
+use crate::access::user;
 use crate::harness::{Host, WorkerHost, admit, spec};
 use crate::poll::until;
 use crate::sessions::Session;
@@ -214,6 +215,26 @@ async fn stale_response_without_a_quorum_is_immediate() {
     request.metadata_mut().insert(ACCEPT_STALE, "1".parse().unwrap());
     let answer = local.list_endpoints(request).await.unwrap();
     assert!(answer.metadata().contains_key(STALE), "`top` and `ui` need the endpoints too");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn user_gets_stale_lists_from_a_restarted_manager_on_request() {
+    let [first, second, third] = three_from(Host::first_with_short_elections().await).await;
+    let viewer = user(&mut first.control().await, "vera", v1::UserRole::Viewer).await;
+    // This write also records on disk that the user's entry is committed.
+    first.create_network("web").await.unwrap();
+    drop((second.crash(), third.crash()));
+    let alone = first.crash().restart().await;
+    let control = ControlClient::new(viewer.channel(&alone.addr.to_string()).await.unwrap());
+    let listed = until("the user gets the nodes", async || {
+        let mut request = Request::new(v1::ListNodesRequest {});
+        request.metadata_mut().insert(ACCEPT_STALE, "1".parse().unwrap());
+        control.clone().list_nodes(request).await.ok()
+    })
+    .await;
+    assert!(listed.metadata().contains_key(STALE));
+    let status = control.clone().list_nodes(v1::ListNodesRequest {}).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable);
 }
 
 /// Regression: a manager without its log reported for four seconds that there was no leader.

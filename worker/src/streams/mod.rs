@@ -12,8 +12,10 @@ mod port_forward;
 mod process_io;
 mod service_logs;
 mod volumes;
+mod without_session;
 
 pub(crate) use volumes::keep_removing_staged;
+pub(crate) use without_session::poll_without_session;
 
 use crate::context::WorkerContext;
 use connections::StreamConnections;

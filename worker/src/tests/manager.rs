@@ -360,6 +360,13 @@ impl Dispatcher for MockManager {
         Ok(Response::new(Box::pin(ReceiverStream::new(queued))))
     }
 
+    async fn list_dial_backs(
+        &self,
+        _: Request<v1::ListDialBacksRequest>,
+    ) -> Result<Response<v1::ListDialBacksResponse>, Status> {
+        Ok(Response::new(v1::ListDialBacksResponse::default()))
+    }
+
     async fn leave(
         &self,
         _: Request<v1::LeaveClusterRequest>,

@@ -9,7 +9,7 @@ use crate::verbs::service::{ls::matching, spec_of};
 
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<JobRow>::list(&args.output)?;
-    let services = matching(&Client::connect(target).await?, &args.output.filters).await?;
+    let services = matching(&Client::connect_for_display(target).await?, &args.output.filters).await?;
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in &services {

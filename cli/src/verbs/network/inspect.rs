@@ -26,7 +26,7 @@ async fn get(client: &Client, reference: String, verbose: bool) -> Result<Networ
     let mut control = client.control();
     let request = v1::GetNetworkRequest { reference: reference.clone() };
     if client.manager().is_some() {
-        let response = call(control.get_network(request)).await?;
+        let response = call_allowing_stale(control.get_network(allowing_stale(request))).await?;
         return Ok(NetworkObject::of_cluster(response, None));
     }
     let mut local = client.local()?;

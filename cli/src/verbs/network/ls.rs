@@ -1,7 +1,7 @@
 //! `network ls`: lists the networks that this node knows. Works on workers too.
 
 use crate::args::network::NetworkLsArgs;
-use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
+use crate::client::{Client, Target, allowing_stale, call_allowing_stale};
 use crate::error::CliError;
 use crate::render::{Printer, network::NetworkRow, sort::natural, words};
 use crate::stdio::print;
@@ -23,7 +23,9 @@ pub async fn networks(client: &Client) -> Result<Vec<v1::LocalNetwork>, CliError
         let request = allowing_stale(v1::ListLocalNetworksRequest::default());
         return Ok(call_allowing_stale(client.local()?.list_local_networks(request)).await?.networks);
     }
-    let response = call(client.control().list_networks(v1::ListNetworksRequest {})).await?;
+    let response =
+        call_allowing_stale(client.control().list_networks(allowing_stale(v1::ListNetworksRequest {})))
+            .await?;
     Ok(response.networks.into_iter().map(of_cluster).collect())
 }
 

@@ -2,7 +2,7 @@
 
 use super::resolve;
 use crate::args::node::NodePsArgs;
-use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
+use crate::client::{Client, Target, allowing_stale, call_allowing_stale};
 use crate::error::{CliError, exit, list_help};
 use crate::render::{Printer, node::EndpointRow, sort::natural};
 use crate::stdio::{ErrorReport, print};
@@ -19,7 +19,8 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
         args.nodes.push("self".into());
     }
     let client = Client::connect(target).await?;
-    let networks = call(client.control().list_networks(v1::ListNetworksRequest {})).await;
+    let networks =
+        call_allowing_stale(client.control().list_networks(allowing_stale(v1::ListNetworksRequest {}))).await;
     let networks = networks.map_err(|error| with_ps_hint(error, &args.nodes))?.networks;
     let (mut rows, mut errors) = (Vec::new(), ErrorReport::with_not_found_help(list_help::NODES));
     for reference in &args.nodes {

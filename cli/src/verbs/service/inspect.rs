@@ -12,7 +12,7 @@ const HIDDEN: &str = "viewers do not see the values of variables and labels, com
 
 pub async fn run(target: &Target, args: ServiceInspectArgs) -> Result<(), CliError> {
     let printer = Printer::<ServiceObject>::inspect(&args.output.flags, args.output.pretty)?;
-    let client = Client::connect(target).await?;
+    let client = Client::connect_for_display(target).await?;
     let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
     for reference in &args.services {
         if errors.should_stop() {

@@ -11,7 +11,7 @@ use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<ServiceRow>::list(&args.output)?;
-    let client = Client::connect(target).await?;
+    let client = Client::connect_for_display(target).await?;
     let services = matching(&client, &args.output.filters).await?;
     let mut rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: ServicePsArgs) -> Result<(), CliError> {
-    let client = Client::connect(target).await?;
+    let client = Client::connect_for_display(target).await?;
     print_tasks(&client, &args.services, IfMissing::Fail, args.all, &args.output).await
 }
 

@@ -4,7 +4,7 @@ use crate::args::service::{
     SecretOrConfigCommand, SecretOrConfigCreateArgs, SecretOrConfigInspectArgs, SecretOrConfigLsArgs,
     SecretOrConfigRmArgs,
 };
-use crate::client::{Client, Target, call, request_id};
+use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale, request_id};
 use crate::error::{CliError, list_help};
 use crate::render::inspect::SecretOrConfigObject;
 use crate::render::service::SecretOrConfigRow;
@@ -39,7 +39,7 @@ async fn list(
     let printer = Printer::<SecretOrConfigRow>::list(&args.output)?;
     let client = Client::connect(target).await?;
     let request = v1::ListFilesRequest { kind: kind.into(), reference: String::new() };
-    let mut files = call(client.control().list_files(request)).await?.files;
+    let mut files = call_allowing_stale(client.control().list_files(allowing_stale(request))).await?.files;
     files.retain(|file| filter::secret_or_config(file, &args.output.filters));
     let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
@@ -59,7 +59,9 @@ async fn inspect(
             break;
         }
         let request = v1::ListFilesRequest { kind: kind.into(), reference };
-        if let Some(response) = errors.ok(call(client.control().list_files(request)).await) {
+        if let Some(response) =
+            errors.ok(call_allowing_stale(client.control().list_files(allowing_stale(request))).await)
+        {
             found.extend(response.files.into_iter().map(|file| SecretOrConfigObject::new(kind, file)));
         }
     }

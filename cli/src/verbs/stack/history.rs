@@ -13,7 +13,10 @@ use swarm_stack::release::diff;
 
 pub async fn run(target: &Target, args: HistoryArgs) -> Result<(), CliError> {
     let printer = Printer::<ReleaseRow>::list(&args.output)?;
-    let client = Client::connect(target).await?;
+    let client = match args.remove {
+        Some(_) => Client::connect(target).await?,
+        None => Client::connect_for_display(target).await?,
+    };
     let history = History::read(&client, target, &args.stack).await?;
     if let Some(number) = args.diff {
         return changes(&history, number)

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 pub async fn run(target: &Target, args: StackLsArgs) -> Result<(), CliError> {
     let printer = Printer::<StackRow>::list(&args.output)?;
-    let client = Client::connect(target).await?;
+    let client = Client::connect_for_display(target).await?;
     let mut stacks: BTreeMap<String, usize> = BTreeMap::new();
     let services = client.services("").await?;
     for stack in services.iter().filter_map(|service| stack_of(&service.document)) {

@@ -7,7 +7,7 @@ use crate::error::CliError;
 use crate::verbs::service::ps::{IfMissing, print_tasks};
 
 pub async fn run(target: &Target, args: StackPsArgs) -> Result<(), CliError> {
-    let client = Client::connect(target).await?;
+    let client = Client::connect_for_display(target).await?;
     super::scope::check_stack(&client, &args.stack).await?;
     let services = client.services("").await?;
     let of_stack =

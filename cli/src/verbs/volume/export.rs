@@ -5,8 +5,9 @@ use crate::args::volume::VolumeExportArgs;
 use crate::client::Target;
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
-use crate::stdio::print;
+use crate::stdio::{print, say};
 use crate::verbs::output::Output;
+use swarm_proto::stream::{Frame, unexpected_frame};
 use swarm_proto::v1::{self, volume_request::Action};
 
 pub async fn run(target: &Target, args: VolumeExportArgs) -> Result<(), CliError> {
@@ -27,12 +28,23 @@ async fn export(target: &Target, args: &VolumeExportArgs, mut output: Output) ->
         live: args.live,
         outdated: args.outdated,
         fill_holes: !args.sparse,
+        accepts_stale: true,
     });
     let mut stream = open(target, &args.name, args.node.as_deref(), action).await?;
-    while let Some(chunk) = stream.rx.data().await.map_err(failure)? {
+    let end = loop {
+        let chunk = match stream.rx.next().await.map_err(failure)? {
+            Frame::Data(chunk) => chunk,
+            Frame::End(end) => break end,
+            _ => return Err(failure(unexpected_frame())),
+        };
         // The connection must keep responding to pings while a pipe is full.
         let written = tokio::task::spawn_blocking(move || output.write(&chunk).map(|()| output)).await;
         output = written.map_err(|e| CliError::Failed(e.to_string()))??;
+    };
+    if end.is_stale {
+        say(
+            "warning: this manager has no quorum; if other managers have moved the volume, this copy is out of date",
+        );
     }
     match output.finish()? {
         Some(path) => print(&format!("Exported volume {} to {}.\n", args.name, path.display())),

@@ -1,7 +1,8 @@
 //! Waits until this manager's records are current enough for a call, and marks a response from stale records.
 
+use crate::access::ApiListener;
 use crate::consensus::{NotFresh, ProposeFailed};
-use crate::rpc::ManagerContext;
+use crate::rpc::{ManagerContext, Records};
 use std::time::Duration;
 use swarm_model::Role;
 use swarm_proto::STALE;
@@ -17,10 +18,12 @@ const NO_QUORUM_WAIT: Duration = Duration::from_millis(150);
 pub enum Freshness {
     /// The handler runs at once, even without a leader.
     Any,
+    /// Like `Any`, for a call that changes nothing. It also works on a manager that has had no quorum since its start.
+    LastKnown,
     /// The records include everything that was committed before the call.
     Current,
-    /// Like `Current`, but a caller on the local socket may accept a stale response (`ACCEPT_STALE`). It gets one if there
-    /// is no quorum, or if this manager is behind the leader, for example because its disk is full.
+    /// Like `Current`, but the caller may accept a stale response (`ACCEPT_STALE`). It gets one if there is no quorum.
+    /// On the local socket, it also gets one if this manager is behind the leader, for example because its disk is full.
     CurrentOrStale,
 }
 
@@ -32,10 +35,23 @@ pub enum Staleness {
 }
 
 impl Freshness {
-    pub async fn wait(self, ctx: &ManagerContext, accepts_stale: bool) -> Result<Staleness, Status> {
+    pub fn authorizing_records(self, accepts_stale: bool) -> Records {
         match self {
-            Self::Any => Ok(Staleness::AsRequested),
-            Self::CurrentOrStale if accepts_stale => barrier_or_stale(ctx).await,
+            Self::LastKnown => Records::LastKnown,
+            Self::CurrentOrStale if accepts_stale => Records::LastKnown,
+            Self::Any | Self::Current | Self::CurrentOrStale => Records::Recovered,
+        }
+    }
+
+    pub async fn wait(
+        self,
+        ctx: &ManagerContext,
+        listener: ApiListener,
+        accepts_stale: bool,
+    ) -> Result<Staleness, Status> {
+        match self {
+            Self::Any | Self::LastKnown => Ok(Staleness::AsRequested),
+            Self::CurrentOrStale if accepts_stale => barrier_or_stale(ctx, listener).await,
             Self::Current | Self::CurrentOrStale => barrier(ctx).await.map(|()| Staleness::AsRequested),
         }
     }
@@ -68,11 +84,13 @@ pub async fn barrier(ctx: &ManagerContext) -> Result<(), Status> {
     }
 }
 
-async fn barrier_or_stale(ctx: &ManagerContext) -> Result<Staleness, Status> {
+async fn barrier_or_stale(ctx: &ManagerContext, listener: ApiListener) -> Result<Staleness, Status> {
     let has_no_quorum = ctx.peers.other_epochs.lacks_quorum();
     let leader_wait = if has_no_quorum { NO_QUORUM_WAIT } else { ctx.raft.timing().longest_election() };
     match ctx.linearizer.barrier_if_led(leader_wait).await {
         Ok(()) => Ok(Staleness::AsRequested),
+        // The missing entries may remove the caller, who can use another manager.
+        Err(error @ NotFresh::Behind) if listener == ApiListener::Tls => Err(error.into()),
         Err(NotFresh::NoLeader | NotFresh::Behind) => check_not_demoted(ctx).await.map(|()| Staleness::Stale),
         Err(error) => Err(error.into()),
     }

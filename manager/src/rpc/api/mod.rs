@@ -49,7 +49,7 @@ mod volume;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::audit::{AuditObject, AuditRule};
-use crate::rpc::ManagerContext;
+use crate::rpc::{ManagerContext, Records};
 use backup::BackupStream;
 use events::EventStream;
 use freshness::{Freshness, Staleness};
@@ -90,10 +90,14 @@ impl ControlService {
         freshness: Freshness,
         request: Request<R>,
     ) -> Result<(Authorized<R>, Staleness), Status> {
-        let accepts_stale =
-            request.metadata().contains_key(ACCEPT_STALE) && self.listener == ApiListener::Local;
-        let permit = self.ctx.access.admit(self.listener, method, request).await?.permit;
-        let staleness = freshness.wait(&self.ctx, accepts_stale).await?;
+        let accepts_stale = request.metadata().contains_key(ACCEPT_STALE);
+        let records = freshness.authorizing_records(accepts_stale);
+        let permit = self.ctx.access.admit_by(records, self.listener, method, request).await?.permit;
+        let staleness = freshness.wait(&self.ctx, self.listener, accepts_stale).await?;
+        if records == Records::LastKnown {
+            // The quorum may have returned during the wait, and brought the caller's removal.
+            self.ctx.access.recheck(&permit)?;
+        }
         Ok((permit, staleness))
     }
 }

@@ -13,7 +13,7 @@ mod takeover;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::peers::epochs;
-use crate::rpc::{Admitted, ManagerContext, calling_node};
+use crate::rpc::{Admitted, ManagerContext, Records, calling_node};
 use futures::StreamExt;
 use futures::stream::Map;
 use parking_lot::Mutex;
@@ -75,6 +75,21 @@ impl Dispatcher for DispatcherService {
         let live = LiveSession::begin(self.ctx.clone(), permit, registration, session, out)?;
         self.ctx.tasks.spawn(live.run(inbound));
         Ok(Response::new(ReceiverStream::new(messages).map(|message| Ok(*message?))))
+    }
+
+    async fn list_dial_backs(
+        &self,
+        request: Request<v1::ListDialBacksRequest>,
+    ) -> Result<Response<v1::ListDialBacksResponse>, Status> {
+        let Admitted { permit, .. } = self
+            .ctx
+            .access
+            .admit_by(Records::LastKnown, ApiListener::Tls, Method::ListDialBacks, request)
+            .await?;
+        let node = calling_node(&permit)?;
+        let is_same_epoch = permit.request().epoch == epochs::lineage(&self.ctx.peers).epoch.as_u64();
+        let requests = if is_same_epoch { self.ctx.streams.posted.for_node(node) } else { Vec::new() };
+        Ok(Response::new(v1::ListDialBacksResponse { requests }))
     }
 
     async fn leave(

@@ -2,13 +2,14 @@
 
 use super::budget::{Account, Budget, Holder, Meter, charged};
 use super::one_off_cleanup::LiveOneOffs;
+use super::posted::PostedDialBacks;
 use super::tickets::Tickets;
 use super::upload::Uploads;
 use crate::rpc::ManagerContext;
 use crate::rpc::keyed_limit::KeyedLimit;
 use crate::rpc::node_requests::ask;
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,8 @@ const MAX_DIALING: usize = 8;
 const DIAL_MS: u64 = 8_000;
 /// Includes the wait for a turn. No ticket is valid for longer.
 const OPEN_DEADLINE: Duration = Duration::from_secs(20);
+/// How long a node has to notice the loss of its session, and to fetch a posted request.
+const POSTED_WAIT: Duration = Duration::from_secs(18);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves a stream on this manager's own host, in the background.
@@ -36,6 +39,7 @@ pub type ServeStream = Arc<dyn Fn(Stream) + Send + Sync>;
 #[derive(Default)]
 pub struct NodeStreams {
     pub(super) tickets: Tickets,
+    pub(crate) posted: PostedDialBacks,
     pub(super) one_offs: LiveOneOffs,
     /// `None` stands for all callers that are not users. The flag counts logs apart, so that following many cannot lock out `exec`.
     pub(super) by_caller: KeyedLimit<(Option<UserId>, bool), MAX_PER_CALLER>,
@@ -58,6 +62,8 @@ pub struct Opener {
     pub account: Account,
     /// A bulk stream has a larger window, so it is faster at a long round trip and costs more when it stalls.
     pub is_bulk: bool,
+    /// Also reaches a node that has no session.
+    pub without_quorum: bool,
 }
 
 impl Opener {
@@ -111,7 +117,7 @@ pub fn open_to_node(
 }
 
 /// The worker shares this process, so its read buffer and its queue are charged too.
-fn own_host_pair(Opener { account, is_bulk }: Opener) -> Result<(Stream, Stream), Status> {
+fn own_host_pair(Opener { account, is_bulk, .. }: Opener) -> Result<(Stream, Stream), Status> {
     let (read_buffer, meter) = (account.charge(CHUNK_BYTES)?, Meter::default());
     meter.start(account, QUEUED_FRAMES * CHUNK_BYTES);
     let (mut ours, mut theirs) = Stream::pair_through(|frames| {
@@ -149,8 +155,11 @@ async fn request_dial_back(
         is_bulk: opener.is_bulk,
         user: opener.account.holder.name_on_node(),
     };
-    let question =
-        v1::Question { number: 0, deadline_ms: DIAL_MS, kind: Some(question::Kind::DialBack(request)) };
+    let question = v1::Question {
+        number: 0,
+        deadline_ms: DIAL_MS,
+        kind: Some(question::Kind::DialBack(request.clone())),
+    };
     let asking = async {
         loop {
             match ask(ctx, node, question.clone()).await.map_err(Status::from) {
@@ -167,7 +176,16 @@ async fn request_dial_back(
         stream.tx.send(Frame::Open(open)).await?;
         Ok::<_, Status>(stream)
     };
-    let (_, mut stream) = tokio::try_join!(asking, starting)?;
+    let mut stream = if opener.without_quorum {
+        let _posting = ctx.streams.posted.post(node, &request);
+        // `asking` still reaches other managers, and a node whose session has not ended yet.
+        tokio::select! {
+            stream = starting => stream?,
+            (Err(status), ()) = join(asking, sleep(POSTED_WAIT)) => return Err(status),
+        }
+    } else {
+        tokio::try_join!(asking, starting)?.1
+    };
     stream.hold(lease);
     Ok(stream)
 }

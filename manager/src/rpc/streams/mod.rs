@@ -11,6 +11,7 @@ mod one_off;
 mod one_off_cleanup;
 mod one_off_source;
 mod operations;
+mod posted;
 mod push_image;
 mod relay;
 mod server;
@@ -24,7 +25,7 @@ pub use server::MeteredStreams;
 pub use volumes::{NodeVolume, add_sizes};
 
 use crate::access::{ApiListener, Method};
-use crate::rpc::{ManagerContext, calling_node};
+use crate::rpc::{ManagerContext, Records, calling_node};
 use dial_back::{Opener, open_to_node};
 use futures::StreamExt;
 use prost::Message;
@@ -77,7 +78,12 @@ impl Streams for StreamsService {
     ) -> Result<Response<ResponseFrames>, Status> {
         let request = request.map(drop);
         let (mut stream, meter) = take_stream(request.extensions())?;
-        let permit = self.ctx.access.admit(self.listener, Method::AttachStream, request).await?.permit;
+        let permit = self
+            .ctx
+            .access
+            .admit_by(Records::LastKnown, self.listener, Method::AttachStream, request)
+            .await?
+            .permit;
         let Some(Ok(Frame::Ticket(ticket))) = first_frame(&mut stream).await else {
             return Err(unexpected_frame());
         };
@@ -89,7 +95,12 @@ impl Streams for StreamsService {
         &self,
         request: Request<v1::StreamTicket>,
     ) -> Result<Response<v1::AwaitStreamEndResponse>, Status> {
-        let permit = self.ctx.access.admit(self.listener, Method::AwaitStreamEnd, request).await?.permit;
+        let permit = self
+            .ctx
+            .access
+            .admit_by(Records::LastKnown, self.listener, Method::AwaitStreamEnd, request)
+            .await?
+            .permit;
         self.ctx.streams.tickets.released(calling_node(&permit)?, permit.request()).await;
         Ok(Response::new(v1::AwaitStreamEndResponse {}))
     }

@@ -3,7 +3,7 @@
 use super::Opener;
 use crate::access::Authorized;
 use crate::audit::{AuditSummary, StreamKind};
-use crate::rpc::ManagerContext;
+use crate::rpc::{ManagerContext, Records};
 use std::sync::Arc;
 use swarm_proto::stream::{Operation, Stream};
 use swarm_proto::v1;
@@ -25,6 +25,13 @@ pub fn scope(operation: &Operation) -> Scope {
         Operation::ServiceLogs(_) => Scope::Node,
         Operation::RunOneOff(_) | Operation::Volume(_) | Operation::PushImage(_) => Scope::Manager,
         Operation::NodeVolume(_) => Scope::Node,
+    }
+}
+
+pub fn authorizing_records(open: &v1::StreamOpen) -> Records {
+    match &open.operation {
+        Some(Operation::Volume(request)) if super::volumes::accepts_stale(request) => Records::LastKnown,
+        _ => Records::Recovered,
     }
 }
 

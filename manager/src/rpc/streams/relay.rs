@@ -3,7 +3,7 @@
 use super::admission::{AdmittedStream, admit};
 use super::budget::Account;
 use super::dial_back::MAX_PER_CALLER;
-use super::operations::{audit_text, serve_here};
+use super::operations::{audit_text, authorizing_records, serve_here};
 use super::{Opener, StreamsService, open_to_node};
 use crate::access::{Caller, Method};
 use crate::audit::{AuditObject, PendingRecord};
@@ -62,7 +62,8 @@ async fn connect(
     object: AuditObject,
 ) -> Result<ClientStream, Status> {
     let ctx = &service.ctx;
-    let permit = ctx.access.admit(service.listener, Method::OpenStream, request).await?.permit;
+    let records = authorizing_records(request.get_ref());
+    let permit = ctx.access.admit_by(records, service.listener, Method::OpenStream, request).await?.permit;
     let user = if let Caller::User(caller) = permit.caller() { Some(caller.user) } else { None };
     let is_logs = matches!(permit.request().operation, Some(Operation::ServiceLogs(_)));
     let streams = ctx.streams.by_caller.of((user, is_logs));
@@ -71,7 +72,7 @@ async fn connect(
         Status::resource_exhausted(format!("you have reached the limit of {MAX_PER_CALLER} open streams"))
     })?);
     client.hold(account.charge(IDLE_BYTES)?);
-    let opener = Opener { account, is_bulk };
+    let opener = Opener { account, is_bulk, without_quorum: false };
     let admitted = admit(ctx, permit).await?;
     let (mut opened, mut node) = (v1::StreamOpened::default(), None);
     if let Some(id) = admitted.target.node {

@@ -3,6 +3,8 @@
 use super::node::{receive, unless_idle};
 use super::{VolumeCall, current_copies, is_member, with_help};
 use crate::rpc::failure::refusal;
+use crate::rpc::streams::Opener;
+use crate::rpc::streams::budget::Holder;
 use std::sync::Arc;
 use swarm_model::{DnsName, Labels, NodeId, STACK_LABEL};
 use swarm_planner::mismatch;
@@ -27,13 +29,19 @@ pub(super) async fn export(
         )));
     }
     if !request.live {
-        let help = "scale the service to 0 first, or pass `--live` to accept a copy that may be inconsistent";
+        let help = if call.is_stale {
+            "the service cannot be stopped without a quorum, so pass `--live` to accept a copy that may be inconsistent"
+        } else {
+            "scale the service to 0 first, or pass `--live` to accept a copy that may be inconsistent"
+        };
         call.ctx
             .replica
             .read(|state| state.check_volume_unused(node, call.name))
             .map_err(|e| with_help(&refusal(&e), help))?;
     }
-    let mut source = call.on(node).open(Action::Pack(request)).await?;
+    let account = call.ctx.streams.budget.account(Holder::Manager);
+    let opener = Opener { account, is_bulk: true, without_quorum: call.is_stale };
+    let mut source = call.on(node).open_with(opener, Action::Pack(request)).await?;
     receive::<v1::VolumeLabels>(&mut source).await?;
     while let Some(chunk) = unless_idle(source.rx.data()).await? {
         unless_idle(client.data(chunk)).await?;

@@ -11,6 +11,7 @@ pub(super) use node::unless_idle;
 pub use sizes::add_sizes;
 
 use crate::access::Authorized;
+use crate::consensus::NotFresh;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ struct VolumeCall<'a> {
     name: &'a str,
     /// As the client has typed it; may be empty.
     node: &'a str,
+    /// There is no quorum, so the records may be out of date.
+    is_stale: bool,
 }
 
 pub(super) async fn serve(
@@ -37,13 +40,19 @@ pub(super) async fn serve(
     request: v1::VolumeRequest,
     client: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
-    ctx.linearizer.barrier().await?;
+    let is_stale = match ctx.linearizer.barrier().await {
+        Ok(()) => false,
+        Err(NotFresh::NoLeader) if accepts_stale(&request) => true,
+        Err(error) => return Err(error.into()),
+    };
+    // The barrier may have brought the caller's removal.
+    ctx.access.recheck(permit)?;
     if ctx.replica.read(|state| state.feature_level()) < VOLUME_MOVES_LEVEL {
         return Err(Status::failed_precondition(format!(
             "this needs feature level {VOLUME_MOVES_LEVEL}; upgrade all managers"
         )));
     }
-    let call = VolumeCall { ctx, permit, name: &request.name, node: &request.node };
+    let call = VolumeCall { ctx, permit, name: &request.name, node: &request.node, is_stale };
     match request.action {
         Some(Action::MoveTo(request)) => moves::begin_and_follow(call, request, &client.tx).await,
         Some(Action::CancelMove(_)) => moves::cancel(call).await,
@@ -52,7 +61,12 @@ pub(super) async fn serve(
         Some(Action::Remove(request)) => remove::remove(call, request, &client.tx).await,
         None => Err(Status::unimplemented("this manager does not support the request; upgrade it")),
     }?;
-    Ok(v1::StreamEnd::default())
+    Ok(v1::StreamEnd { is_stale, ..v1::StreamEnd::default() })
+}
+
+/// Only an export changes nothing, so only it can work without a quorum.
+pub(super) fn accepts_stale(request: &v1::VolumeRequest) -> bool {
+    matches!(&request.action, Some(Action::Export(export)) if export.accepts_stale)
 }
 
 pub(super) fn audit_text(v1::VolumeRequest { name, node, action }: &v1::VolumeRequest) -> String {
@@ -86,6 +100,9 @@ impl<'a> VolumeCall<'a> {
         let holders: BTreeMap<NodeId, &str> =
             current_copies(state, name).map(|volume| (volume.node, volume.hostname.as_str())).collect();
         match holders.first_key_value() {
+            None if self.is_stale => Err(Status::unavailable(format!(
+                "the managers have no quorum, and the last known state has no volume {name:?}; name its node with `{flag}`"
+            ))),
             None => Err(refusal(&Refusal::VolumeNotFound(name.into()))),
             Some(_) if holders.len() > 1 => {
                 let hosts = holders.values().copied().collect::<Vec<_>>().join(", ");

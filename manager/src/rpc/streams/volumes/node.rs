@@ -44,7 +44,12 @@ impl NodeVolume<'_> {
 
     pub(super) async fn open_as(self, holder: Holder, action: Action) -> Result<Stream, Status> {
         let is_bulk = matches!(action, Action::Pack(_) | Action::Unpack(_));
-        let opener = Opener { account: self.ctx.streams.budget.account(holder), is_bulk };
+        let opener =
+            Opener { account: self.ctx.streams.budget.account(holder), is_bulk, without_quorum: false };
+        self.open_with(opener, action).await
+    }
+
+    pub(super) async fn open_with(self, opener: Opener, action: Action) -> Result<Stream, Status> {
         let is_manager = self
             .ctx
             .replica
