@@ -150,3 +150,39 @@ fn standalone_container_is_protected_from_every_start() {
         })
     });
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn hand_made_gateway_bridge_passes_only_published_ports() {
+        scenario(Setup::hosts(1), |w| {
+            let engines = form(w, 1)?;
+            let h1 = w.host(1);
+            let engine = &engines[0];
+            // The engine's proxy would keep hairpin connections off the forwarding path.
+            engine.stop()?;
+            engine.start(&["--userland-proxy=false"])?;
+            engine.docker("network create --subnet 172.30.0.0/24 docker_gwbridge")?.ok()?;
+            for (name, flags) in [("db", "-p 8080:80"), ("web", "")] {
+                h1.ctl(&format!("network create {name}"))?.ok()?;
+                let inspect = format!("network inspect {name}");
+                eventually("the engine has the network", || engine.docker(&inspect)?.ok())?;
+                let run = format!("run -d --stop-timeout 0 --cap-add NET_ADMIN --name {name}");
+                engine.docker(&format!("{run} --network {name} {flags} {IMAGE} {SERVER}"))?.ok()?;
+            }
+            h1.sh("echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables || true")?.ok()?;
+            eventually_fetches(h1, "db", "172.30.0.2")?;
+            ensure!(!fetches(h1, "web", "172.30.0.2")?, "the bridge passes the connection");
+
+            h1.sh("nft delete table inet swarmd-isolation")?.ok()?;
+            eventually("the table is back", || h1.sh("nft list table inet swarmd-isolation")?.ok())?;
+            eventually_fetches(h1, "web", "172.30.0.1:8080")?;
+            for (name, peer) in [("db", "172.30.0.3"), ("web", "172.30.0.2")] {
+                engine.docker(&format!("exec {name} busybox ip route add {peer} via 172.30.0.1"))?.ok()?;
+            }
+            ensure!(!fetches(h1, "web", "172.30.0.2")?, "the host routes the connection");
+            Ok(())
+        });
+    }
+}

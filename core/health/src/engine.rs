@@ -8,6 +8,7 @@ use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
+use swarm_model::GATEWAY_NETWORK;
 
 /// The instructions for an operator about an engine in swarm mode.
 pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own swarm mode, which uses the same ports as swarmd (2377, 7946 and \
@@ -36,6 +37,10 @@ pub enum EngineTrouble {
     },
     NetworkRefused {
         network: String,
+        reason: String,
+    },
+    /// The rules for the engine's gateway bridge could not be loaded.
+    NotIsolated {
         reason: String,
     },
     /// The label by which a container publishes ports on every node has no effect.
@@ -131,6 +136,12 @@ impl EngineTrouble {
                 fix: "Fix the reported error. swarmd retries automatically.".into(),
                 ..finding("docker-network-refused", network)
             },
+            Self::NotIsolated { reason } => Finding {
+                what: format!("swarmd cannot isolate {GATEWAY_NETWORK} on {host}: {reason}."),
+                breaks: format!("Docker containers on {host} may bypass policies and network isolation."),
+                fix: "Fix the reported error. swarmd retries automatically.".into(),
+                ..finding("docker-not-isolated", GATEWAY_NETWORK)
+            },
             Self::LabelIgnored { label, container, reason } => Finding {
                 what: format!(
                     "The label {label} of container \"{container}\" on {host} has no effect: {reason}."
@@ -182,6 +193,9 @@ impl fmt::Display for EngineTrouble {
             ),
             Self::NetworkRefused { network, reason } => {
                 write!(f, "the Docker engine on this host rejected network \"{network}\": {reason}")
+            }
+            Self::NotIsolated { reason } => {
+                write!(f, "cannot isolate the containers on {GATEWAY_NETWORK}: {reason}")
             }
             Self::LabelIgnored { label, container, reason } => {
                 write!(f, "the label {label} of container \"{container}\" has no effect: {reason}")

@@ -32,6 +32,7 @@ mod guard;
 mod host_facts;
 mod indexed;
 pub mod ingress;
+pub mod isolation;
 pub mod local;
 mod memo;
 pub mod mesh;

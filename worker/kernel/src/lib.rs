@@ -45,6 +45,7 @@ pub use netfilter::conntrack::{
     delete_unanswered,
 };
 pub use netfilter::guard_loader::GuardLoader;
+pub use netfilter::isolation::ensure_isolation;
 pub use netfilter::nft::{list as list_rules, load as load_rules};
 pub use netfilter::owned_redirects::OwnedRedirects;
 pub use netfilter::policy_counts::{DeniedCount, RuleCount, denied_counts, rule_counts};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use swarm_health::EngineTrouble;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +32,9 @@ pub(crate) struct EngineStatus {
     /// True while there is an engine whose containers can join the cluster's networks.
     is_served: AtomicBool,
     setup: Mutex<Option<Arc<EngineSetup>>>,
+    /// Wakes the task that isolates the engine's gateway bridge.
+    pub(crate) new_setup: Notify,
+    isolation_failure: Mutex<Option<EngineTrouble>>,
 }
 
 /// The state of a running container.
@@ -69,7 +72,8 @@ impl EngineStatus {
     pub(crate) fn troubles(&self) -> Vec<EngineTrouble> {
         let containers = self.containers.lock();
         let of_containers = containers.values().filter_map(|container| container.trouble.clone());
-        self.troubles.lock().iter().cloned().chain(of_containers).collect()
+        let of_isolation = self.isolation_failure.lock().clone();
+        self.troubles.lock().iter().cloned().chain(of_isolation).chain(of_containers).collect()
     }
 
     /// The `resolv.conf` of the container with this network namespace.
@@ -86,13 +90,12 @@ impl EngineStatus {
     /// Sets the problem of a container; `None` clears it.
     pub(crate) fn set_container_trouble(&self, container: &str, trouble: Option<EngineTrouble>) {
         let mut containers = self.containers.lock();
-        let current = &mut containers.entry(container.into()).or_default().trouble;
-        if *current != trouble
-            && let Some(problem) = &trouble
-        {
-            tracing::warn!("{problem}");
-        }
-        *current = trouble;
+        replace_trouble(&mut containers.entry(container.into()).or_default().trouble, trouble);
+    }
+
+    pub(crate) fn set_isolation_failure(&self, reason: Option<String>) {
+        let trouble = reason.map(|reason| EngineTrouble::NotIsolated { reason });
+        replace_trouble(&mut self.isolation_failure.lock(), trouble);
     }
 
     /// Forgets containers that are gone.
@@ -115,6 +118,7 @@ impl EngineStatus {
 
     pub(crate) fn set_setup(&self, setup: EngineSetup) {
         *self.setup.lock() = Some(Arc::new(setup));
+        self.new_setup.notify_one();
     }
 
     pub(crate) fn set_troubles(&self, latest: Vec<EngineTrouble>) {
@@ -125,4 +129,14 @@ impl EngineStatus {
             .for_each(|problem| tracing::warn!("{problem}"));
         *current = latest;
     }
+}
+
+/// Logs the problem if it is new.
+fn replace_trouble(current: &mut Option<EngineTrouble>, trouble: Option<EngineTrouble>) {
+    if *current != trouble
+        && let Some(problem) = &trouble
+    {
+        tracing::warn!("{problem}");
+    }
+    *current = trouble;
 }

@@ -10,7 +10,7 @@ use crate::context::health_board::HealthBoard;
 use crate::diagnosis::figures::{NetworkFigures, network_figures};
 use crate::diagnosis::requests::Answerer;
 use crate::diagnosis::status::status_of;
-use crate::host::{local, other_firewalls};
+use crate::host::{isolation, local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
 use crate::service_tasks::{TaskFigures, task_figures, task_of_process};
 use crate::standby::stop_standbys;
@@ -321,6 +321,7 @@ impl WorkerHandle {
             stop_standbys(&host.config.run_dir).await;
             swarm_kernel::esp::remove_from_kernel(port).await;
             other_firewalls::remove_from_kernel().await;
+            isolation::remove_from_kernel().await;
             mesh::remove_from_kernel().await;
             remove_files(&host.config);
             Ok(LeaveOutcome { sandboxes, containers, leave_notice, reason })

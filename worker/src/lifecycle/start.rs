@@ -19,7 +19,7 @@ use crate::diagnosis::requests::{Answerer, findings_of};
 use crate::diagnosis::{health, membership};
 use crate::dns::NameService;
 use crate::dns::podman::AardvarkConfig;
-use crate::host::{loops, other_firewalls, path_mtu};
+use crate::host::{isolation, loops, other_firewalls, path_mtu};
 use crate::live::LiveSandboxes;
 use crate::mesh::Balancer;
 use crate::served::Served;
@@ -153,6 +153,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(sandbox::watch_paths(host.clone()));
     tasks.spawn(sandbox::watch_ipv6(host.clone()));
     tasks.spawn(sandbox::restore_lost_endpoints(host.clone()));
+    tasks.spawn(isolation::keep_isolated(host.clone()));
     tasks.spawn(other_firewalls::keep_open(kernel.clone(), stop.clone()));
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
     tasks.spawn(service_tasks::keep_removing_files(host.clone()));

@@ -10,12 +10,10 @@ pub(crate) use overlap::DOCKER_SUBNET_OVERLAP;
 use alloc::string::String;
 use alloc::vec::Vec;
 use ipnet::IpNet;
+use swarm_model::GATEWAY_NETWORK;
 
 /// The engine connects a container without other networks to this one.
 const DEFAULT_NETWORK: &str = "bridge";
-/// The engine connects containers on cluster networks to this one, for outbound traffic. It creates the network when the first
-/// container needs it.
-const GATEWAY_NETWORK: &str = "docker_gwbridge";
 const CONFIG_FILE: &str = "/etc/docker/daemon.json";
 
 /// A network of the engine that does not belong to the cluster.

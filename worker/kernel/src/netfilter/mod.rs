@@ -6,6 +6,7 @@ mod expressions;
 pub mod filter;
 pub mod guard_loader;
 pub mod guard_sets;
+pub mod isolation;
 pub mod nft;
 pub mod owned_redirects;
 pub mod policy_counts;

@@ -106,7 +106,7 @@ impl EventSocket {
         )
     }
 
-    pub(super) fn for_links() -> Result<Self, KernelError> {
+    pub fn for_links() -> Result<Self, KernelError> {
         Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_LINK].into_iter())
     }
 
