@@ -2,7 +2,7 @@
 
 use crate::node::text_enum;
 use crate::typed::number;
-use crate::{DnsName, HostPort, LabelError, Labels, Protocol, UnknownValue};
+use crate::{DnsName, HostPort, LabelError, Labels, Protocol, ServicePort, UnknownValue};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -82,6 +82,16 @@ impl Policy {
     }
 }
 
+impl PolicyRule {
+    /// The target port that the rule probably means, if it names a published port that is not a target too.
+    pub fn intended_target(&self, ports: &[ServicePort]) -> Option<u16> {
+        let named = self.port?;
+        let candidates = || ports.iter().filter(|port| port.protocol == named.protocol);
+        let published = candidates().find(|port| port.published == Some(named.port))?;
+        candidates().all(|port| port.target != named.port).then_some(published.target)
+    }
+}
+
 impl FromStr for PolicyRule {
     type Err = String;
 
@@ -157,6 +167,20 @@ mod tests {
             assert_eq!(policy.list(), printed);
             assert_eq!(Policy::parse(printed, false), Ok(policy));
         }
+    }
+
+    #[test]
+    fn only_a_published_port_that_is_no_target_is_a_mistake() {
+        let ports = [(8080, 80), (80, 81), (443, 443)].map(|(published, target)| ServicePort {
+            protocol: Protocol::Tcp,
+            target,
+            published: Some(published),
+            mode: crate::PublishMode::Ingress,
+            ip: None,
+        });
+        let intended = |rule: &str| rule.parse::<PolicyRule>().unwrap().intended_target(&ports);
+        assert_eq!(intended("web:8080"), Some(80));
+        assert_eq!(["web", "web:80", "web:443", "web:9", "web:8080/udp"].map(intended), [None; 5]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ struct Party {
     networks: BTreeSet<NetworkId>,
     /// Only known for services.
     macvlans: Vec<DnsName>,
+    rule_warnings: Vec<String>,
 }
 
 /// A warning for each of these endpoints' nodes that is too old to enforce a policy. The scheduler moves tasks away from there, but only if
@@ -45,6 +46,21 @@ pub fn unenforced_in_service(state: &State, id: &ServiceId, spec: &StoredSpec) -
     let tasks = state.tasks_of(id).filter(|_| spec.labels.contains_key(ALLOW_FROM_LABEL));
     let endpoints = tasks.flat_map(|task| &task.endpoints).filter_map(|id| state.endpoint(id));
     unenforced_warnings(state, endpoints.filter(|endpoint| !endpoint.is_ingress_target()))
+}
+
+/// A warning for each rule that names a published port instead of its target.
+pub fn published_port_warnings(spec: &StoredSpec) -> Vec<String> {
+    let Ok(Some(policy)) = Policy::of(&spec.labels) else { return Vec::new() };
+    let name = &spec.name;
+    let mut warnings = Vec::new();
+    for rule in &policy.rules {
+        let Some(target) = rule.intended_target(&spec.ports) else { continue };
+        warnings.push(format!(
+            "the rule \"{rule}\" of \"{name}\" names a published port, but {ALLOW_FROM_LABEL} applies to the container's ports; \
+             use the target port {target}"
+        ));
+    }
+    warnings
 }
 
 pub fn test(state: &State, request: &v1::TestPolicyRequest) -> Result<v1::TestPolicyResponse, Status> {
@@ -74,6 +90,7 @@ pub fn test(state: &State, request: &v1::TestPolicyRequest) -> Result<v1::TestPo
         )
     };
     warnings.extend(receiver.macvlans.iter().map(unprotected));
+    warnings.extend(receiver.rule_warnings);
     Ok(v1::TestPolicyResponse { verdict: verdict.into(), rule, warnings })
 }
 
@@ -85,6 +102,7 @@ fn find(state: &State, field: &str, name: &str) -> Result<Party, Status> {
             identity: identity_of(service),
             policy: NetworkLabels::of_service(service).policy,
             networks,
+            rule_warnings: published_port_warnings(&service.spec),
             macvlans: service.spec.macvlans().map(|network| network.name.clone()).collect(),
         });
     }
@@ -101,6 +119,7 @@ fn find(state: &State, field: &str, name: &str) -> Result<Party, Status> {
         identity: Identity::of(found),
         policy: found.policy().cloned(),
         networks: networks.collect(),
+        rule_warnings: Vec::new(),
         macvlans: Vec::new(),
     })
 }
@@ -159,4 +178,14 @@ fn verdict_below_the_policy_level_comes_with_a_warning() {
     };
     assert!(warnings(POLICY_LEVEL - 1)[0].contains("not enforced"));
     assert_eq!(warnings(POLICY_LEVEL), [""; 0]);
+}
+
+#[cfg(test)]
+#[test]
+fn rule_with_a_published_port_gets_a_warning_on_deploy() {
+    let document = r#"{"Labels": {"swarm.allow-from": "web:8080"}, "TaskTemplate": {"ContainerSpec": {"Image": "db"}},
+        "EndpointSpec": {"Ports": [{"PublishedPort": 8080, "TargetPort": 80, "PublishMode": "host"}]}}"#;
+    let name = "db".parse().unwrap();
+    let spec = swarm_services::read_service(document, None, &name, None, &|_| None).unwrap().spec;
+    assert!(super::service_warnings::spec_warnings(&spec).any(|text| text.ends_with("target port 80")));
 }

@@ -1,6 +1,8 @@
 //! Lists the network policies, with the counts that their nodes report.
 
-use super::policy::{all_identities, below_level_warning, identity_of, unenforced_warnings};
+use super::policy::{
+    all_identities, below_level_warning, identity_of, published_port_warnings, unenforced_warnings,
+};
 use crate::rpc::ManagerContext;
 use crate::rpc::node_requests::ask;
 use futures::future::join_all;
@@ -21,12 +23,13 @@ struct Listing {
     policies: BTreeMap<PolicyKey, v1::NetworkPolicy>,
     /// A node can report only on these.
     endpoints: BTreeMap<NodeId, Vec<(EndpointId, PolicyKey)>>,
+    warnings: Vec<String>,
 }
 
 pub async fn list(ctx: &ManagerContext) -> v1::ListPoliciesResponse {
-    let Listing { mut policies, endpoints } = ctx.replica.read(Listing::of);
+    let Listing { mut policies, endpoints, mut warnings } = ctx.replica.read(Listing::of);
     let responses = join_all(endpoints.keys().map(|node| request_counts(ctx, *node))).await;
-    let mut warnings = ctx.replica.read(|state| unenforced_warnings(state, state.protected_endpoints()));
+    warnings.extend(ctx.replica.read(|state| unenforced_warnings(state, state.protected_endpoints())));
     warnings.extend(ctx.replica.read(below_level_warning).filter(|_| !policies.is_empty()));
     for ((node, endpoints), response) in endpoints.into_iter().zip(responses) {
         let mut counts = response.unwrap_or_else(|error| {
@@ -52,6 +55,7 @@ impl Listing {
         let (mut listing, known) = (Self::default(), all_identities(state));
         for service in state.services().filter(|service| !is_derived_job(&service.spec.labels)) {
             if let Some(policy) = NetworkLabels::of_service(service).policy {
+                listing.warnings.extend(published_port_warnings(&service.spec));
                 listing.add(identity_of(service), &policy, &known);
             }
         }

@@ -1,5 +1,6 @@
 //! The warnings for a service that was created or updated.
 
+use super::policy::published_port_warnings;
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_model::{
@@ -64,7 +65,10 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
 
 pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
-    warnings.chain(idle_label_warnings(spec)).chain(macvlan_warnings(spec))
+    warnings
+        .chain(idle_label_warnings(spec))
+        .chain(macvlan_warnings(spec))
+        .chain(published_port_warnings(spec))
 }
 
 fn macvlan_warnings(spec: &StoredSpec) -> Vec<String> {
