@@ -61,6 +61,27 @@ mod tests {
     }
 
     #[test]
+    fn rollback_that_would_wait_for_a_broken_holder_is_rejected() {
+        let file = |a: &str, b: &str| {
+            format!("{{volumes: {{v: {{}}}}, services: {{a: {{image: a, {a}}}, b: {{image: b, {b}}}}}}}")
+        };
+        for (former, reason) in [
+            ("ports: ['2:1'], volumes: ['v:/v']", "take data back"),
+            ("depends_on: [a], deploy: {mode: replicated-job}", "change its mode"),
+        ] {
+            let mut deployed = cluster_with(&file("ports: ['2:1'], volumes: ['v:/v']", "ports: ['1:1']"));
+            let mut target = one(&file("ports: ['1:1']", former));
+            target.restores = Some(1);
+            plan("shop", &target, &deployed, false).unwrap();
+            deployed.services.get_mut("shop_b").unwrap().has_not_come_up = true;
+            let problems = plan("shop", &target, &deployed, false).unwrap_err();
+            assert!(problems[0].text.contains(reason), "{problems:?}");
+            deployed.services.remove("shop_b");
+            plan("shop", &target, &deployed, false).unwrap();
+        }
+    }
+
+    #[test]
     fn rollback_of_a_swap_does_not_restart_a_broken_version() {
         let mut deployed =
             cluster_with("services: {a: {image: a, ports: ['2:1']}, b: {image: 'b:2', ports: ['1:1']}}");

@@ -161,7 +161,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let route_takers = route_moves::takers(&moves, stack, deployed, &removed.keys().copied().collect())?;
     let mut pruned = Pruned::new(removed, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
-    let services = services::steps(turns, stack, deployed, &mut pruned, &data.new_writers);
+    let services = services::steps(turns, stack, deployed, &mut pruned, &data.new_writers)?;
     let (services, order_warnings) = holds::add(services, stack, deployed, &moves);
     steps.extend(services);
     let cleanup = pruned.into_steps();

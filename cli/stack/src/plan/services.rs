@@ -7,7 +7,7 @@ use super::orphans::Pruned;
 use super::outline::group_rollback;
 use super::prerequisites::depends_on;
 use super::{Action, Comparison, Deployed, DeployedService, Removal, Step};
-use crate::{Stack, StackService, route_labels};
+use crate::{Problem, Stack, StackService, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{SecretOrConfigKind, StepWait};
 use swarm_services::NewWriter;
@@ -19,18 +19,17 @@ pub fn steps(
     deployed: &Deployed,
     pruned: &mut Pruned<'_>,
     writers: &[NewWriter],
-) -> Vec<Step> {
+) -> Result<Vec<Step>, Vec<Problem>> {
     let mut steps = Vec::new();
     // The specs of the services that have released ports or routes.
     let mut released: BTreeMap<&str, ServiceSpec> = BTreeMap::new();
     for turn in turns {
         match turn {
             Turn::Release { service, known, claims, after } => {
-                let goes_back = stack.restores.is_some()
-                    && deployed.can_redeploy()
-                    && may_not_start(known)
-                    && !changes_mode(&known.spec, &service.spec)
-                    && !takes_data(service, writers);
+                let goes_back = stack.restores.is_some() && deployed.can_redeploy() && may_not_start(known);
+                if goes_back {
+                    check_early_rollback(service, known, writers)?;
+                }
                 let (spec, changes) = release(known, claims, goes_back.then_some(&service.spec));
                 released.insert(&service.name, spec.clone());
                 let id = known.id.clone();
@@ -57,7 +56,28 @@ pub fn steps(
             }
         }
     }
-    steps
+    Ok(steps)
+}
+
+/// A broken version cannot restart to release its ports, and the former one cannot start early without its data or in another mode.
+fn check_early_rollback(
+    service: &StackService,
+    known: &DeployedService,
+    writers: &[NewWriter],
+) -> Result<(), Vec<Problem>> {
+    let need = if changes_mode(&known.spec, &service.spec) {
+        "change its mode"
+    } else if takes_data(service, writers) {
+        "take data back"
+    } else {
+        return Ok(());
+    };
+    let text = format!(
+        "service \"{}\" is failing, and cannot both release a port or route and {need} in one rollback; remove it with \
+         `swarmctl service rm {}`, which keeps its named volumes, and roll back again",
+        service.name, known.id
+    );
+    Err(vec![Problem::new(service.at, text)])
 }
 
 fn takes_data(service: &StackService, writers: &[NewWriter]) -> bool {
