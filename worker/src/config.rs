@@ -160,6 +160,10 @@ impl WorkerConfig {
         self.state_dir.join("worker/has-container-policies")
     }
 
+    pub(crate) fn engine_gateway_file(&self) -> PathBuf {
+        self.state_dir.join("worker/engine-gateway")
+    }
+
     /// The containers that this node has created for tasks.
     pub(crate) fn task_containers_file(&self) -> PathBuf {
         self.state_dir.join("worker/task-containers")

@@ -14,8 +14,6 @@ use tokio::io::unix::AsyncFd;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// In the state directory.
-const GATEWAY_FILE: &str = "worker/engine-gateway.json";
 /// The pause between two passes. The engine takes longer from adding a port to starting its container.
 const PACE: Duration = Duration::from_millis(20);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
@@ -39,7 +37,7 @@ pub(crate) async fn remove_from_kernel() {
 /// Runs until the worker stops, or a pass fails.
 async fn follow_bridge(host: &WorkerContext) -> Result<(), String> {
     let mut changes = KernelChanges::watch().map_err(|e| e.to_string())?;
-    let path = host.config.state_dir.join(GATEWAY_FILE);
+    let path = host.config.engine_gateway_file();
     let mut stored = load(&path).await;
     loop {
         changes.discard();
