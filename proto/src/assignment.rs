@@ -54,7 +54,11 @@ impl TryFrom<v1::Peer> for model::Peer {
 
 impl From<&model::Member> for v1::Member {
     fn from(member: &model::Member) -> Self {
-        Self { node: member.node.to_string(), addr: member.addr.to_string() }
+        Self {
+            node: member.node.to_string(),
+            addr: member.addr.to_string(),
+            check_target: member.check_target.as_ref().map(Into::into),
+        }
     }
 }
 
@@ -62,7 +66,31 @@ impl TryFrom<v1::Member> for model::Member {
     type Error = ConvertError;
 
     fn try_from(member: v1::Member) -> Result<Self, ConvertError> {
-        Ok(Self { node: parse("node", &member.node, ID)?, addr: parse("addr", &member.addr, SOCKET)? })
+        Ok(Self {
+            node: parse("node", &member.node, ID)?,
+            addr: parse("addr", &member.addr, SOCKET)?,
+            check_target: member
+                .check_target
+                .map(|target| inner("check_target", Some(target)))
+                .transpose()?,
+        })
+    }
+}
+
+impl From<&model::CheckTarget> for v1::CheckTarget {
+    fn from(target: &model::CheckTarget) -> Self {
+        Self { hostname: target.hostname.clone(), data_path_addr: target.data_path_addr.to_string() }
+    }
+}
+
+impl TryFrom<v1::CheckTarget> for model::CheckTarget {
+    type Error = ConvertError;
+
+    fn try_from(target: v1::CheckTarget) -> Result<Self, ConvertError> {
+        Ok(Self {
+            data_path_addr: parse("data_path_addr", &target.data_path_addr, IP)?,
+            hostname: target.hostname,
+        })
     }
 }
 

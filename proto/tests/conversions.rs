@@ -261,7 +261,13 @@ fn role() -> impl Strategy<Value = Role> {
     pick(&[Role::Worker, Role::Manager])
 }
 fn member() -> impl Strategy<Value = Member> {
-    (id(), socket()).prop_map(|(node, addr)| Member { node, addr })
+    let target = (text(), any::<IpAddr>())
+        .prop_map(|(hostname, data_path_addr)| CheckTarget { hostname, data_path_addr });
+    (id(), socket(), option::of(target)).prop_map(|(node, addr, check_target)| Member {
+        node,
+        addr,
+        check_target,
+    })
 }
 prop_compose! {
     fn pair()(node in id(), incarnation in option::of(any::<[u8; 16]>()), current: u64,

@@ -84,12 +84,12 @@ fn check_separation(world: &World, all: &[&Sandbox<'_>]) -> Result<()> {
     second_sandboxes.into_iter().try_for_each(Sandbox::remove)
 }
 
-/// Removes the last endpoints. Then no network namespace of the daemon may be left.
+/// Removes the last endpoints. Then only the namespace of the data path check may be left.
 pub fn check_nothing_left(world: &World, talkers: Vec<Sandbox<'_>>) -> Result<()> {
     talkers.into_iter().try_for_each(Sandbox::remove)?;
     for host in world.hosts() {
         within(WITHIN, &format!("nothing is left on {} (I11)", host.name), || {
-            let found = host.sh("ls /run/swarmd/netns")?.ok()?;
+            let found = host.sh("ls -I '*datapathtest' /run/swarmd/netns")?.ok()?;
             ensure!(found.is_empty(), "{found}");
             Ok(())
         })?;

@@ -259,7 +259,10 @@ fn endpoint_is_released_when_the_command_ends() {
         h2.sh("kill -9 $(pgrep -x sleep)")?.ok()?;
         eventually("nothing is left of it", || {
             ensure!(near.resolve("far")?.is_empty() && h2.ctl("ps -q")?.ok()?.is_empty());
-            ensure!(h2.sh("ls /run/swarmd/netns")?.ok()?.is_empty(), "a network namespace is left");
+            ensure!(
+                h2.sh("ls -I '*datapathtest' /run/swarmd/netns")?.ok()?.is_empty(),
+                "a network namespace is left"
+            );
             ensure!(!h1.network("my_net")?.to_string().contains("\"far\""), "the endpoint is left");
             Ok(())
         })?;

@@ -89,7 +89,7 @@ fn daemon_killed_during_run_leaks_no_address() {
             Ok(())
         })?;
         eventually("no namespace is left", || {
-            let nets = h2.sh("ls /run/swarmd/netns")?.ok()?;
+            let nets = h2.sh("ls -I '*datapathtest' /run/swarmd/netns")?.ok()?;
             ensure!(nets.is_empty(), "{nets}");
             Ok(())
         })

@@ -291,3 +291,46 @@ fn busy_hosts_are_no_finding() {
         })
     });
 }
+
+mod slow {
+    use super::*;
+
+    /// Closes the port on one of two hosts. The new node is avoided in both cases.
+    fn check_closed_port(w: &World, closed_on: usize) -> Result<()> {
+        w.form_first(1, &[])?;
+        let manager = w.host(1);
+        w.host(closed_on).sh(&drop_arriving("udp dport 4789"))?.ok()?;
+        w.host(2).start()?;
+        let join = format!("join --token {} 10.88.0.1:2377", manager.token("worker")?);
+        let joined = w.host(2).ctl(&join)?;
+        ensure!(joined.code == 0 && joined.stderr.contains("UDP 4789"), "{joined}");
+        let fix = format!("Accept UDP 4789 on h{closed_on}");
+        eventually("doctor names the port", || {
+            let findings = view::lines(&manager.ctl("doctor --format json")?.stdout)?;
+            ensure_only_finding(findings, "data-path-silent", &[&fix])
+        })?;
+        eventually("info names the avoided node", || {
+            let info = manager.ctl("info")?;
+            ensure!(
+                [&info.stdout, &info.stderr].iter().any(|text| text.contains("cannot reach h2")),
+                "{info}"
+            );
+            Ok(())
+        })?;
+        w.host(closed_on).sh(LET_IN)?.ok()?;
+        w.host(3).start()?;
+        let joined = w.host(3).ctl(&join)?;
+        ensure!(joined.code == 0 && !joined.stderr.contains("VXLAN"), "{joined}");
+        Ok(())
+    }
+
+    #[test]
+    fn closed_port_of_a_new_node_is_found_without_a_network() {
+        scenario(Setup::hosts(3), |w| check_closed_port(w, 2));
+    }
+
+    #[test]
+    fn closed_port_of_the_manager_is_found_without_a_network() {
+        scenario(Setup::hosts(3), |w| check_closed_port(w, 1));
+    }
+}

@@ -67,7 +67,7 @@ fn bridge_network_is_local_and_outlives_the_daemon() {
         let pruned = h2.ctl("network prune -f")?.ok()?;
         ensure!(pruned.contains("other") && pruned.contains("closed"), "{pruned}");
         eventually("nothing is left", || {
-            let left = h2.sh("ls /run/swarmd/netns")?.ok()?;
+            let left = h2.sh("ls -I '*datapathtest' /run/swarmd/netns")?.ok()?;
             ensure!(left.is_empty(), "{left}");
             Ok(())
         })

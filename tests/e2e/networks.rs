@@ -170,9 +170,9 @@ fn network_in_use_is_not_removed() {
     });
 }
 
-/// Fails if a VXLAN device is left in one of the daemon's namespaces on this host.
+/// Fails if a network's VXLAN device is left in one of the daemon's namespaces on this host.
 fn no_vxlan_device_is_left(host: &swarm_tests::Host) -> Result<()> {
-    let found = host.sh("for n in /run/swarmd/netns/*; do [ -e $n ] && nsenter --net=$n ip -o link show type vxlan; done; true")?.ok()?;
+    let found = host.sh("for n in $(ls -d /run/swarmd/netns/* | grep -v datapathtest); do nsenter --net=$n ip -o link show type vxlan; done; true")?.ok()?;
     ensure!(found.is_empty(), "{}: {found}", host.name);
     Ok(())
 }

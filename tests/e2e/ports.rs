@@ -44,7 +44,7 @@ fn both_answer(from: &std::path::Path, to: SocketAddr) -> Result<()> {
 fn nothing_is_published(host: &Host) -> Result<()> {
     let tables = host.sh("nft list tables")?.ok()?;
     ensure!(!tables.contains("swarmd-ports"), "{}: {tables}", host.name);
-    let spaces = host.sh("ls /run/swarmd/netns")?.ok()?;
+    let spaces = host.sh("ls -I '*datapathtest' /run/swarmd/netns")?.ok()?;
     ensure!(!spaces.contains("sb-") && !spaces.contains("ov-"), "{}: {spaces}", host.name);
     Ok(())
 }

@@ -8,7 +8,8 @@ use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_model::{
-    DATA_PATH_LEVEL, EndpointId, Id, MacAddr, NetworkId, Node, NodeAssignment, NodeId, Vni, mac_for_id,
+    DATA_PATH_LEVEL, EndpointId, Id, MacAddr, NetworkId, Node, NodeAssignment, NodeId, NodeState,
+    REACHABILITY_LEVEL, Vni, mac_for_id,
 };
 use swarm_overlay::esp::GuardSet;
 use swarm_overlay::{OverlayNs, Scope};
@@ -197,6 +198,20 @@ fn check_worker(worker: &Worker, truth: &State) -> Result<(), String> {
     check_kernel(worker, truth)
 }
 
+/// The nodes that are at most four steps from `own` in the ring of node IDs.
+fn neighbors(own: NodeId, truth: &State, level: u32) -> Vec<&Node> {
+    let members = truth.nodes().filter(|node| node.status.state != NodeState::Disconnected);
+    let mut ring: Vec<&Node> =
+        members.filter(|node| node.features.min(level) >= REACHABILITY_LEVEL).collect();
+    ring.sort_by_key(|node| node.id);
+    let Some(position) = ring.iter().position(|node| node.id == own) else { return Vec::new() };
+    ring.rotate_left(position);
+    (1..ring.len())
+        .filter(|steps| *steps <= 4 || ring.len() - steps <= 4)
+        .filter_map(|steps| ring.get(steps).copied())
+        .collect()
+}
+
 /// The MACs and addresses of the nodes to which this one checks the data path.
 fn checked_nodes(worker: &Worker, truth: &State) -> BTreeMap<MacAddr, Option<IpAddr>> {
     let level = truth.cluster().map_or(0, |cluster| cluster.feature_level);
@@ -205,14 +220,15 @@ fn checked_nodes(worker: &Worker, truth: &State) -> BTreeMap<MacAddr, Option<IpA
         truth.endpoints_of(node).map(|endpoint| endpoint.network).collect()
     };
     let own = networks(&worker.node);
-    if own.is_empty() || !truth.node(&worker.node).is_some_and(answers) {
-        return BTreeMap::new();
-    }
+    let checks_peers = !own.is_empty() && truth.node(&worker.node).is_some_and(answers);
     let is_predefined = |id: &NetworkId| truth.network(id).is_some_and(|network| network.predefined);
     let is_assigned = |id: &NetworkId| own.contains(id) || is_predefined(id);
     let others = truth.nodes().filter(|node| node.id != worker.node && answers(node));
-    let shared = others.filter(|node| networks(&node.id).iter().any(is_assigned));
-    shared.map(|node| (mac_for_id(node.id), Some(node.data_path_addr))).collect()
+    let shared = others.filter(|node| checks_peers && networks(&node.id).iter().any(is_assigned));
+    shared
+        .chain(neighbors(worker.node, truth, level))
+        .map(|node| (mac_for_id(node.id), Some(node.data_path_addr)))
+        .collect()
 }
 
 /// Checks a host's tables without using `Desired`. For each of the host's networks, the tables must have the host's own

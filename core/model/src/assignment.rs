@@ -107,10 +107,20 @@ pub const GOSSIP_PORT: u16 = 7946;
 pub const MAX_REPORTED_SUSPECTS: usize = 64;
 
 /// A node and its gossip address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub node: NodeId,
     pub addr: SocketAddr,
+    /// Set if the node answers data path checks of nodes that share no network with it. Since `REACHABILITY_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_target: Option<CheckTarget>,
+}
+
+/// The name and address with which other nodes check the data path to a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckTarget {
+    pub hostname: String,
+    pub data_path_addr: IpAddr,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,6 @@
 //! networks, and the nodes of those endpoints. It is also assigned the predefined networks, which every node lists, and its own tasks.
 
 use crate::pairs::{may_be_encrypted, pair, partners};
-use crate::state::member;
 use crate::{Event, State};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -50,7 +49,7 @@ impl State {
             networks: networks.iter().filter_map(|id| Some((*id, self.network(id)?.clone()))).collect(),
             endpoints: endpoints().map(|endpoint| (endpoint.id, endpoint.clone())).collect(),
             peers: peers.iter().filter_map(|id| Some((*id, self.peer(id)?))).collect(),
-            members: self.nodes().filter_map(member).map(|member| (member.node, member)).collect(),
+            members: self.nodes().filter_map(|node| Some((node.id, self.member(node)?))).collect(),
             pairs: peers.iter().filter_map(|id| Some((*id, pair(self, node, id)?))).collect(),
             tasks: self
                 .task_ids_on(node)
@@ -350,10 +349,12 @@ impl AffectedObjects {
                 .stack_service(network, &id)
                 .map_or(Change::DropStackService(network, id), Change::PutStackService)
         }));
-        changes.extend(self.members.iter().map(|id| match state.node(id).and_then(member) {
-            Some(member) => Change::PutMember(member),
-            None => Change::DropMember(*id),
-        }));
+        changes.extend(self.members.iter().map(
+            |id| match state.node(id).and_then(|node| state.member(node)) {
+                Some(member) => Change::PutMember(member),
+                None => Change::DropMember(*id),
+            },
+        ));
         changes.extend(self.pairs.iter().filter(|id| *id != node).map(|id| match pair(state, node, id) {
             Some(pair) => Change::PutPair(pair),
             None => Change::DropPair(*id),

@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{
-    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node,
-    NodeId, NodeState, READINESS_LEVEL, Readiness, Revision, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
+    CheckTarget, DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network,
+    NetworkId, Node, NodeId, NodeState, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision,
+    SecretOrConfig, SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
 };
 
 /// The replicated state. `clone` and `snapshot` copy pointers to rows, not rows.
@@ -60,7 +60,7 @@ impl State {
         let incarnation_changed = before.is_some_and(|old| old.incarnation != node.incarnation);
         let managers_changed = before.and_then(|old| old.manager.as_ref()) != node.manager.as_ref();
         let role_changed = before.is_none_or(|old| old.role != node.role);
-        let member_changed = before.and_then(|old| member(old)) != member(&node);
+        let member_changed = before.and_then(|old| self.member(old)) != self.member(&node);
         let edge_changed = self.edge.is_some()
             && before.is_some_and(|old| self.is_edge_node(old)) != self.is_edge_node(&node);
         self.tables.nodes.insert(id, Arc::new(node));
@@ -92,7 +92,7 @@ impl State {
         }
         self.remove_tasks_on(id, events);
         self.tables.sessions.remove(&id);
-        let was_member = self.tables.nodes.remove(&id).is_some_and(|node| member(&node).is_some());
+        let was_member = self.tables.nodes.remove(&id).is_some_and(|node| self.member(&node).is_some());
         events.push(Event::NodeRemoved(id));
         if was_member {
             events.push(Event::MemberChanged(id));
@@ -368,10 +368,13 @@ impl State {
             }
         }
     }
-}
 
-/// The node as a gossip member. `None` if it has left.
-pub(crate) fn member(node: &Node) -> Option<Member> {
-    let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
-    (node.status.state != NodeState::Disconnected).then_some(Member { node: node.id, addr })
+    /// The node as a gossip member. `None` if it has left.
+    pub(crate) fn member(&self, node: &Node) -> Option<Member> {
+        let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
+        let answers_checks = node.features.min(self.feature_level()) >= REACHABILITY_LEVEL;
+        let check_target = answers_checks
+            .then(|| CheckTarget { hostname: node.hostname.clone(), data_path_addr: node.data_path_addr });
+        (node.status.state != NodeState::Disconnected).then_some(Member { node: node.id, addr, check_target })
+    }
 }

@@ -8,6 +8,7 @@ use crate::config::data_path_source;
 use crate::context::WorkerContext;
 use crate::context::health_board::HealthBoard;
 use crate::diagnosis::figures::{NetworkFigures, network_figures};
+use crate::diagnosis::health::data_path_warning;
 use crate::diagnosis::requests::Answerer;
 use crate::diagnosis::status::status_of;
 use crate::host::{isolation, local, other_firewalls};
@@ -189,6 +190,11 @@ impl WorkerHandle {
     /// The findings of this node's checks.
     pub fn health(&self) -> &HealthBoard {
         &self.host.health
+    }
+
+    /// A warning for `join` if no other node answers over the data path. Returns with the first answer.
+    pub async fn data_path_warning(&self) -> Option<String> {
+        self.host.tasks.stop.run_until_cancelled(data_path_warning(&self.host)).await.flatten()
     }
 
     /// Handles a diagnostic request about this host, within the request's deadline.

@@ -84,7 +84,7 @@ async fn wait_with_notice<T>(request: impl Future<Output = T>) -> T {
     if std::io::stderr().is_terminal() {
         match tokio::time::timeout(Duration::from_secs(1), &mut request).await {
             Ok(response) => return response,
-            Err(_) => say("waiting for a manager to respond…"),
+            Err(_) => say("waiting for the cluster to respond…"),
         }
     }
     request.await

@@ -17,6 +17,7 @@
 
 mod findings;
 mod frame;
+mod join;
 mod loss;
 mod path;
 mod rounds;
@@ -35,6 +36,7 @@ use swarm_model::{MacAddr, NodeId, TokenBucket, TokenRate, mac_for_id};
 
 pub(crate) use findings::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
 pub use frame::ETHERTYPE;
+pub use join::{JoinCheck, JoinStep};
 pub(crate) use loss::LOSS;
 pub use path::{AddressTest, Life};
 
@@ -71,7 +73,7 @@ pub struct Here {
     pub interface: String,
 }
 
-/// A node that shares a network with this one.
+/// A node that shares a network with this one, or is its neighbor in the ring of node IDs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     pub hostname: String,

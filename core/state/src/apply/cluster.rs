@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Cluster, DATA_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
-    POLICY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing, TENANT_LEVEL,
+    POLICY_LEVEL, REACHABILITY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing, TENANT_LEVEL,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -118,6 +118,9 @@ pub fn set_feature_level(
     // From `DATA_PATH_LEVEL` on, assignments say which nodes answer data path checks.
     if newly_reached.contains(&DATA_PATH_LEVEL) {
         step.events.extend(step.state.nodes().map(|node| Event::PeerChanged(node.id)));
+    }
+    if newly_reached.contains(&REACHABILITY_LEVEL) {
+        step.events.extend(step.state.nodes().map(|node| Event::MemberChanged(node.id)));
     }
     Ok(Reply::Done)
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use swarm_identity::{JoinToken, NodeKey, random};
 use swarm_model::{Availability, check_labels};
 use swarm_proto::{enum_field_or, v1 as pb};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
 mod attempt;
@@ -40,8 +41,17 @@ pub async fn join(daemon: &Arc<Daemon>, request: pb::JoinRequest) -> Result<pb::
             .map_err(|e| Status::internal(format!("cannot save the pending join: {e}")))?;
         start_join(daemon, pending)
     };
+    let reply_at = Instant::now() + REPLY_WITHIN;
+    let mut response = wait_for_outcome(&joining, reply_at).await?;
+    if let Ok(worker) = daemon.worker() {
+        response.warnings.extend(timeout_at(reply_at, worker.data_path_warning()).await.unwrap_or_default());
+    }
+    Ok(response)
+}
+
+async fn wait_for_outcome(joining: &Joining, reply_at: Instant) -> Result<pb::JoinResponse, Status> {
     let mut outcome = joining.outcome.subscribe();
-    let decided = tokio::time::timeout(REPLY_WITHIN, outcome.wait_for(Option::is_some)).await;
+    let decided = timeout_at(reply_at, outcome.wait_for(Option::is_some)).await;
     match decided {
         Ok(Ok(done)) => done.clone().unwrap_or_else(|| Err(Status::cancelled("the join was stopped"))),
         Ok(Err(_sender_dropped)) => Err(Status::cancelled("the join was stopped")),

@@ -18,13 +18,14 @@ use swarm_kernel::PathSocket;
 use swarm_model::{GOSSIP_PORT, NodeId};
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
-use swarm_overlay::path_check::checked_nodes;
+use swarm_overlay::path_check::{check_target, checked_nodes};
 use swarm_overlay::{HostFacts, IndexedAssignment};
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, timeout};
 
-/// The pause before the next attempt while the network for the check is not built yet.
-const RETRY: Duration = Duration::from_millis(500);
+/// The pause before the next attempt while the network for the check is not built yet. It doubles with each attempt.
+const FIRST_RETRY: Duration = Duration::from_millis(5);
+const MAX_RETRY: Duration = Duration::from_millis(500);
 /// How often to make sure that the network for the check has not been replaced.
 const REVISIT: Duration = Duration::from_secs(10);
 /// The longest pause when there is nothing to do.
@@ -45,6 +46,8 @@ pub(crate) async fn check_data_path(host: Arc<WorkerContext>) {
         path: DataPath::new(here(&host, port, &facts, String::new()), seed),
         begun: Instant::now(),
         socket: None,
+        retry: FIRST_RETRY,
+        member_count: 0,
         tests: FuturesUnordered::new(),
         host: host.clone(),
     };
@@ -66,6 +69,9 @@ struct DataPathTask {
     begun: Instant,
     /// Open while there are nodes to check.
     socket: Option<PathSocket>,
+    retry: Duration,
+    /// The size of the cluster at the last refresh.
+    member_count: usize,
     /// Tests that find out why packets to a node are lost.
     tests: FuturesUnordered<BoxFuture<'static, (NodeId, TestResult)>>,
 }
@@ -103,7 +109,7 @@ impl DataPathTask {
                     let now = self.now();
                     nodes.into_iter().for_each(|node| self.path.hurry(now, node));
                 }
-                Ok(()) = revisions.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
+                Ok(()) = revisions.changed() => refresh_at = refresh_at.min(Instant::now() + self.refresh_delay()),
                 Ok(()) = facts.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
                 due = self.check.due(next.saturating_duration_since(Instant::now())) => self.tick(due),
             }
@@ -115,8 +121,18 @@ impl DataPathTask {
         ms(Instant::now().saturating_duration_since(self.begun))
     }
 
+    /// A new member is read at once, because its `join` waits for an answer.
+    fn refresh_delay(&self) -> Duration {
+        if self.count_members() == self.member_count { CHANGES } else { Duration::ZERO }
+    }
+
+    fn count_members(&self) -> usize {
+        self.host.cluster.assignments.read(|assigned| assigned.members.len())
+    }
+
     /// Reads which nodes to check, and opens the socket if it is needed. Returns the pause until the next refresh.
     async fn refresh(&mut self) -> Duration {
+        self.member_count = self.count_members();
         let facts = self.host.kernel.facts.facts.borrow().clone();
         let (port, peers) = self
             .host
@@ -143,8 +159,10 @@ impl DataPathTask {
         // Without a socket no answer can arrive, so no node is checked.
         if self.socket.is_none() {
             self.path.follow(now, here, BTreeMap::new());
-            return RETRY;
+            self.retry = MAX_RETRY.min(self.retry * 2);
+            return self.retry;
         }
+        self.retry = FIRST_RETRY;
         self.path.follow(now, here, peers);
         REVISIT
     }
@@ -193,7 +211,7 @@ impl DataPathTask {
             .host
             .cluster
             .assignments
-            .read(|assigned| assigned.peers.get(&node).map(|peer| peer.data_path_addr));
+            .read(|assigned| check_target(assigned, &node).map(|peer| peer.data_path_addr));
         let from = self.host.kernel.facts.facts.borrow().data_path_addr;
         if let Some(to) = to {
             let test = async move { (node, TestResult::Address(connect_to_address(from, to).await)) };
@@ -216,7 +234,7 @@ impl DataPathTask {
     fn test_settings(&self, node: NodeId) {
         let from = self.host.kernel.facts.facts.borrow().data_path_addr;
         let flow = self.host.cluster.assignments.read(|assigned| {
-            let to = assigned.peers.get(&node)?.data_path_addr;
+            let to = check_target(assigned, &node)?.data_path_addr;
             Some(VxlanFlow { from, to, port: assigned.settings.data_path_port })
         });
         let Some(flow) = flow else { return };
@@ -236,7 +254,7 @@ impl DataPathTask {
     }
 }
 
-async fn receive(socket: &mut Option<PathSocket>) -> std::io::Result<Vec<u8>> {
+pub(super) async fn receive(socket: &mut Option<PathSocket>) -> std::io::Result<Vec<u8>> {
     match socket {
         Some(socket) => socket.receive().await,
         None => std::future::pending().await,
@@ -262,10 +280,10 @@ async fn interface(facts: &HostFacts) -> String {
 
 fn peers(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, Peer> {
     let describe = |(node, full_size): (NodeId, u16)| {
-        let peer = assigned.peers.get(&node)?;
+        let peer = check_target(assigned, &node)?;
         let member = assigned.members.get(&node);
         let described = Peer {
-            hostname: peer.hostname.clone(),
+            hostname: peer.hostname,
             addr: peer.data_path_addr,
             is_separate: member.is_none_or(|member| member.addr.ip() != peer.data_path_addr),
             full_size,

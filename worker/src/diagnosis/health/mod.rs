@@ -8,6 +8,7 @@ mod encryption;
 mod engine;
 mod engine_egress;
 mod host;
+mod join;
 mod sandboxes;
 mod socket_mounts;
 
@@ -16,6 +17,7 @@ pub(crate) use data_path::check_data_path;
 pub(crate) use encryption::check_encryption;
 pub(crate) use engine::check_engine;
 pub(crate) use host::{check_host, first_difference};
+pub(crate) use join::data_path_warning;
 pub(crate) use sandboxes::check_sandboxes;
 pub(crate) use socket_mounts::check_socket_mounts;
 

@@ -87,3 +87,41 @@ fn largest_promised_packet_is_checked() {
     set(&mut cluster, 1, |spec| spec.encrypted = true);
     assert_eq!(sizes(&cluster), BTreeMap::new(), "a firewall may pass nothing but ESP");
 }
+
+/// Adds nodes 1 to `count` as members. Node 3 has an older release.
+fn with_members(mut cluster: Cluster, count: u8) -> Cluster {
+    for number in 1..=count {
+        let node = id(1, number);
+        let data_path_addr = IpAddr::from([192, 0, 2, number]);
+        let check_target =
+            (number != 3).then(|| CheckTarget { hostname: format!("h{number}"), data_path_addr });
+        let addr = (data_path_addr, GOSSIP_PORT).into();
+        cluster.assigned.members.insert(node, Member { node, addr, check_target });
+    }
+    cluster
+}
+
+#[test]
+fn few_neighbors_check_each_other_without_a_network() {
+    let mut cluster = with_members(cluster(), 30);
+    assert_eq!(cluster.desired().segments[&SCOPE].fdb.iter().count(), 8);
+    let mut checked = BTreeMap::new();
+    for number in 1..=30 {
+        cluster.facts.node = id(1, number);
+        cluster.facts.data_path_addr = IpAddr::from([192, 0, 2, number]);
+        let nodes = checked_nodes(&cluster.indexed(), &cluster.facts);
+        assert_eq!(nodes.len(), if number == 3 { 0 } else { 8 });
+        checked.insert(cluster.facts.node, nodes);
+    }
+    for (node, others) in &checked {
+        assert!(others.keys().all(|other| checked[other].contains_key(node)));
+    }
+}
+
+#[test]
+fn shared_network_decides_how_a_neighbor_is_checked() {
+    let mut cluster = with_members(sharing(), 2);
+    assert_eq!(checked_nodes(&cluster.indexed(), &cluster.facts), [(id(1, 2), 1450)].into());
+    cluster.assigned.networks.get_mut(&id(2, 1)).expect("known").spec.encrypted = true;
+    assert_eq!(checked_nodes(&cluster.indexed(), &cluster.facts), BTreeMap::new());
+}
