@@ -57,7 +57,7 @@ impl From<&model::Member> for v1::Member {
         Self {
             node: member.node.to_string(),
             addr: member.addr.to_string(),
-            check_target: member.check_target.as_ref().map(Into::into),
+            path_target: member.path_target.as_ref().map(Into::into),
         }
     }
 }
@@ -69,24 +69,21 @@ impl TryFrom<v1::Member> for model::Member {
         Ok(Self {
             node: parse("node", &member.node, ID)?,
             addr: parse("addr", &member.addr, SOCKET)?,
-            check_target: member
-                .check_target
-                .map(|target| inner("check_target", Some(target)))
-                .transpose()?,
+            path_target: inner_or_none("path_target", member.path_target)?,
         })
     }
 }
 
-impl From<&model::CheckTarget> for v1::CheckTarget {
-    fn from(target: &model::CheckTarget) -> Self {
+impl From<&model::PathTarget> for v1::PathTarget {
+    fn from(target: &model::PathTarget) -> Self {
         Self { hostname: target.hostname.clone(), data_path_addr: target.data_path_addr.to_string() }
     }
 }
 
-impl TryFrom<v1::CheckTarget> for model::CheckTarget {
+impl TryFrom<v1::PathTarget> for model::PathTarget {
     type Error = ConvertError;
 
-    fn try_from(target: v1::CheckTarget) -> Result<Self, ConvertError> {
+    fn try_from(target: v1::PathTarget) -> Result<Self, ConvertError> {
         Ok(Self {
             data_path_addr: parse("data_path_addr", &target.data_path_addr, IP)?,
             hostname: target.hostname,

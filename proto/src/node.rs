@@ -51,8 +51,9 @@ impl TryFrom<v1::Node> for model::Node {
             joined_ms: node.joined_ms,
             revision: node.revision,
             features: node.features,
-            // The message contains neither of these two fields.
+            // The message contains none of these three fields.
             incarnation: None,
+            is_cut_off: false,
             announced_stop: false,
             engine: node.engine.map(Into::into),
         })

@@ -139,7 +139,7 @@ prop_compose! {
         let (revision, features) = numbers;
         Node {
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
-            revision, features, incarnation: None, engine, announced_stop: false,
+            revision, features, incarnation: None, engine, is_cut_off: false, announced_stop: false,
         }
     }
 }
@@ -262,11 +262,11 @@ fn role() -> impl Strategy<Value = Role> {
 }
 fn member() -> impl Strategy<Value = Member> {
     let target = (text(), any::<IpAddr>())
-        .prop_map(|(hostname, data_path_addr)| CheckTarget { hostname, data_path_addr });
-    (id(), socket(), option::of(target)).prop_map(|(node, addr, check_target)| Member {
+        .prop_map(|(hostname, data_path_addr)| PathTarget { hostname, data_path_addr });
+    (id(), socket(), option::of(target)).prop_map(|(node, addr, path_target)| Member {
         node,
         addr,
-        check_target,
+        path_target,
     })
 }
 prop_compose! {

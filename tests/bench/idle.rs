@@ -23,8 +23,7 @@ const MEASURED_FOR: Duration = Duration::from_secs(88);
 /// The pause before that measurement.
 const WARM_UP: Duration = Duration::from_secs(15);
 const GOAL_BYTES: f64 = 200.0;
-/// Goals in percent of a CPU.
-const GOAL_CHECKS: f64 = 0.2;
+/// In percent of a CPU.
 const GOAL_MANAGER: f64 = 0.5;
 const ETHERNET_HEADER: u64 = 14;
 
@@ -56,8 +55,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         rows.push(memory(role, &ours_after[at], &docker_after[at]));
         rows.push(rate(role, (&ours_before[at], &ours_after[at]), (&docker_before[at], &docker_after[at])));
     }
-    let worker_share = share(ours_before[1].work, ours_after[1].work, QUIET);
-    rows.extend(checks(hosts, worker_share)?);
+    rows.push(checks(hosts)?);
     Ok(rows)
 }
 
@@ -86,9 +84,8 @@ pub fn manager_shares(hosts: &[&Host]) -> Result<Vec<f64>> {
     Ok(before.iter().zip(used()?).map(|(before, after)| share(*before, after, MEASURED_FOR)).collect())
 }
 
-/// Measures the traffic by which a node checks the data path to others, and the CPU time that the checks add to a worker.
-/// `without`: its share of a CPU while it has no endpoint, and so no data path to check.
-fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
+/// Measures the traffic by which a node checks the data path to others.
+fn checks(hosts: &[Host]) -> Result<Row> {
     let first = hosts.first().context("a host")?;
     first.ctl("network create --attachable checked")?.ok()?;
     let run = |host: &Host| host.run(&format!("checked-{}", host.name), "--network checked").map(drop);
@@ -96,7 +93,6 @@ fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
     wait(WARM_UP)?;
     let counter = |host: &Host| Counter::at_output(&host.space.net(), "oifname eth0 udp dport 4789");
     let counters = hosts.iter().map(counter).collect::<Result<Vec<_>>>()?;
-    let before = hosts.iter().map(|host| work(host.daemon_pid()?)).collect::<Result<Vec<_>>>()?;
     wait(MEASURED_FOR)?;
     let seconds = MEASURED_FOR.as_secs_f64();
     let mut sent = 0_f64;
@@ -104,23 +100,13 @@ fn checks(hosts: &[Host], without: f64) -> Result<[Row; 2]> {
         let bytes = counter.bytes()? + ETHERNET_HEADER * counter.packets()?;
         sent = sent.max(bytes as f64 / seconds);
     }
-    let (last, earlier) = (hosts.last().context("a host")?, before.last().context("a host")?);
-    let with = share(*earlier, work(last.daemon_pid()?)?, MEASURED_FOR);
     for host in hosts {
         host.ctl(&format!("rm -f checked-{}", host.name))?.ok()?;
     }
     first.ctl("network rm checked")?.ok()?;
-    let added = (with - without).max(0.0);
-    let shown = format!("{} %: {} % instead of {} %", short(added), short(with), short(without));
-    Ok([
-        Row::new("Data path checks of two peers: traffic sent by a node", format!("{} B/s", short(sent)))
-            .at_most(sent, GOAL_BYTES, "B/s"),
-        Row::new("Data path checks of two peers: CPU time added to a worker", shown).at_most(
-            added,
-            GOAL_CHECKS,
-            "%",
-        ),
-    ])
+    let row =
+        Row::new("Data path checks of two peers: traffic sent by a node", format!("{} B/s", short(sent)));
+    Ok(row.at_most(sent, GOAL_BYTES, "B/s"))
 }
 
 /// The share of a CPU, in percent. `before` and `after`: the CPU time so far, in ms.

@@ -22,6 +22,7 @@ mod cluster;
 pub mod commands;
 mod confirm;
 pub mod control_ports;
+pub mod cut_off;
 pub mod data_path;
 mod encryption;
 mod engine;

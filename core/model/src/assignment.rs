@@ -113,12 +113,12 @@ pub struct Member {
     pub addr: SocketAddr,
     /// Set if the node answers data path checks of nodes that share no network with it. Since `REACHABILITY_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub check_target: Option<CheckTarget>,
+    pub path_target: Option<PathTarget>,
 }
 
 /// The name and address with which other nodes check the data path to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CheckTarget {
+pub struct PathTarget {
     pub hostname: String,
     pub data_path_addr: IpAddr,
 }

@@ -99,7 +99,7 @@ mod zero;
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
 pub use address::{MacAddr, ParseMacError, mac_for_id, mac_for_ip};
 pub use assignment::{
-    Assignment, Change, CheckTarget, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment,
+    Assignment, Change, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment, PathTarget,
     Peer, RevisionGapError, WorkerSettings,
 };
 pub use backoff::{Backoff, SessionBackoff, doubled};

@@ -49,6 +49,9 @@ pub struct Node {
     /// node has its session. Since `SERVICES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<Engine>,
+    /// True if other nodes cannot reach it, so new tasks avoid it. Changed by the leader. Since `REACHABILITY_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_cut_off: bool,
     /// True if its daemon has announced a restart, as for an upgrade, or has crashed on a live host. Its tasks then stay with it for a
     /// while. Changed by the manager with which the node had its session, by the leader, and by the node's own registration.
     /// Since `SERVICES_LEVEL`.

@@ -12,19 +12,19 @@ use crate::mtu::{MtuOptions, mtu_towards, overlay_mtu};
 use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, Vxlan};
 use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Unbounded};
-use swarm_model::{CheckTarget, Member, NodeAssignment, NodeId, Vni, mac_for_id};
+use swarm_model::{Member, NodeAssignment, NodeId, PathTarget, Vni, mac_for_id};
 
 const NEIGHBORS_PER_SIDE: usize = 4;
 /// The largest packet for a neighbor. No network promises a size yet, so it fits into the smallest MTU of IPv6.
 const NEIGHBOR_PACKET_BYTES: u32 = 1200;
 
 /// The neighbors that this host can send to. Each of them has this host as a neighbor too.
-pub fn neighbors<'a>(assigned: &'a NodeAssignment, facts: &HostFacts) -> BTreeMap<NodeId, &'a CheckTarget> {
+pub fn neighbors<'a>(assigned: &'a NodeAssignment, facts: &HostFacts) -> BTreeMap<NodeId, &'a PathTarget> {
     let members = &assigned.members;
-    if members.get(&facts.node).is_none_or(|own| own.check_target.is_none()) {
+    if members.get(&facts.node).is_none_or(|own| own.path_target.is_none()) {
         return BTreeMap::new();
     }
-    let target = |(id, member): (&NodeId, &'a Member)| Some((*id, member.check_target.as_ref()?));
+    let target = |(id, member): (&NodeId, &'a Member)| Some((*id, member.path_target.as_ref()?));
     let others = members.range((Excluded(facts.node), Unbounded)).chain(members.range(..facts.node));
     let ring = others.filter_map(target);
     let nearest = ring.clone().take(NEIGHBORS_PER_SIDE).chain(ring.rev().take(NEIGHBORS_PER_SIDE));
@@ -32,12 +32,12 @@ pub fn neighbors<'a>(assigned: &'a NodeAssignment, facts: &HostFacts) -> BTreeMa
 }
 
 /// The name and address of one of the [`checked_nodes`].
-pub fn check_target(assigned: &NodeAssignment, node: &NodeId) -> Option<CheckTarget> {
+pub fn path_target(assigned: &NodeAssignment, node: &NodeId) -> Option<PathTarget> {
     match assigned.peers.get(node) {
         Some(peer) => {
-            Some(CheckTarget { hostname: peer.hostname.clone(), data_path_addr: peer.data_path_addr })
+            Some(PathTarget { hostname: peer.hostname.clone(), data_path_addr: peer.data_path_addr })
         }
-        None => assigned.members.get(node)?.check_target.clone(),
+        None => assigned.members.get(node)?.path_target.clone(),
     }
 }
 

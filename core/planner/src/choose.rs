@@ -1,4 +1,6 @@
 //! Chooses nodes for new tasks: it leaves out the nodes that cannot run the task, and takes the best of the others.
+//!
+//! A node that is cut off ranks last, but is not left out. So the data path check never stops a task or keeps one from starting.
 
 use crate::anonymous::{self, AnonymousHome};
 use crate::classify::MANY_FAILURES;
@@ -42,6 +44,7 @@ pub type Groups = Vec<Vec<String>>;
 /// Nodes of the same groups are compared by these fields, in this order. The lowest one gets the task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank {
+    is_cut_off: bool,
     has_failures: bool,
     tasks_of_service: u32,
     all_tasks: usize,
@@ -65,6 +68,7 @@ pub struct Candidates<'v, 'a> {
     /// The service's live tasks on each node that this plan replaces. They do not lower the node's rank.
     leaving: BTreeMap<NodeId, u32>,
     failing: BTreeSet<NodeId>,
+    needs_data_path: bool,
     anonymous_homes: BTreeMap<SlotId, AnonymousHome<'a>>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
@@ -84,6 +88,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
             loads,
             leaving: BTreeMap::new(),
             failing,
+            needs_data_path: view.state.uses_plain_overlay(&view.service.spec),
             anonymous_homes: anonymous::homes(view),
             rankings: BTreeMap::new(),
             host_access: BTreeMap::new(),
@@ -121,7 +126,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         // A task that starts beside its predecessor gets no volumes from it.
         if (request.stops_first || request.replaces.is_empty())
             && let Some(home) = self.anonymous_home(request.slot)
-            && (home.has_data || !self.failing.contains(&home.node.id))
+            && (home.has_data || !self.is_avoided(home.node.id))
             && let Ok(choice) = self.try_node(request, home.node)
         {
             return Ok(choice);
@@ -142,9 +147,17 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.anonymous_homes.get(&slot).copied()
     }
 
-    /// The best node on which no task of the service has kept failing.
+    /// The best node that is not cut off, and on which no task of the service has kept failing.
     pub fn choose_without_failures(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
-        self.best(version, spec).filter(|node| !self.failing.contains(&node.id))
+        self.best(version, spec).filter(|node| !self.is_avoided(node.id))
+    }
+
+    fn is_avoided(&self, node: NodeId) -> bool {
+        self.failing.contains(&node) || self.is_cut_off(node)
+    }
+
+    fn is_cut_off(&self, node: NodeId) -> bool {
+        self.needs_data_path && self.view.state.node(&node).is_some_and(|node| node.is_cut_off)
     }
 
     pub fn place(&mut self, spec: &StoredSpec, node: &Node, replaces: &[&Task]) {
@@ -240,8 +253,11 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// True if the new task should run on the old task's node: that causes no extra downtime, and spreads the service as well as moving
-    /// to `best` would.
+    /// to `best` would. If only one of the two nodes is cut off, the other gets the task.
     fn should_stay(&self, request: &Request<'_, 'a>, old: &Choice<'a>, best: &Node) -> bool {
+        if self.is_cut_off(old.node.id) != self.is_cut_off(best.id) {
+            return self.is_cut_off(best.id);
+        }
         if old.needs_their_room && !request.stops_first {
             return false;
         }
@@ -271,15 +287,15 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.rankings.entry(version).or_default()
     }
 
-    /// The best of the nodes that can run a new task. Failures weigh most, then the service's tasks in the node's groups.
+    /// The best of the nodes that can run a new task. Reachability weighs most, then failures, then the service's tasks in the node's groups.
     fn best(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         let ranking = self.ranking(version, spec);
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
             let tasks_in_groups: Vec<usize> = groups.iter().map(|group| ranking.tasks_in(group)).collect();
-            Some((best.has_failures, tasks_in_groups, best))
+            Some((best.is_cut_off, best.has_failures, tasks_in_groups, best))
         });
-        let (_, _, best) = best_of_each.min()?;
+        let (.., best) = best_of_each.min()?;
         self.view.state.node(&best.node)
     }
 
@@ -328,6 +344,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     fn rank(&self, node: NodeId) -> NodeRank {
         let leaving = self.leaving.get(&node).copied().unwrap_or_default();
         NodeRank {
+            is_cut_off: self.is_cut_off(node),
             has_failures: self.failing.contains(&node),
             tasks_of_service: self.loads.tasks_of_service(node).saturating_sub(leaving),
             all_tasks: self.loads.all_tasks(node),

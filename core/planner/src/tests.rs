@@ -3,6 +3,7 @@
 
 mod anonymous;
 mod canaries;
+mod cut_off;
 mod drain_safety;
 mod drains;
 mod graces;

@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{
-    CheckTarget, DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network,
-    NetworkId, Node, NodeId, NodeState, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision,
-    SecretOrConfig, SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
+    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node,
+    NodeId, NodeState, PathTarget, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision, SecretOrConfig,
+    SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
 };
 
 /// The replicated state. `clone` and `snapshot` copy pointers to rows, not rows.
@@ -373,8 +373,8 @@ impl State {
     pub(crate) fn member(&self, node: &Node) -> Option<Member> {
         let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
         let answers_checks = node.features.min(self.feature_level()) >= REACHABILITY_LEVEL;
-        let check_target = answers_checks
-            .then(|| CheckTarget { hostname: node.hostname.clone(), data_path_addr: node.data_path_addr });
-        (node.status.state != NodeState::Disconnected).then_some(Member { node: node.id, addr, check_target })
+        let path_target = answers_checks
+            .then(|| PathTarget { hostname: node.hostname.clone(), data_path_addr: node.data_path_addr });
+        (node.status.state != NodeState::Disconnected).then_some(Member { node: node.id, addr, path_target })
     }
 }

@@ -5,6 +5,7 @@
 mod backoff;
 mod certificates;
 mod corrections;
+mod cut_off;
 mod departures;
 mod feature_level;
 mod hand_overs;
@@ -26,6 +27,7 @@ use crate::rpc::image_copies::image_copies;
 use backoff::Backoff;
 pub use certificates::run_certificates;
 pub use corrections::corrections;
+pub use cut_off::record_cut_off_nodes;
 pub use departures::{Departure, next_departure};
 pub use feature_level::{ManagerReport, next_feature_level};
 use futures::StreamExt;

@@ -16,8 +16,8 @@ use crate::audit::Audit;
 use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
-    end_stale_sessions, log_leader_changes, plan_services, remove_unused_images, run_certificates,
-    run_hand_overs, run_releases, run_rounds, run_volume_moves,
+    end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes, remove_unused_images,
+    run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -147,6 +147,7 @@ impl Manager {
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(record_cut_off_nodes(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_releases(ctx.clone(), stop.clone()));

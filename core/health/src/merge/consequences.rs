@@ -10,6 +10,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::NodeId;
 
+/// Findings that all VXLAN packets, or all gossip, between two nodes are lost.
+pub(crate) const LOST: [&str; 6] = [SILENT, ANSWERS_LOST, DROPPED_HERE, ADDRESS, GOSSIP_LOST, GOSSIP_SILENT];
+
 /// Findings about a node's own address. They explain why that node and others do not reach each other.
 const CUT_OFF: [&str; 4] = ["address-gone", "interface-down", "no-carrier", DUPLICATE_ADDRESS];
 
@@ -38,7 +41,6 @@ fn loses_all(finding: &Finding) -> bool {
 /// Packets to and from a host behind a NAT gateway are lost if others are told its inner address. The findings about
 /// these losses would blame a firewall, so they are removed, and the finding about the gateway becomes `Broken` instead.
 fn explain_by_translation(findings: &mut Vec<Finding>) {
-    const LOST: [&str; 6] = [SILENT, ANSWERS_LOST, DROPPED_HERE, ADDRESS, GOSSIP_LOST, GOSSIP_SILENT];
     let translations = findings.iter().filter(|finding| finding.code == TRANSLATED);
     let translated: BTreeSet<NodeId> =
         translations.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect();

@@ -192,6 +192,7 @@ impl Step<'_> {
             Command::AdvanceHook(advance) => hook::advance(self, advance),
             Command::Promote(promote) => releases::promote(self, promote),
             Command::AdvanceRelease(advance) => releases::advance(self, advance),
+            Command::SetCutOff { node, is_cut_off } => node::set_cut_off(self, *node, *is_cut_off),
         }
     }
 

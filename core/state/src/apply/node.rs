@@ -70,6 +70,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         features: admit.features,
         incarnation: None,
         engine: None,
+        is_cut_off: false,
         announced_stop: false,
     };
     put(step, node)
@@ -159,6 +160,12 @@ pub fn set_grace(
     let mut node = active_node_copy(step, id)?;
     check_session(step, id, session)?;
     node.announced_stop = has_grace;
+    put(step, node);
+    Ok(Reply::Done)
+}
+
+pub fn set_cut_off(step: &mut Step<'_>, id: NodeId, is_cut_off: bool) -> Result<Reply, Refusal> {
+    let node = Node { is_cut_off, ..active_node_copy(step, id)? };
     put(step, node);
     Ok(Reply::Done)
 }

@@ -258,6 +258,11 @@ pub enum Command {
         node: NodeId,
         session: SessionId,
     },
+    /// From the leader, since `REACHABILITY_LEVEL`. → `Done`.
+    SetCutOff {
+        node: NodeId,
+        is_cut_off: bool,
+    },
 }
 
 impl Command {

@@ -5,6 +5,7 @@ use crate::consensus::ProposeFailed;
 use crate::peers::{epochs, quorum_and_losses};
 use crate::rpc::api::freshness::is_being_demoted;
 use crate::rpc::api::root::{exposure, rotation};
+use crate::rpc::api::service_warnings::cut_off_warning;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::StackScope;
@@ -25,6 +26,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
     warnings.extend(ctx.peers.other_epochs.warnings(&epochs::lineage(&ctx.peers)));
     ctx.replica.read(|state| {
         warnings.extend(state.cluster().and_then(exposure));
+        warnings.extend(cut_off_warning(state));
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let overview = v1::GetClusterResponse {
             cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),

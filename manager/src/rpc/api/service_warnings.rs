@@ -3,15 +3,16 @@
 use super::policy::published_port_warnings;
 use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
+use swarm_health::name_some;
 use swarm_model::{
     ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
-    PREFER_LOCAL_LABEL, PublishMode, ServiceId, ServiceMode, StoredSpec, TENANT_LEVEL, UpdateOrder,
-    volume_name,
+    NodeState, PREFER_LOCAL_LABEL, PublishMode, ServiceId, ServiceMode, StoredSpec, TENANT_LEVEL,
+    UpdateOrder, volume_name,
 };
 use swarm_services::TaskTemplate;
 use swarm_state::{NameChange, NameConflict, State};
 
-/// Reasons why the cluster starts no tasks.
+/// Reasons why the cluster starts no tasks, or avoids a node.
 pub fn cluster_warnings(state: &State) -> Vec<String> {
     let no_engine = state.nodes().all(|node| node.engine.is_none()).then_some(
         "no node accepts tasks; a node needs a Docker engine, and a node that joined before services were supported also \
@@ -20,7 +21,20 @@ pub fn cluster_warnings(state: &State) -> Vec<String> {
     let paused = state.is_scheduling_paused().then_some(
         "scheduling is paused; no task is started or replaced until you run `swarmctl update --scheduling resume`",
     );
-    no_engine.into_iter().chain(paused).map(str::to_owned).collect()
+    no_engine.into_iter().chain(paused).map(str::to_owned).chain(cut_off_warning(state)).collect()
+}
+
+/// Names the nodes that new tasks avoid.
+pub fn cut_off_warning(state: &State) -> Option<String> {
+    let cut_off = state.nodes().filter(|node| node.is_cut_off && node.status.state == NodeState::Ready);
+    let names = name_some(cut_off.map(|node| node.hostname.as_str()), 3);
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "other nodes cannot reach {names}, so new tasks with overlay networks run there only if they can run nowhere else; \
+         `swarmctl doctor` shows the cause"
+    ))
 }
 
 /// A warning if a node that takes tasks would not apply a setting of the service.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use swarm_health::Area;
 use swarm_health::control_ports::{ControlPorts, Effect, Member, Signs};
 use swarm_model::{NodeAssignment, NodeId};
-use swarm_overlay::path_check::check_target;
+use swarm_overlay::path_check::path_target;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -119,7 +119,7 @@ fn members(assigned: &NodeAssignment, own: &NodeId) -> BTreeMap<NodeId, Member> 
     let others = assigned.members.values().filter(|member| member.node != *own);
     let member = |member: &swarm_model::Member| Member {
         // This node knows the host name of an older node only if they share a network.
-        hostname: check_target(assigned, &member.node)
+        hostname: path_target(assigned, &member.node)
             .map_or_else(|| member.addr.ip().to_string(), |target| target.hostname),
         addr: member.addr.ip(),
         manager: managers.get(&member.node).copied(),

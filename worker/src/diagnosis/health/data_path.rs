@@ -18,7 +18,7 @@ use swarm_kernel::PathSocket;
 use swarm_model::{GOSSIP_PORT, NodeId};
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
-use swarm_overlay::path_check::{check_target, checked_nodes};
+use swarm_overlay::path_check::{checked_nodes, path_target};
 use swarm_overlay::{HostFacts, IndexedAssignment};
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, timeout};
@@ -211,7 +211,7 @@ impl DataPathTask {
             .host
             .cluster
             .assignments
-            .read(|assigned| check_target(assigned, &node).map(|peer| peer.data_path_addr));
+            .read(|assigned| path_target(assigned, &node).map(|peer| peer.data_path_addr));
         let from = self.host.kernel.facts.facts.borrow().data_path_addr;
         if let Some(to) = to {
             let test = async move { (node, TestResult::Address(connect_to_address(from, to).await)) };
@@ -234,7 +234,7 @@ impl DataPathTask {
     fn test_settings(&self, node: NodeId) {
         let from = self.host.kernel.facts.facts.borrow().data_path_addr;
         let flow = self.host.cluster.assignments.read(|assigned| {
-            let to = check_target(assigned, &node)?.data_path_addr;
+            let to = path_target(assigned, &node)?.data_path_addr;
             Some(VxlanFlow { from, to, port: assigned.settings.data_path_port })
         });
         let Some(flow) = flow else { return };
@@ -280,7 +280,7 @@ async fn interface(facts: &HostFacts) -> String {
 
 fn peers(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, Peer> {
     let describe = |(node, full_size): (NodeId, u16)| {
-        let peer = check_target(assigned, &node)?;
+        let peer = path_target(assigned, &node)?;
         let member = assigned.members.get(&node);
         let described = Peer {
             hostname: peer.hostname,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarm_health::data_path::{ETHERTYPE, JoinCheck, JoinStep};
 use swarm_kernel::PathSocket;
 use swarm_model::NodeId;
-use swarm_overlay::path_check::{check_target, neighbors};
+use swarm_overlay::path_check::{neighbors, path_target};
 use tokio::time::{Instant, timeout};
 
 /// How long to wait for the first assignment, which lists the other nodes.
@@ -57,7 +57,7 @@ fn alive_neighbors(host: &WorkerContext, check: &JoinCheck) -> Vec<String> {
     let gossips = |node: &NodeId| liveness.contacts.of(node).heard.is_some() && !liveness.is_doubted(node);
     let alive = check.neighbors.iter().filter(|node| manager == Some(**node) || gossips(node));
     let targets =
-        alive.filter_map(|node| host.cluster.assignments.read(|assigned| check_target(assigned, node)));
+        alive.filter_map(|node| host.cluster.assignments.read(|assigned| path_target(assigned, node)));
     targets.map(|target| target.hostname).collect()
 }
 

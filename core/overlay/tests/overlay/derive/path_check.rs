@@ -91,12 +91,12 @@ fn largest_promised_packet_is_checked() {
 /// Adds nodes 1 to `count` as members. Node 3 has an older release.
 fn with_members(mut cluster: Cluster, count: u8) -> Cluster {
     for number in 1..=count {
-        let node = id(1, number);
+        let node = id(1, number.into());
         let data_path_addr = IpAddr::from([192, 0, 2, number]);
-        let check_target =
-            (number != 3).then(|| CheckTarget { hostname: format!("h{number}"), data_path_addr });
+        let path_target =
+            (number != 3).then(|| PathTarget { hostname: format!("h{number}"), data_path_addr });
         let addr = (data_path_addr, GOSSIP_PORT).into();
-        cluster.assigned.members.insert(node, Member { node, addr, check_target });
+        cluster.assigned.members.insert(node, Member { node, addr, path_target });
     }
     cluster
 }
@@ -106,8 +106,8 @@ fn few_neighbors_check_each_other_without_a_network() {
     let mut cluster = with_members(cluster(), 30);
     assert_eq!(cluster.desired().segments[&SCOPE].fdb.iter().count(), 8);
     let mut checked = BTreeMap::new();
-    for number in 1..=30 {
-        cluster.facts.node = id(1, number);
+    for number in 1..=30_u8 {
+        cluster.facts.node = id(1, number.into());
         cluster.facts.data_path_addr = IpAddr::from([192, 0, 2, number]);
         let nodes = checked_nodes(&cluster.indexed(), &cluster.facts);
         assert_eq!(nodes.len(), if number == 3 { 0 } else { 8 });
