@@ -17,6 +17,7 @@ extern crate alloc;
 mod access;
 mod address;
 mod assignment;
+mod avoidance;
 mod backoff;
 mod ca;
 mod cluster;
@@ -102,6 +103,7 @@ pub use assignment::{
     Assignment, Change, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment, PathTarget,
     Peer, RevisionGapError, WorkerSettings,
 };
+pub use avoidance::{Avoidance, AvoidedNodes};
 pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};

@@ -161,8 +161,8 @@ impl ProxyKeeper {
 
     /// Also returns the revision that the table covers completely.
     fn derive(&mut self, in_kernel: Revision) -> (Revision, Option<WantedRoutes>) {
-        let doubted = self.host.cluster.liveness.doubted().into_keys().collect();
-        let reachability = Reachability { in_kernel, doubted, silent: self.silent.borrow().clone() };
+        let avoided = self.host.cluster.liveness.avoided();
+        let reachability = Reachability { in_kernel, avoided, silent: self.silent.borrow().clone() };
         let arrivals = &mut self.arrivals;
         let (revision, wanted) =
             self.host.cluster.assignments.read(|assigned| {

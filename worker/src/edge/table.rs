@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use swarm_http::{RouteEntry, RouteTable};
-use swarm_model::{EdgeAssignment, NodeAssignment, NodeId, Revision, Scheme};
+use swarm_model::{AvoidedNodes, EdgeAssignment, NodeAssignment, Revision, Scheme};
 use swarm_overlay::mesh::{CandidateArrivals, RouteChoice, route_candidates};
 
 pub(super) struct WantedRoutes {
@@ -17,7 +17,7 @@ pub(super) struct WantedRoutes {
 /// The inputs of the table besides the assignment.
 pub(super) struct Reachability {
     pub(super) in_kernel: Revision,
-    pub(super) doubted: BTreeSet<NodeId>,
+    pub(super) avoided: AvoidedNodes,
     /// The addresses that have responded to no probe.
     pub(super) silent: BTreeSet<Ipv4Addr>,
 }
@@ -36,7 +36,7 @@ impl WantedRoutes {
         let (mut routes, mut doubted) = (Vec::new(), BTreeSet::<SocketAddrV4>::new());
         for (assigned_route, mut candidates) in all {
             candidates.retain(|one| arrivals.is_reachable(&one.endpoint, reachability.in_kernel));
-            let choice = RouteChoice::of(&candidates, &|node| reachability.doubted.contains(node));
+            let choice = RouteChoice::of(&candidates, &reachability.avoided);
             doubted.extend(choice.doubted);
             routes.push(RouteEntry { route: assigned_route.route.clone(), targets: choice.targets });
         }

@@ -1,4 +1,4 @@
-//! Probes the targets of connections on nodes that may be down, and resets the connections to those that do not answer.
+//! Probes the targets of connections on avoided nodes, and resets the connections to those that do not answer.
 //!
 //! `core/overlay/src/mesh/lost_targets.rs` says why.
 
@@ -61,19 +61,19 @@ impl TargetChecker {
         }
     }
 
-    fn doubted_targets(&self) -> BTreeMap<SandboxId, Targets> {
-        let doubted = self.liveness.doubted();
-        if doubted.is_empty() {
+    fn avoided_targets(&self) -> BTreeMap<SandboxId, Targets> {
+        let avoided = self.liveness.avoided();
+        if avoided.is_empty() {
             return BTreeMap::new();
         }
         let mesh = self.balancer.target.borrow().mesh.clone();
-        mesh.doubted_targets(&|node| doubted.contains_key(node))
+        mesh.avoided_targets(&avoided)
     }
 
-    /// The doubted targets that have connections and answer no probe.
+    /// The avoided targets that have connections and answer no probe.
     async fn lost_targets(&self) -> BTreeMap<SandboxId, Targets> {
         let mut probes: Vec<(SandboxId, TargetProbe)> = Vec::new();
-        for (sandbox, targets) in self.doubted_targets() {
+        for (sandbox, targets) in self.avoided_targets() {
             let opened = self.in_sandbox(sandbox, move || open_probes(&targets)).await;
             probes.extend(opened.into_iter().flatten().map(|probe| (sandbox, probe)));
         }

@@ -1,6 +1,6 @@
 //! Keeps the nftables tables of the routing mesh in their wanted state, on the host and in its sandboxes.
 //!
-//! A table is applied again when the assignment changes, when gossip suspects a node or no longer suspects it, and when another program has
+//! A table is applied again when the assignment changes, when the avoided nodes change, and when another program has
 //! changed it.
 
 use super::return_paths::ReturnPaths;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::sandbox::RulePurpose;
-use swarm_model::{NodeId, SandboxId};
+use swarm_model::{AvoidedNodes, SandboxId};
 use swarm_netns::NetNs;
 use swarm_overlay::mesh::{Mesh, Table, Tables};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -33,17 +33,17 @@ const PAUSE_BEFORE_MORE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct WantedTables {
     mesh: Arc<Mesh>,
-    doubted: BTreeSet<NodeId>,
+    avoided: AvoidedNodes,
     returning: BTreeSet<SandboxId>,
     tables: Tables,
 }
 
 impl WantedTables {
     /// Builds the tables again only if an input has changed: most calls are regular checks.
-    fn update(&mut self, mesh: &Arc<Mesh>, doubted: BTreeSet<NodeId>, returning: BTreeSet<SandboxId>) {
-        if !Arc::ptr_eq(&self.mesh, mesh) || self.doubted != doubted || self.returning != returning {
-            let tables = mesh.tables(&|node| doubted.contains(node), &returning);
-            *self = Self { tables, mesh: mesh.clone(), doubted, returning };
+    fn update(&mut self, mesh: &Arc<Mesh>, avoided: AvoidedNodes, returning: BTreeSet<SandboxId>) {
+        if !Arc::ptr_eq(&self.mesh, mesh) || self.avoided != avoided || self.returning != returning {
+            let tables = mesh.tables(&avoided, &returning);
+            *self = Self { tables, mesh: mesh.clone(), avoided, returning };
         }
     }
 }
@@ -94,7 +94,12 @@ pub(crate) async fn keep_tables(
         let target = targets.borrow_and_update().clone();
         if target.number > 0 {
             return_paths.follow_sandboxes(&live, &target.mesh.clients).await;
-            wanted.update(&target.mesh, liveness.doubted().keys().copied().collect(), return_paths.working());
+            let avoided = liveness.avoided();
+            let is_urgent = avoided != wanted.avoided;
+            wanted.update(&target.mesh, avoided, return_paths.working());
+            if is_urgent {
+                applied.skip_delays(&wanted.tables.inside);
+            }
             // Sandboxes come first, because the host's table sends connections to the router, which is one of them.
             applied.apply_in_sandboxes(&live, &target, &wanted.tables.inside).await;
             let host_table = wanted.tables.host.as_ref();
@@ -136,6 +141,12 @@ struct SandboxTable {
 }
 
 impl AppliedTables {
+    /// Makes all pending changes due. Flows must leave a silent host at once, although the targets of new connections stay the same.
+    fn skip_delays(&mut self, wanted: &BTreeMap<SandboxId, Arc<Table>>) {
+        let outdated = self.inside.iter().filter(|(id, loaded)| wanted.get(*id) != Some(&loaded.table));
+        self.unchecked.extend(outdated.map(|(id, _)| *id));
+    }
+
     async fn apply_in_sandboxes(
         &mut self,
         live: &LiveSandboxes,

@@ -4,14 +4,13 @@ use super::client::RunningStandby;
 use super::message::NextHops;
 use crate::context::WorkerContext;
 use crate::served::{Served, SocketRole};
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::sandbox::RulePurpose;
-use swarm_model::{Backoff, NodeId};
+use swarm_model::{AvoidedNodes, Backoff};
 use swarm_overlay::dns::{DirectoryChange, HostChange};
 use swarm_overlay::mesh::Mesh;
 use tokio::time::{Instant, sleep};
@@ -47,7 +46,7 @@ pub(crate) async fn keep_standby(host: Arc<WorkerContext>, adopted: Option<Runni
         host: &host,
         outdated: None,
         mesh: None,
-        doubted: BTreeSet::new(),
+        avoided: AvoidedNodes::new(),
         next_hops: Arc::default(),
     };
     host.served.confirmed.send_replace(Some(0));
@@ -60,8 +59,8 @@ struct Keeper<'h> {
     /// A standby of another binary. It serves until its replacement does.
     outdated: Option<RunningStandby>,
     mesh: Option<Arc<Mesh>>,
-    doubted: BTreeSet<NodeId>,
-    /// Derived from `mesh` and `doubted`.
+    avoided: AvoidedNodes,
+    /// Derived from `mesh` and `avoided`.
     next_hops: Arc<NextHops>,
 }
 
@@ -145,17 +144,17 @@ impl Keeper<'_> {
     }
 
     fn choose_targets(&mut self, mesh: Option<Arc<Mesh>>) {
-        let doubted: BTreeSet<NodeId> = self.host.cluster.liveness.doubted().into_keys().collect();
-        if doubted != self.doubted {
-            self.host.served.directory.change([DirectoryChange::Doubted(doubted.clone())]);
+        let avoided = self.host.cluster.liveness.avoided();
+        if avoided != self.avoided {
+            self.host.served.directory.change([DirectoryChange::Avoided(avoided.clone())]);
         } else if mesh == self.mesh {
             return;
         }
         if let Some(mesh) = &mesh {
-            let with_hops = |port| (port, mesh.next_hops(port, &|node| doubted.contains(node)));
+            let with_hops = |port| (port, mesh.next_hops(port, &avoided));
             self.next_hops = Arc::new(mesh.ports_of_every_node().map(with_hops).collect());
         }
         self.mesh = mesh;
-        self.doubted = doubted;
+        self.avoided = avoided;
     }
 }

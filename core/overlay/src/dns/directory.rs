@@ -9,9 +9,8 @@ use super::{
 };
 use crate::resolv_conf::SearchFirst;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
-use swarm_model::{EndpointId, NetworkId, NodeAssignment, NodeId, SandboxId};
+use swarm_model::{AvoidedNodes, EndpointId, NetworkId, NodeAssignment, SandboxId};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Directory {
@@ -19,7 +18,7 @@ pub struct Directory {
     /// The networks of this host alone, which are not in the assignment.
     local: ZoneTable,
     callers: Callers,
-    doubted: BTreeSet<NodeId>,
+    avoided: AvoidedNodes,
     host: HostNames,
 }
 
@@ -30,7 +29,7 @@ pub enum DirectoryChange {
     Cluster(ZoneChange),
     Local(ZoneChange),
     Caller(SandboxId, Option<Caller>),
-    Doubted(BTreeSet<NodeId>),
+    Avoided(AvoidedNodes),
     Host(HostChange),
 }
 
@@ -64,7 +63,7 @@ impl Directory {
             DirectoryChange::Cluster(change) => self.cluster.apply(change),
             DirectoryChange::Local(change) => self.local.apply(change),
             DirectoryChange::Caller(sandbox, caller) => self.callers.set(sandbox, caller),
-            DirectoryChange::Doubted(nodes) => self.doubted = nodes,
+            DirectoryChange::Avoided(nodes) => self.avoided = nodes,
             DirectoryChange::Host(change) => self.host.apply(change),
         }
     }
@@ -101,7 +100,7 @@ impl Directory {
     fn answer_exact(&self, from: &Questioner<'_>, name: &str, kind: Kind) -> (Answer, bool) {
         let networks = self.host.networks_to_search(from.sandbox, name);
         let zones = self.zones(&networks).map(|network| &network.zone);
-        let order = Order { turn: &|| (from.turn)(name, kind), last: &|node| self.doubted.contains(node) };
+        let order = Order { turn: &|| (from.turn)(name, kind), avoided: &self.avoided };
         // A container may also be on a network of its engine. Only the forwarder can find that out.
         let may_forward = from.engine_domains.is_some() || self.lead_outside(&networks);
         (answer(zones, self.callers.get(&from.sandbox), name, kind, order), may_forward)

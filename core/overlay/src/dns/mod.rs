@@ -15,6 +15,7 @@ pub use ipv6_readings::Ipv6Readings;
 pub use stacks::{Caller, Callers};
 pub use zone_table::{ZoneChange, ZoneTable};
 
+use crate::mesh::{Standing, choose};
 use crate::resolv_conf::{SearchFirst, without_domain};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -23,7 +24,9 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use serde::{Deserialize, Serialize};
 use stacks::StackServices;
-use swarm_model::{DnsName, Endpoint, EndpointId, NodeId, Readiness, SEARCH_DOMAIN, is_localhost};
+use swarm_model::{
+    AvoidedNodes, DnsName, Endpoint, EndpointId, NodeId, Readiness, SEARCH_DOMAIN, is_localhost,
+};
 
 /// Seconds for which an answer may be cached.
 pub const TTL_S: u32 = 5;
@@ -147,8 +150,8 @@ impl Zone {
     }
 
     /// The addresses of the endpoints that should answer to `name`, which is in lower case. `None` if the name is unknown here.
-    fn lookup(&self, name: &str, is_doubted: &dyn Fn(&NodeId) -> bool) -> Option<Vec<NamedAddress>> {
-        self.lookup_among(name, &|_| true, is_doubted)
+    fn lookup(&self, name: &str, avoided: &AvoidedNodes) -> Option<Vec<NamedAddress>> {
+        self.lookup_among(name, &|_| true, avoided)
     }
 
     /// Like [`Self::lookup`], as if only the endpoints that `is_included` accepts had the name.
@@ -156,7 +159,7 @@ impl Zone {
         &self,
         name: &str,
         is_included: &dyn Fn(&EndpointId) -> bool,
-        is_doubted: &dyn Fn(&NodeId) -> bool,
+        avoided: &AvoidedNodes,
     ) -> Option<Vec<NamedAddress>> {
         // If the alias has a virtual IP, only that is returned. Connections to it are load-balanced across the endpoints.
         let virtual_ip =
@@ -164,16 +167,15 @@ impl Zone {
         if let Some(virtual_ip) = virtual_ip {
             return Some(Vec::from([*virtual_ip]));
         }
-        let named: Vec<NamedAddress> =
-            self.names.get(name)?.iter().filter(|at| is_included(&at.endpoint)).copied().collect();
-        let rank = |at: &NamedAddress| {
-            self.endpoints.get(&at.endpoint).map_or(0, |endpoint| endpoint.readiness.rank())
-        };
-        // A lower rank is better. The cutoff is the best rank on nodes that are believed to be up, or on all nodes if none
-        // is. Endpoints on doubted nodes that rank as well or better stay in the answer, because the nodes may be up.
-        let best_live_rank = named.iter().filter(|at| !is_doubted(&at.node)).map(rank).min();
-        let cutoff = best_live_rank.or_else(|| named.iter().map(rank).min())?;
-        Some(named.into_iter().filter(|at| rank(at) <= cutoff).collect())
+        let named = self.names.get(name)?.iter().filter(|at| is_included(&at.endpoint));
+        let candidates: Vec<_> = named.map(|at| (self.standing(at), *at)).collect();
+        (!candidates.is_empty()).then(|| choose(&candidates, avoided).listed)
+    }
+
+    /// Draining does not change which endpoints are listed, so zones do not track it.
+    fn standing(&self, at: &NamedAddress) -> Standing {
+        let readiness = self.endpoints.get(&at.endpoint).map(|one| one.readiness).unwrap_or_default();
+        Standing { node: at.node, readiness, is_drained: false }
     }
 
     /// Appends the qualified names of an address: the alias of a virtual IP, or the first name of an endpoint.
@@ -257,9 +259,8 @@ pub struct Order<'o> {
     /// A single counter for several names or types would not work: clients ask for A and AAAA in turn, and then each
     /// type would always get the same half of the addresses first.
     pub turn: &'o dyn Fn() -> u64,
-    /// True for nodes that may be down. Their addresses come last, but are not left out, because the nodes may be up
-    /// after all.
-    pub last: &'o dyn Fn(&NodeId) -> bool,
+    /// The addresses on these nodes come last, if they are listed.
+    pub avoided: &'o AvoidedNodes,
 }
 
 /// Answers a query from the networks of one sandbox. The first network that knows the name answers alone, so that another
@@ -281,8 +282,8 @@ pub fn answer<'a>(
     let zones = zones.into_iter();
     let qualified = zones.clone().filter_map(|zone| Some((zone, zone.qualified(name)?)));
     // `NAME.NETWORK` is tried first, so that an alias with dots cannot hide the qualified name of another endpoint.
-    let found = find(qualified, caller, order.last)
-        .or_else(|| find(zones.map(|zone| (zone, name)), caller, order.last));
+    let found = find(qualified, caller, order.avoided)
+        .or_else(|| find(zones.map(|zone| (zone, name)), caller, order.avoided));
     let Some(mut found) = found else {
         return Answer::Unknown;
     };
@@ -293,8 +294,8 @@ pub fn answer<'a>(
     if found.len() > 1 {
         let first = first_in_turn((order.turn)(), found.len() as u64);
         found.rotate_left(first as usize);
-        // The sort is stable, so it keeps the rotation and only moves doubted nodes to the end.
-        found.sort_by_key(|at| (order.last)(&at.node));
+        // The sort is stable, so it keeps the rotation and only moves avoided nodes to the end.
+        found.sort_by_key(|at| order.avoided.get(&at.node).copied());
     }
     Answer::Addresses(found.into_iter().map(|at| at.ip).collect())
 }
@@ -303,12 +304,12 @@ pub fn answer<'a>(
 fn find<'a, 'n>(
     mut names: impl Iterator<Item = (&'a Zone, &'n str)> + Clone,
     caller: Option<&Caller>,
-    is_doubted: &dyn Fn(&NodeId) -> bool,
+    avoided: &AvoidedNodes,
 ) -> Option<Vec<NamedAddress>> {
     let mut is_name_of_stack = false;
     if let Some(caller) = caller {
         for (zone, name) in names.clone() {
-            match zone.lookup_in_stack(caller, name, is_doubted) {
+            match zone.lookup_in_stack(caller, name, avoided) {
                 Some(found) if found.is_empty() => is_name_of_stack = true,
                 Some(found) => return Some(found),
                 None => {}
@@ -319,7 +320,7 @@ fn find<'a, 'n>(
         return Some(Vec::new());
     }
     // An unknown name would be forwarded to the container engine, which knows the private aliases of its own containers.
-    let found = names.clone().find_map(|(zone, name)| zone.lookup(name, is_doubted));
+    let found = names.clone().find_map(|(zone, name)| zone.lookup(name, avoided));
     found.or_else(|| names.any(|(zone, name)| zone.has_private_alias(name)).then(Vec::new))
 }
 

@@ -10,7 +10,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    AssignedTask, DnsName, EndpointId, NodeId, SandboxId, ServiceId, StackService, TASKS_PREFIX, stack_name,
+    AssignedTask, AvoidedNodes, DnsName, EndpointId, SandboxId, ServiceId, StackService, TASKS_PREFIX,
+    stack_name,
 };
 
 /// How many removed services a zone remembers: as many as a cluster can have.
@@ -155,7 +156,7 @@ impl Zone {
         &self,
         caller: &Caller,
         name: &str,
-        is_doubted: &dyn Fn(&NodeId) -> bool,
+        avoided: &AvoidedNodes,
     ) -> Option<Vec<NamedAddress>> {
         let (prefix, alias) = match name.strip_prefix(TASKS_PREFIX) {
             Some(alias) => (TASKS_PREFIX, alias),
@@ -168,15 +169,15 @@ impl Zone {
         };
         // No service has this alias, but a task of the stack may have the name, for example as its host name.
         if services.is_empty() {
-            return self.lookup_among(name, &is_in_stack, is_doubted);
+            return self.lookup_among(name, &is_in_stack, avoided);
         }
         // Only the alias's own virtual IP load-balances across several services. It can be used if no other stack has the alias.
         let is_exclusive =
             || self.names.get(name).is_some_and(|all| all.iter().all(|at| is_in_stack(&at.endpoint)));
         if services.len() > 1 && is_exclusive() {
-            return self.lookup(name, is_doubted);
+            return self.lookup(name, avoided);
         }
-        let of_service = |service| self.lookup(&format!("{prefix}{service}"), is_doubted);
+        let of_service = |service| self.lookup(&format!("{prefix}{service}"), avoided);
         Some(services.into_iter().filter_map(of_service).flatten().collect())
     }
 }

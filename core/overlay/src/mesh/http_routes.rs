@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use swarm_model::{
-    AssignedRoute, Endpoint, EndpointId, NodeAssignment, NodeId, Readiness, Revision, ServiceId,
+    AssignedRoute, AvoidedNodes, Endpoint, EndpointId, NodeAssignment, Readiness, Revision, ServiceId,
 };
 
 /// An endpoint on `ingress` that serves a route.
@@ -47,20 +47,25 @@ fn candidate(
 pub struct RouteChoice {
     /// These tasks get new requests.
     pub targets: Vec<SocketAddrV4>,
-    /// The tasks on doubted nodes, if a task elsewhere can take their requests. They may still work, as during a restart of their daemon.
+    /// The tasks on avoided nodes, if a task elsewhere can take their requests. They may still work, as during a restart of their daemon.
     pub doubted: Vec<SocketAddrV4>,
 }
 
 impl RouteChoice {
     /// Unlike a published port, a route never uses a starting, paused or stopping task, because the proxy can hold requests.
-    pub fn of(candidates: &[RouteCandidate], doubted: &dyn Fn(&NodeId) -> bool) -> Self {
+    pub fn of(candidates: &[RouteCandidate], avoided: &AvoidedNodes) -> Self {
         let may_respond =
             |one: &&RouteCandidate| matches!(one.standing.readiness, Readiness::Ready | Readiness::Unhealthy);
-        let usable: Vec<_> =
-            candidates.iter().filter(may_respond).map(|one| (one.standing, one.address)).collect();
-        let has_alternative = usable.iter().any(|(standing, _)| !doubted(&standing.node));
-        let replaceable = candidates.iter().filter(|one| has_alternative && doubted(&one.standing.node));
-        Self { targets: choose(&usable, doubted).new, doubted: replaceable.map(|one| one.address).collect() }
+        let usable: Vec<_> = candidates.iter().filter(may_respond).map(|one| (one.standing, one)).collect();
+        let chosen = choose(&usable, avoided).new;
+        let least_avoided = chosen.first().map(|one| one.standing.avoidance(avoided));
+        let is_replaceable = |one: &&RouteCandidate| {
+            least_avoided.is_some_and(|least| one.standing.avoidance(avoided) > least)
+        };
+        Self {
+            targets: chosen.iter().map(|one| one.address).collect(),
+            doubted: candidates.iter().filter(is_replaceable).map(|one| one.address).collect(),
+        }
     }
 }
 
@@ -96,6 +101,7 @@ impl CandidateArrivals {
 mod tests {
     use super::*;
     use core::net::Ipv4Addr;
+    use swarm_model::{Avoidance, NodeId};
 
     /// Task N runs on node N and listens on port N. Returns the numbers of the targets and of the doubted tasks.
     fn choice(tasks: &[Readiness], doubted: &[u8]) -> (Vec<u16>, Vec<u16>) {
@@ -106,7 +112,9 @@ mod tests {
             address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),
         };
         let candidates: Vec<_> = tasks.iter().zip(1..).map(task).collect();
-        let choice = RouteChoice::of(&candidates, &|id| doubted.iter().any(|number| node(*number) == *id));
+        let avoided: AvoidedNodes =
+            doubted.iter().map(|number| (node(*number), Avoidance::Doubted)).collect();
+        let choice = RouteChoice::of(&candidates, &avoided);
         let ports = |all: &[SocketAddrV4]| -> Vec<u16> { all.iter().map(SocketAddrV4::port).collect() };
         (ports(&choice.targets), ports(&choice.doubted))
     }
@@ -122,6 +130,7 @@ mod tests {
     fn task_on_doubted_node_is_given_up_only_for_another_target() {
         assert_eq!(choice(&[Readiness::Ready, Readiness::Ready], &[1]), ([2].into(), [1].into()));
         assert_eq!(choice(&[Readiness::Ready, Readiness::Starting], &[1]), ([1].into(), Vec::new()));
+        assert_eq!(choice(&[Readiness::Ready, Readiness::Unhealthy], &[1]), ([1].into(), Vec::new()));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! an hour, or wait for a response forever.
 //!
 //! A node's status cannot decide this: containers keep working while their daemon is down or cut off from the managers (I17). So
-//! gossip only selects the targets to probe. A target is lost if its kernel answers no probe on the path that its connections take.
+//! it only selects the targets to probe. A target is lost if its kernel answers no probe on the path that its connections take.
 
 use super::service::{Hop, Mesh};
 use super::{Flow, Standing};
@@ -12,7 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
-use swarm_model::{NodeId, Protocol, SandboxId};
+use swarm_model::{AvoidedNodes, Protocol, SandboxId};
 
 /// The packet mark of probes. They go to the target itself, even if its address is retired.
 pub const TARGET_PROBE_MARK: u32 = 0x7377_7072;
@@ -22,22 +22,20 @@ const RESETS_TABLE: &str = "swarmd-resets";
 const RESET_SECONDS: u32 = 60;
 
 impl Mesh {
-    /// The targets on `doubted` nodes, by the sandbox or router that redirects connections to them. No empty sets.
-    pub fn doubted_targets(
-        &self,
-        doubted: &dyn Fn(&NodeId) -> bool,
-    ) -> BTreeMap<SandboxId, BTreeSet<Ipv4Addr>> {
-        let if_doubted = |standing: &Standing, ip: Ipv4Addr| doubted(&standing.node).then_some(ip);
+    /// The targets on `avoided` nodes, by the sandbox or router that redirects connections to them. No empty sets.
+    pub fn avoided_targets(&self, avoided: &AvoidedNodes) -> BTreeMap<SandboxId, BTreeSet<Ipv4Addr>> {
+        let if_avoided =
+            |standing: &Standing, ip: Ipv4Addr| avoided.contains_key(&standing.node).then_some(ip);
         let mut targets: BTreeMap<SandboxId, BTreeSet<Ipv4Addr>> = BTreeMap::new();
         for (sandbox, services) in &self.balanced {
             let all = services.iter().flat_map(|service| &service.endpoints);
-            targets.insert(*sandbox, all.filter_map(|(standing, ip)| if_doubted(standing, *ip)).collect());
+            targets.insert(*sandbox, all.filter_map(|(standing, ip)| if_avoided(standing, *ip)).collect());
         }
         if let Some((router, _)) = self.router {
             let all = self.services.values().flat_map(|service| &service.ingress);
             let remote = all.filter_map(|(standing, hop)| match hop {
                 Hop::Local(_) => None,
-                Hop::Ingress(to) => if_doubted(standing, *to.ip()),
+                Hop::Ingress(to) => if_avoided(standing, *to.ip()),
             });
             targets.insert(router, remote.collect());
         }

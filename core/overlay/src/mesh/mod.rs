@@ -27,6 +27,7 @@ mod virtual_addresses;
 pub use crate::table::Table;
 pub use crate::table::flow::{Destination, Flow, Redirect};
 pub use client_addresses::ClientAddresses;
+pub(crate) use eligible::choose;
 pub use eligible::{Eligible, Standing};
 pub use host::shadows;
 pub use http_routes::{CandidateArrivals, RouteCandidate, RouteChoice, route_candidates};
@@ -42,7 +43,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
-use swarm_model::{HostPort, NodeId, Protocol, SandboxId};
+use swarm_model::{AvoidedNodes, HostPort, Protocol, SandboxId};
 
 /// The name of the table in the host's namespace.
 pub const HOST_TABLE: &str = "swarmd-ports";
@@ -59,11 +60,10 @@ pub struct Tables {
 }
 
 impl Mesh {
-    /// Builds the tables. `doubted`: nodes that may be down. New connections go to other nodes, if any are left. `returning`: the
-    /// sandboxes whose [`ReturnPath`] is loaded.
-    pub fn tables(&self, doubted: &dyn Fn(&NodeId) -> bool, returning: &BTreeSet<SandboxId>) -> Tables {
-        let eligible = self.eligible(doubted);
-        let mut inside = virtual_addresses::tables(&self.balanced, doubted);
+    /// Builds the tables. `returning`: the sandboxes whose [`ReturnPath`] is loaded.
+    pub fn tables(&self, avoided: &AvoidedNodes, returning: &BTreeSet<SandboxId>) -> Tables {
+        let eligible = self.eligible(avoided);
+        let mut inside = virtual_addresses::tables(&self.balanced, avoided);
         if let Some((sandbox, _)) = self.router {
             inside.insert(sandbox, Arc::new(router::table(&eligible, self.clients.condition(returning))));
         }
@@ -81,9 +81,9 @@ impl Mesh {
 
     /// The next hop towards each endpoint that gets new connections to a port that every node publishes. The
     /// caller needs them for connections that the tables do not see.
-    pub fn next_hops(&self, port: u16, doubted: &dyn Fn(&NodeId) -> bool) -> Vec<SocketAddrV4> {
+    pub fn next_hops(&self, port: u16, avoided: &AvoidedNodes) -> Vec<SocketAddrV4> {
         let port = HostPort { protocol: Protocol::Tcp, port };
-        let hops = self.services.get(&port).map(|service| service.eligible(doubted).new);
+        let hops = self.services.get(&port).map(|service| service.eligible(avoided).new);
         host::targets(self, port, &hops.unwrap_or_default())
     }
 }

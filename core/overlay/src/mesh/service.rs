@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use ipnet::Ipv4Net;
-use swarm_model::{Endpoint, HostPort, NodeAssignment, NodeId, SandboxId};
+use swarm_model::{AvoidedNodes, Endpoint, HostPort, NodeAssignment, SandboxId};
 
 /// All published ports and virtual IPs that a host needs tables for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -112,14 +112,14 @@ impl Mesh {
     }
 
     /// The endpoints that are used for each published port.
-    pub(super) fn eligible(&self, doubted: &dyn Fn(&NodeId) -> bool) -> BTreeMap<HostPort, Eligible<Hop>> {
-        self.services.iter().map(|(port, service)| (*port, service.eligible(doubted))).collect()
+    pub(super) fn eligible(&self, avoided: &AvoidedNodes) -> BTreeMap<HostPort, Eligible<Hop>> {
+        self.services.iter().map(|(port, service)| (*port, service.eligible(avoided))).collect()
     }
 }
 
 impl Service {
-    pub(super) fn eligible(&self, doubted: &dyn Fn(&NodeId) -> bool) -> Eligible<Hop> {
-        let mut eligible = choose(&self.ingress, doubted);
+    pub(super) fn eligible(&self, avoided: &AvoidedNodes) -> Eligible<Hop> {
+        let mut eligible = choose(&self.ingress, avoided);
         if self.preferred.iter().any(|hop| eligible.new.contains(hop)) {
             eligible.new.retain(|hop| self.preferred.contains(hop));
         }

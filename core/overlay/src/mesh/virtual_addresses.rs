@@ -16,7 +16,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{Ipv4Addr, SocketAddrV4};
-use swarm_model::{DnsName, Endpoint, NetworkId, NodeAssignment, NodeId, SandboxId};
+use swarm_model::{AvoidedNodes, DnsName, Endpoint, NetworkId, NodeAssignment, SandboxId};
 
 const OWN: Hook = Hook::nat(Stage::Output, -100);
 const ANSWERS: Hook = Hook::filter(Stage::Output, 0);
@@ -97,23 +97,23 @@ fn balanced_endpoint(assigned: &NodeAssignment, endpoint: &Endpoint) -> Option<(
 /// The table of each sandbox. Sandboxes that share a list share a table.
 pub fn tables(
     balanced: &BTreeMap<SandboxId, Arc<[VirtualService]>>,
-    doubted: &dyn Fn(&NodeId) -> bool,
+    avoided: &AvoidedNodes,
 ) -> BTreeMap<SandboxId, Arc<Table>> {
     // The key is the address of a list, which is cheaper to compare than its contents.
     let mut built: BTreeMap<*const VirtualService, Arc<Table>> = BTreeMap::new();
     let mut by_sandbox = BTreeMap::new();
     for (sandbox, list) in balanced {
-        let shared = built.entry(list.as_ptr()).or_insert_with(|| Arc::new(table(list, doubted)));
+        let shared = built.entry(list.as_ptr()).or_insert_with(|| Arc::new(table(list, avoided)));
         by_sandbox.insert(*sandbox, shared.clone());
     }
     by_sandbox
 }
 
-fn table(balanced: &[VirtualService], doubted: &dyn Fn(&NodeId) -> bool) -> Table {
+fn table(balanced: &[VirtualService], avoided: &AvoidedNodes) -> Table {
     let chain_name = |ip: Ipv4Addr| format!("to{ip}");
     let chosen: Vec<_> = balanced
         .iter()
-        .map(|virtual_service| (virtual_service, choose(&virtual_service.endpoints, doubted)))
+        .map(|virtual_service| (virtual_service, choose(&virtual_service.endpoints, avoided)))
         .collect();
     let retired: BTreeMap<Ipv4Addr, Retired> = chosen
         .iter()

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use swarm_model::{Alias, DnsName, Endpoint, Id, Readiness, VirtualAddress, mac_for_ip};
+use swarm_model::{
+    Alias, Avoidance, AvoidedNodes, DnsName, Endpoint, Id, Readiness, VirtualAddress, mac_for_ip,
+};
 use swarm_overlay::dns::{Answer, Kind, Order, Zone, answer, answer_searched, name_of_address, reverse_name};
 use swarm_overlay::resolv_conf::ResolvConf;
 use swarm_overlay::resolv_conf::lookup_form;
@@ -40,7 +42,8 @@ fn ips(texts: &[&str]) -> Answer {
 }
 
 fn order() -> Order<'static> {
-    Order { turn: &|| 0, last: &|_| false }
+    static NONE: AvoidedNodes = AvoidedNodes::new();
+    Order { turn: &|| 0, avoided: &NONE }
 }
 
 /// Asks as a container with this `resolv.conf` does. The flag is true if the question may be forwarded.
@@ -165,7 +168,7 @@ fn localhost_resolves_to_loopback() {
 fn firsts(zone: &Zone, answers: u64, step: u64) -> BTreeMap<IpAddr, u64> {
     let mut firsts = BTreeMap::new();
     for turn in (0..answers * step).step_by(step as usize) {
-        let order = Order { turn: &|| turn, last: &|_| false };
+        let order = Order { turn: &|| turn, avoided: &AvoidedNodes::new() };
         let Answer::Addresses(all) = answer([zone], None, "all", Kind::A, order) else {
             panic!("no address")
         };
@@ -190,12 +193,16 @@ fn addresses_take_turns_in_being_first() {
     }
 }
 
+fn doubting(node: u8) -> AvoidedNodes {
+    AvoidedNodes::from([(Id::from_random([node; 16]), Avoidance::Doubted)])
+}
+
 /// Addresses on nodes that may be down come last, but are still returned.
 #[test]
 fn addresses_on_suspected_nodes_come_last() {
     let zone = zone("net", &[on(1, Readiness::Ready), on(2, Readiness::Ready), on(3, Readiness::Ready)]);
     for turn in 0..3 {
-        let order = Order { turn: &|| turn, last: &|node| *node == Id::from_random([2; 16]) };
+        let order = Order { turn: &|| turn, avoided: &doubting(2) };
         let Answer::Addresses(all) = answer([&zone], None, "all", Kind::A, order) else {
             panic!("no address")
         };
@@ -221,8 +228,7 @@ fn endpoints_that_are_not_ready_answer_only_if_no_other_does() {
     // Returns the numbers of the endpoints in the answer. `doubted`: the node that may be down; 0 for none.
     let found = |states: [Readiness; 3], doubted: u8| {
         let all: Vec<Endpoint> = (1..).zip(states).map(|(n, readiness)| on(n, readiness)).collect();
-        let is_doubted = move |node: &swarm_model::NodeId| *node == Id::from_random([doubted; 16]);
-        let order = Order { turn: &|| 0, last: &is_doubted };
+        let order = Order { turn: &|| 0, avoided: &doubting(doubted) };
         let zone = zone("net", &all);
         assert_eq!(answer([&zone], None, "w1", Kind::A, order), ips(&["10.0.1.1"]), "it is the only one");
         let Answer::Addresses(mut all) = answer([&zone], None, "all", Kind::A, order) else {
@@ -235,7 +241,7 @@ fn endpoints_that_are_not_ready_answer_only_if_no_other_does() {
     assert_eq!(found([Stopping, Unhealthy, Ready], 0), "3");
     assert_eq!(found([Stopping, Unhealthy, Starting], 0), "23");
     assert_eq!(found([Stopping, Stopping, Stopping], 0), "123");
-    assert_eq!(found([Starting, Stopping, Ready], 3), "13", "the node of the only ready one may be down");
+    assert_eq!(found([Starting, Stopping, Ready], 3), "3", "its node may lack only the daemon");
     assert_eq!(found([Stopping, Ready, Ready], 3), "23");
 }
 

@@ -91,7 +91,7 @@ fn task(stack: &str) -> AssignedTask {
 fn ask_as(forms: &[AssignedTask], zones: &[&Zone], name: &str) -> String {
     let mut callers = Callers::default();
     forms.iter().for_each(|task| callers.put(task));
-    let order = Order { turn: &|| 0, last: &|_| false };
+    let order = Order { turn: &|| 0, avoided: &Default::default() };
     match answer(zones.iter().copied(), callers.get(&forms[0].id.sandbox()), name, Kind::Any, order) {
         Answer::Addresses(all) => all.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         other => format!("{other:?}"),

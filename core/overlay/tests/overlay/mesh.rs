@@ -129,7 +129,7 @@ impl World {
     }
 
     fn tables(&self, doubted: &[u8]) -> Tables {
-        self.mesh().tables(&|node| doubted.iter().any(|number| id(1, *number) == *node), &Default::default())
+        self.mesh().tables(&silent(doubted), &Default::default())
     }
 }
 
@@ -137,6 +137,10 @@ impl World {
 fn rules(text: &str, with: &str) -> Vec<String> {
     let bare = |line: &str| line.split(" comment ").next().unwrap_or_default().trim().to_owned();
     text.lines().filter(|line| line.contains(" comment ") && line.contains(with)).map(bare).collect()
+}
+
+fn silent(nodes: &[u8]) -> AvoidedNodes {
+    nodes.iter().map(|number| (id(1, *number), Avoidance::Silent)).collect()
 }
 
 #[test]
@@ -161,7 +165,7 @@ fn connections_are_spread_over_local_and_remote_endpoints() {
             "meta l4proto tcp dnat to numgen inc mod 3 map { 0 : 172.18.0.5 . 80, 1 : 172.18.0.99 . 8080, 2 : 172.18.0.99 . 8080 }"
         ]
     );
-    let hops = world.mesh().next_hops(8080, &|node| *node == id(1, 3));
+    let hops = world.mesh().next_hops(8080, &silent(&[3]));
     let hops: Vec<String> = hops.iter().map(ToString::to_string).collect();
     assert_eq!(hops, ["172.18.0.5:80", "172.18.0.99:8080"], "for connections that the tables do not see");
     assert_eq!(world.mesh().ports_of_every_node().collect::<Vec<_>>(), [8080]);
@@ -378,9 +382,9 @@ fn only_open_connections_to_doubted_nodes_are_probed() {
     world.publish(2, 6, 8080);
     world.publish(3, 7, 8080);
     world.router();
-    assert!(world.mesh().doubted_targets(&|_| false).is_empty(), "a stopping task keeps its connections");
+    assert!(world.mesh().avoided_targets(&silent(&[])).is_empty(), "a stopping task keeps its connections");
 
-    let targets = world.mesh().doubted_targets(&|node| *node == id(1, 2));
+    let targets = world.mesh().avoided_targets(&silent(&[2]));
     let is_probed = |sandbox, flow: Flow| flow.is_connection_to(&targets[&id(3, sandbox)]);
     let probed = |sandbox, to, target| connection(to, target).map(|flow| is_probed(sandbox, flow));
     assert_eq!(probed(5, "10.0.1.200:80", "10.0.1.6:80"), [false, true], "the service's only endpoint");

@@ -50,7 +50,7 @@ fn tables(world: &World) -> Tables {
     let host = &world.hosts[0];
     let assigned = IndexedAssignment::new(host.node, world.assigned.clone());
     Mesh::derive(&assigned, &host.shared_sandboxes(), &world.desired(0))
-        .tables(&|_| false, &Default::default())
+        .tables(&Default::default(), &Default::default())
 }
 
 #[test]

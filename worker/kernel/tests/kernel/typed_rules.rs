@@ -22,7 +22,8 @@ fn virtual_addresses(endpoints: &[u32]) -> Table {
     let sandbox = Id::from_random([2; 16]);
     let balanced = [(sandbox, (0..).zip(endpoints).map(service).collect::<Arc<[_]>>())].into();
     Table::clone(
-        &Mesh { balanced, ..Mesh::default() }.tables(&|_| false, &Default::default()).inside[&sandbox],
+        &Mesh { balanced, ..Mesh::default() }.tables(&Default::default(), &Default::default()).inside
+            [&sandbox],
     )
 }
 

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_gossip::{Dropped, Verdict};
-use swarm_model::NodeId;
+use swarm_model::{Avoidance, AvoidedNodes, NodeId};
 use tokio::sync::watch;
 
 /// The state of one node, as gossip knows it.
@@ -25,7 +25,9 @@ pub(crate) struct Liveness {
     /// The nodes that did not answer a probe of this host. They are reported to its manager.
     unanswered: watch::Sender<BTreeSet<NodeId>>,
     dropped: Mutex<BTreeMap<Dropped, u64>>,
-    /// Notifies when a node is added to `doubted` or removed from it.
+    /// What checks other than gossip have found. Each reason has one writer.
+    found: Mutex<BTreeMap<Avoidance, BTreeSet<NodeId>>>,
+    /// Notifies when a node is added to `doubted` or `found`, or removed.
     doubts: watch::Sender<()>,
     pub(crate) contacts: Contacts,
 }
@@ -92,7 +94,7 @@ impl Liveness {
         self.unanswered.subscribe()
     }
 
-    /// Notifies when a node becomes suspect or down, and when it is alive again.
+    /// Notifies when the doubted or the avoided nodes change.
     pub(crate) fn watch_doubts(&self) -> watch::Receiver<()> {
         self.doubts.subscribe()
     }
@@ -103,6 +105,25 @@ impl Liveness {
 
     pub(crate) fn doubted(&self) -> BTreeMap<NodeId, Verdict> {
         self.doubted.lock().clone()
+    }
+
+    /// Replaces the nodes that a check has found this reason for.
+    pub(crate) fn set_avoided(&self, reason: Avoidance, nodes: &BTreeSet<NodeId>) {
+        let before = self.found.lock().insert(reason, nodes.clone());
+        if before.unwrap_or_default() != *nodes {
+            self.doubts.send_replace(());
+        }
+    }
+
+    /// The input for every choice of targets.
+    pub(crate) fn avoided(&self) -> AvoidedNodes {
+        let mut avoided: AvoidedNodes =
+            self.doubted.lock().keys().map(|node| (*node, Avoidance::Doubted)).collect();
+        // Stronger reasons come later, and replace weaker ones.
+        for (reason, nodes) in self.found.lock().iter() {
+            avoided.extend(nodes.iter().map(|node| (*node, *reason)));
+        }
+        avoided
     }
 
     /// The number of frames that were rejected, for any of the reasons in [`Dropped`].
