@@ -360,3 +360,59 @@ fn datagrams_reach_the_ports_owner_though_others_send_from_it() {
         Ok(())
     });
 }
+
+mod slow {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    fn only_web1_answers(from: &Path, to: SocketAddr) -> Result<()> {
+        let told = tally(from, to, 4)?;
+        ensure!(told.keys().eq(["web1"]), "{told:?}");
+        Ok(())
+    }
+
+    fn ensure_flow_reaches(flow: &Datagrams, to: SocketAddr, name: &str) -> Result<()> {
+        let reply = flow.call(to)?;
+        ensure!(reply.name == name, "{reply:?}");
+        Ok(())
+    }
+
+    #[test]
+    fn node_gets_no_connections_while_its_data_path_is_broken() {
+        scenario(Setup::hosts(3), |w| {
+            let (_both, _services) = start_web(w)?;
+            let wire = w.wire.net();
+            let to = address_of(w.host(3), 8080)?;
+            eventually("both answer", || both_answer(&wire, to))?;
+            w.host(2).sh("iptables -A INPUT -p udp --dport 4789 -j DROP")?.ok()?;
+            within(LIMIT, "h2 is avoided", || only_web1_answers(&wire, to))?;
+            w.host(2).sh("iptables -D INPUT -p udp --dport 4789 -j DROP")?.ok()?;
+            within(LIMIT, "h2 is used again", || both_answer(&wire, to)).map(drop)
+        });
+    }
+
+    #[test]
+    fn datagram_flow_moves_if_the_host_is_lost_but_not_its_daemon() {
+        scenario(Setup::hosts(2), |w| {
+            w.form(&["worker"])?;
+            w.host(1).ctl("network create --attachable my_net")?.ok()?;
+            let flags = "--network my_net --alias web -p 8080:80 -p 8080:80/udp";
+            let wire = w.wire.net();
+            let to = address_of(w.host(1), 8080)?;
+            let web2 = w.host(2).run("web2", flags)?;
+            let _second = Service::begin(&web2.net(), 80, "web2")?;
+            let flow = Datagrams::begin(&wire)?;
+            eventually("the flow begins", || ensure_flow_reaches(&flow, to, "web2"))?;
+            let web1 = w.host(1).run("web1", flags)?;
+            let _first = Service::begin(&web1.net(), 80, "web1")?;
+            eventually("both answer", || both_answer(&wire, to))?;
+
+            w.host(2).kill()?;
+            within(LIMIT, "h2 is avoided", || only_web1_answers(&wire, to))?;
+            (0..CALLS).try_for_each(|_| ensure_flow_reaches(&flow, to, "web2"))?;
+            w.host(2).sh("ip link set eth0 down")?.ok()?;
+            eventually("the flow moves", || ensure_flow_reaches(&flow, to, "web1"))
+        });
+    }
+}

@@ -316,6 +316,39 @@ fn packets_lost_in_both_directions_are_found_at_both_ends() {
     );
 }
 
+fn count_broken(cluster: &Cluster) -> usize {
+    cluster.nodes.iter().map(|node| node.path.broken_paths().len()).sum()
+}
+
+#[test]
+fn flapping_path_counts_as_broken_until_it_is_stable() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::new(2, seed, 0);
+        cluster.passes = |_, _, size| size == 0;
+        assert!(cluster.run(30 * SECOND, |cluster| count_broken(cluster) == 2).is_some(), "seed {seed}");
+        for _ in 0..5 {
+            cluster.passes = |_, _, size| size == 0;
+            assert_eq!(cluster.run(10 * SECOND, |cluster| count_broken(cluster) < 2), None, "seed {seed}");
+            cluster.passes = |_, _, _| true;
+            assert_eq!(cluster.run(6 * SECOND, |cluster| count_broken(cluster) < 2), None, "seed {seed}");
+        }
+        assert!(cluster.run(20 * SECOND, |cluster| count_broken(cluster) == 0).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn stopped_daemon_neither_breaks_nor_repairs_a_path() {
+    let mut cluster = Cluster::new(3, 1, 0);
+    cluster.passes = |_, to, size| size == 0 || to != 1;
+    cluster.run(30 * SECOND, |_| false);
+    for number in [1, 2] {
+        cluster.nodes[number].is_running = false;
+        cluster.schedule(number);
+    }
+    cluster.run(60 * SECOND, |_| false);
+    assert_eq!(cluster.nodes[0].path.broken_paths(), BTreeSet::from([node_ref(1).id]));
+}
+
 #[test]
 fn address_that_answers_nothing_is_named() {
     check_findings(

@@ -15,6 +15,7 @@
 //! This module has no clock and no sockets. The caller passes in the time, received frames and what gossip knows, and
 //! carries out the effects.
 
+mod broken;
 mod findings;
 mod frame;
 mod join;
@@ -26,6 +27,7 @@ use crate::{Finding, Misconfiguration, NodeRef};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use broken::BrokenPaths;
 use core::net::IpAddr;
 use core::time::Duration;
 use frame::{ETHERNET_HEADER, Frame, Kind, Message, SMALL};
@@ -131,6 +133,7 @@ pub struct DataPath {
     /// When the probed nodes are chosen again.
     next_rotation_ms: u64,
     rounds: Rounds,
+    broken: BrokenPaths,
     answers: TokenBucket<Duration>,
     random: Random,
 }
@@ -146,6 +149,7 @@ impl DataPath {
             paths: BTreeMap::new(),
             next_rotation_ms: 0,
             rounds: Rounds::new(),
+            broken: BrokenPaths::default(),
             answers: TokenBucket::default(),
             random: Random(seed),
         }
@@ -165,6 +169,7 @@ impl DataPath {
         let Self { nodes, paths, .. } = self;
         // If a node is new or its values have changed, its `since_ms` is now. Its path is then tested from the start.
         paths.retain(|id, _| nodes.get(id).is_some_and(|known| known.since_ms != now));
+        self.broken.retain(|id| self.nodes.contains_key(id));
         self.by_mac = self.nodes.keys().map(|id| (mac_for_id(*id), *id)).collect();
         if let Some(largest) = self.nodes.values().map(|known| known.peer.full_size).max() {
             let bytes = self.here.bytes_on_wire(largest);
@@ -202,6 +207,9 @@ impl DataPath {
                 None if path.is_probing() => {}
                 // The probe has just ended.
                 None => path.postpone(now, pause + self.random.below(JITTER_MS)),
+            }
+            if path.fault.is_some() {
+                self.broken.record_fault(*id);
             }
         }
         if turns.iter().any(|(_, turn)| turn.is_suspicious) {
@@ -291,7 +299,9 @@ impl DataPath {
     pub fn receive(&mut self, now: u64, bytes: &[u8]) -> Option<Received> {
         let frame = Frame::decode(bytes).filter(|frame| frame.to == self.mac)?;
         let id = *self.by_mac.get(&frame.from)?;
-        let pause = self.pause() + self.random.below(JITTER_MS);
+        // A path that recovers is probed often, also in a large cluster.
+        let pause = if self.broken.contains(&id) { MIN_PAUSE_MS } else { self.pause() };
+        let pause = pause + self.random.below(JITTER_MS);
         if let Some(path) = self.paths.get_mut(&id) {
             path.heard_ms = Some(now);
         }
@@ -317,6 +327,9 @@ impl DataPath {
         path.loss.answered(now, (probe, turn), arrived_hellos);
         let is_examined = path.is_examined();
         let is_probe_over = path.answered(probe, turn, arrived_size);
+        if path.fault.is_none() {
+            self.broken.record_answer(now, &from);
+        }
         if !is_probe_over {
             return;
         }
@@ -336,6 +349,7 @@ impl DataPath {
             // The sender has repeated its hello without getting an answer, so this node tests the path too.
             self.hurry(now, from);
         } else if hello.unanswered == 0
+            && !self.broken.contains(&from)
             && let Some(path) = self.paths.get_mut(&from)
             && path.is_idle()
             && path.largest.is_none()
@@ -425,6 +439,11 @@ impl DataPath {
         self.paths.iter().filter_map(finding_of).collect()
     }
 
+    /// The nodes that new connections should avoid: see `broken.rs`.
+    pub fn broken_paths(&self) -> BTreeSet<NodeId> {
+        self.broken.nodes()
+    }
+
     /// How many nodes are probed regularly.
     fn probed_count(&self) -> u64 {
         self.paths.len().min(MAX_PROBED) as u64
@@ -447,7 +466,7 @@ impl DataPath {
 
     /// Adds nodes until enough are probed.
     fn fill(&mut self, now: u64) {
-        for id in self.fixed_peers() {
+        for id in self.fixed_peers().into_iter().chain(self.broken.nodes()) {
             self.add(now, id);
         }
         self.add_random(now, MAX_PROBED.saturating_sub(self.paths.len()));

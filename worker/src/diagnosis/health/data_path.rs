@@ -15,7 +15,7 @@ use std::time::Duration;
 use swarm_health::data_path::{AddressTest, DataPath, ETHERTYPE, Effect, Here, Life, Peer, Received};
 use swarm_health::{Area, Misconfiguration};
 use swarm_kernel::PathSocket;
-use swarm_model::{GOSSIP_PORT, NodeId};
+use swarm_model::{Avoidance, GOSSIP_PORT, NodeId};
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
 use swarm_overlay::path_check::{checked_nodes, path_target};
@@ -248,6 +248,7 @@ impl DataPathTask {
     }
 
     fn report(&mut self) {
+        self.host.cluster.liveness.set_avoided(Avoidance::Unreachable, &self.path.broken_paths());
         if !self.path.is_examining() {
             self.check.report(self.path.findings());
         }

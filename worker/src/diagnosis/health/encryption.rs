@@ -4,6 +4,7 @@ use super::{INTERVAL, node_ref};
 use crate::context::WorkerContext;
 use std::sync::Arc;
 use swarm_health::{Area, Finding, encrypted_lost};
+use swarm_model::Avoidance;
 
 /// Runs until the worker stops.
 pub(crate) async fn check_encryption(host: Arc<WorkerContext>) {
@@ -17,6 +18,8 @@ pub(crate) async fn check_encryption(host: Arc<WorkerContext>) {
             _ = check.due(INTERVAL) => {}
         }
         let silent = status.borrow_and_update().silent.clone();
+        // Only a doubt, because the probes also fail while the other daemon is away.
+        host.cluster.liveness.set_avoided(Avoidance::Doubted, &silent);
         check.report(silent.iter().filter_map(|node| finding(&host, node)).collect());
     }
 }
