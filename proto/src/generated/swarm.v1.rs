@@ -1246,6 +1246,9 @@ pub struct ExportVolume {
     /// store the holes of sparse files as zeros
     #[prost(bool, tag = "3")]
     pub fill_holes: bool,
+    /// without a quorum, the manager's last known state says where the volume is
+    #[prost(bool, tag = "4")]
+    pub accepts_stale: bool,
 }
 /// The client sends a tar archive and `eof`. The manager sends ChangedVolume.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1716,6 +1719,9 @@ pub struct StreamEnd {
     /// of a command
     #[prost(int32, tag = "3")]
     pub exit_code: i32,
+    /// the manager had no quorum; see ExportVolume.accepts_stale
+    #[prost(bool, tag = "4")]
+    pub is_stale: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AwaitStreamEndResponse {}
@@ -12611,6 +12617,16 @@ pub struct Member {
     pub node: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub addr: ::prost::alloc::string::String,
+    /// set if the node answers data path checks without a shared network; since feature level 12
+    #[prost(message, optional, tag = "10")]
+    pub path_target: ::core::option::Option<PathTarget>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathTarget {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub data_path_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Pair {
@@ -12895,6 +12911,16 @@ pub struct LeaveClusterRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveClusterResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDialBacksRequest {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDialBacksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<DialBack>,
+}
 /// Generated client implementations.
 pub mod dispatcher_client {
     #![allow(
@@ -13036,6 +13062,32 @@ pub mod dispatcher_client {
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Dispatcher", "Leave"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the streams that wait for this node. A node polls it while it has no session, so that its volumes can be
+        /// exported without a quorum. Since feature level 12.
+        pub async fn list_dial_backs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDialBacksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDialBacksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Dispatcher/ListDialBacks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Dispatcher", "ListDialBacks"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -13069,6 +13121,15 @@ pub mod dispatcher_server {
             request: tonic::Request<super::LeaveClusterRequest>,
         ) -> std::result::Result<
             tonic::Response<super::LeaveClusterResponse>,
+            tonic::Status,
+        >;
+        /// Returns the streams that wait for this node. A node polls it while it has no session, so that its volumes can be
+        /// exported without a quorum. Since feature level 12.
+        async fn list_dial_backs(
+            &self,
+            request: tonic::Request<super::ListDialBacksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDialBacksResponse>,
             tonic::Status,
         >;
     }
@@ -13226,6 +13287,51 @@ pub mod dispatcher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Dispatcher/ListDialBacks" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDialBacksSvc<T: Dispatcher>(pub Arc<T>);
+                    impl<
+                        T: Dispatcher,
+                    > tonic::server::UnaryService<super::ListDialBacksRequest>
+                    for ListDialBacksSvc<T> {
+                        type Response = super::ListDialBacksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDialBacksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Dispatcher>::list_dial_backs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDialBacksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

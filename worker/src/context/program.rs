@@ -260,7 +260,7 @@ impl WorkerContext {
     pub(crate) async fn apply_and_wait_removed(&self, sandbox: SandboxId) {
         const DEADLINE: Duration = Duration::from_secs(20);
         let Some(submitted) = self.submit() else { return };
-        match tokio::time::timeout(DEADLINE, submitted.wait_all()).await {
+        match tokio::time::timeout(DEADLINE, submitted.wait_for_networks()).await {
             Ok(Ok(())) => {}
             Ok(Err(e)) => tracing::warn!("could not remove sandbox \"{}\": {e}", sandbox.short()),
             Err(_) => {

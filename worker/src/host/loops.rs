@@ -118,7 +118,7 @@ async fn report_applied_revisions(
         let next = newest.submitted.lock().take();
         let working = async {
             let Some((goal, submitted)) = next else { return newest.changed.notified().await };
-            let (revision, result) = (goal.revision, submitted.wait_all().await);
+            let (revision, result) = (goal.revision, submitted.wait_for_networks().await);
             // The endpoints may be reachable even after an error, so their names are answered in any case.
             host.cluster.assignments.zones.reveal(revision);
             host.edge.in_kernel.send_replace(Some(revision));

@@ -12,6 +12,8 @@ impl Command {
                 | Self::SetNodeStatus { .. }
                 | Self::SetManager { .. }
                 | Self::AnnounceStop(_)
+| Self::EndGrace { .. }
+| Self::SetCutOff { .. }
                 | Self::NoteIncarnation(_)
                 | Self::NoteEngine(_)
                 // Endpoints, including each node's router for published ports and routes.

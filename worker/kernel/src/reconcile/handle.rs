@@ -320,10 +320,15 @@ impl ActorHandle {
 
 impl Submitted {
     /// Waits until every scope has had a pass with its new target. Returns an error if differences remain.
-    pub async fn wait_all(self) -> Result<(), ReconcileError> {
+    async fn wait_all(self) -> Result<(), ReconcileError> {
         let every_scope = |_: Scope| true;
         let every_port = |_: Scope, _: PortName| true;
         self.until(every_scope, every_port).await
+    }
+
+    /// Waits for every scope except the network of the data path check, on which no sandbox depends.
+    pub async fn wait_for_networks(self) -> Result<(), ReconcileError> {
+        self.until(|scope| scope != Scope::Overlay(OverlayNs::PATH_CHECK), |_, _| true).await
     }
 
     /// Waits until the kernel matches in all scopes where this sandbox has ports. Failures of other sandboxes' ports do not count.
