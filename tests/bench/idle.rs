@@ -22,6 +22,7 @@ const GOAL_MB: f64 = 30.0;
 const MEASURED_FOR: Duration = Duration::from_secs(88);
 /// The pause before that measurement.
 const WARM_UP: Duration = Duration::from_secs(15);
+const GOAL_STANDBY_MB: f64 = 10.0;
 const GOAL_BYTES: f64 = 200.0;
 /// In percent of a CPU.
 const GOAL_MANAGER: f64 = 0.5;
@@ -31,7 +32,7 @@ const ETHERNET_HEADER: u64 = 14;
 struct Usage {
     /// Its resident memory, in MB.
     memory: f64,
-    /// The memory of its child processes (containerd), in MB.
+    /// The memory of its child processes (the standby, or containerd), in MB.
     children: f64,
     /// Its CPU time so far, in ms.
     work: f64,
@@ -55,6 +56,12 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         rows.push(memory(role, &ours_after[at], &docker_after[at]));
         rows.push(rate(role, (&ours_before[at], &ours_after[at]), (&docker_before[at], &docker_after[at])));
     }
+    let standby = ours_after[1].children;
+    rows.push(Row::new("Idle standby: memory (RSS)", format!("{} MB", short(standby))).at_most(
+        standby,
+        GOAL_STANDBY_MB,
+        "MB",
+    ));
     rows.push(checks(hosts)?);
     Ok(rows)
 }

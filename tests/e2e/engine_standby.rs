@@ -13,8 +13,8 @@ fn plugin_responds(host: &Host) -> Result<()> {
     eventually("the plugin responds", || host.sh(ACTIVATE)?.ok().map(drop))
 }
 
-fn no_standby_runs(host: &Host) -> Result<()> {
-    eventually("the standby has exited", || host.sh("pgrep -x swarmd-standby")?.fails())
+fn unit_has_exited(host: &Host) -> Result<()> {
+    eventually("the unit has exited", || host.systemctl("is-active swarmd-standby")?.fails())
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn engine_does_not_wait_for_a_stopped_daemon() {
         engine.run("db", "--network my_net --ip 10.0.1.77 --restart always")?;
         engine.run("old", "--network my_net")?;
 
-        host.stop()?;
+        host.kill()?;
         plugin_responds(host)?;
         host.sh("pgrep -x swarmd-standby")?.ok()?;
         engine.docker("rm -f old")?.ok()?;
@@ -40,7 +40,6 @@ fn engine_does_not_wait_for_a_stopped_daemon() {
         ensure!(!WAITS_FOR_PLUGIN.iter().any(|line| log.contains(line)), "{log}");
 
         host.start()?;
-        no_standby_runs(host)?;
         eventually("db runs again, and has the only endpoint", || {
             engine.docker("exec db true")?.ok()?;
             let network = host.network("my_net")?;
@@ -72,14 +71,14 @@ fn systemd_starts_the_standby_after_a_stop_or_a_crash() {
         plugin_responds(host)?;
         host.systemctl("is-active swarmd")?.fails()?;
         host.start()?;
-        no_standby_runs(host)?;
+        unit_has_exited(host)?;
 
-        // While this file is damaged, the daemon cannot start again.
+        // While this file is damaged, the daemon cannot start again. `systemctl kill` also kills the daemon's own standby.
         host.sh("cd /var/lib/swarmd && mv node.json node.saved && echo damaged >node.json")?.ok()?;
         host.systemctl("kill -s KILL swarmd")?.ok()?;
         eventually("the standby runs", || host.systemctl("is-active swarmd-standby")?.ok())?;
         plugin_responds(host)?;
         host.sh("cd /var/lib/swarmd && mv node.saved node.json")?.ok()?;
-        no_standby_runs(host)
+        unit_has_exited(host)
     });
 }

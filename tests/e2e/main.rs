@@ -95,6 +95,7 @@ mod stack_data;
 mod stack_plans;
 mod stack_tasks;
 mod stacks;
+mod standby;
 mod subnets;
 mod support;
 mod tokens;

@@ -58,8 +58,7 @@ fn podman_container_resolves_names_of_its_own_and_of_cluster_networks() {
         podman.run("db", "--network own:ip=10.99.0.50 --network closed:ip=10.98.0.50")?;
         every_server_resolves(&podman, "app", &[web, db, ("example.com", Some("10.88.0.98"))])?;
         h1.kill()?;
-        let said = podman.call_ok("exec app nslookup -type=a db. 10.99.0.1")?;
-        ensure!(said.contains("10.99.0.50"), "Podman's names need no daemon: {said}");
+        every_server_resolves(&podman, "app", &[web, db, ("example.com", Some("10.88.0.98"))])?;
         h1.start()?;
         every_server_resolves(&podman, "app", &[web])?;
 

@@ -88,7 +88,12 @@ impl Connection {
 
     pub async fn call(&mut self, request: Frame) -> io::Result<Frame> {
         let late = |_| io::Error::other(format!("no response within {} s", RESPONSE_DEADLINE.as_secs()));
-        timeout(RESPONSE_DEADLINE, self.exchange(request)).await.map_err(late)?
+        let mut exchange = std::pin::pin!(self.exchange(request));
+        // Two waits, because a daemon that was frozen finds one of them expired through no fault of the helper.
+        match timeout(RESPONSE_DEADLINE / 2, &mut exchange).await {
+            Ok(response) => response,
+            Err(_) => timeout(RESPONSE_DEADLINE / 2, exchange).await.map_err(late)?,
+        }
     }
 
     /// Waits until the helper has exited. This is safe to cancel, because a helper sends nothing between requests.

@@ -34,5 +34,5 @@ pub(crate) use answerer::Answerer;
 pub(crate) use engine_server::EngineServer;
 pub(crate) use sandbox_names::SandboxNames;
 pub(crate) use server::serve;
-pub(crate) use service::{Activity, NameService};
+pub(crate) use service::NameService;
 pub(crate) use upkeep::ServerUpkeep;

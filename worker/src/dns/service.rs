@@ -45,6 +45,14 @@ impl NameService {
         }
     }
 
+    pub(crate) fn resolv_conf(&self) -> Vec<u8> {
+        self.forwarder.resolvers.upstreams().text.clone()
+    }
+
+    pub(crate) fn set_resolv_conf_copy(&self, text: Vec<u8>) {
+        *self.forwarder.resolvers.copy.lock() = text;
+    }
+
     /// Queries answered here, and queries forwarded.
     pub(crate) fn query_counts(&self) -> (u64, u64) {
         (self.answered.load(Relaxed), self.forwarded.load(Relaxed))

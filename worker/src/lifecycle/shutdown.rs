@@ -4,6 +4,7 @@ use crate::WorkerConfig;
 use crate::cluster::assignment::{self, SavedAssignment};
 use crate::cluster::session::AnnouncedStop;
 use crate::context::WorkerContext;
+use crate::standby::{RunningStandby, keep_standby};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +17,7 @@ pub(crate) struct Shutdown {
     /// Stops the session.
     pub(crate) session: CancellationToken,
     pub(crate) announced: Arc<AnnouncedStop>,
-    /// Stops the tasks that write files. Used last, when nothing can change the contents anymore.
+    /// Stops the tasks that write files or update the standby. Used last, when nothing can change the contents anymore.
     flush: CancellationToken,
     writers: TaskTracker,
 }
@@ -30,15 +31,21 @@ impl Shutdown {
         Self { session: host.tasks.stop.child_token(), announced: Arc::default(), flush, writers }
     }
 
+    /// The standby is updated until the other tasks have ended, so that it serves a container that starts while the daemon stops.
+    pub(crate) fn keep_standby(&self, host: &Arc<WorkerContext>, adopted: Option<RunningStandby>) {
+        self.writers.spawn(keep_standby(host.clone(), adopted, self.flush.clone()));
+    }
+
     /// Stops all tasks and leaves the kernel as it is. May be called twice.
     pub(crate) async fn run(&self, host: &WorkerContext) {
         host.tasks.end(STOP_DEADLINE).await;
-        // The standby has its own copies.
-        host.served.sockets.close(|_| true);
+        host.served.delivered().await;
         host.kernel.reconciler.shutdown().await;
         self.flush.cancel();
         self.writers.close();
         self.writers.wait().await;
+        // The standby has its own copies.
+        host.served.sockets.close(|_| true);
     }
 }
 

@@ -84,7 +84,7 @@ impl Worker {
             });
             let shutdown = Arc::new(Shutdown::prepare(&host, file));
             sandbox::adopt(&host).await;
-            host.tasks.spawn(standby::keep_standby(host.clone(), adopted));
+            shutdown.keep_standby(&host, adopted);
             let answerer = Answerer::new(host.clone());
             begin_tasks(&host, &shutdown, answerer.clone());
             Ok(WorkerHandle { host, shutdown, answerer })

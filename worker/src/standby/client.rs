@@ -4,10 +4,10 @@ use super::message::{Description, NextHops, Request, Update};
 use super::server::StandbyServer;
 use crate::WorkerConfig;
 use crate::config::{netns_dir, proxy_dir};
-use crate::dns::Activity;
+use crate::dns::NameService;
 use crate::dns::engine::hand_over_at;
 use crate::helper_process::{kill, own_executable, spawn};
-use crate::served::{SocketRole, SocketTable, copies};
+use crate::served::{Descriptors, SocketRole, SocketTable, copies};
 use serde::de::DeserializeOwned;
 use std::ffi::CStr;
 use std::io;
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use swarm_channel::{Connection, Frame, SocketDirectory};
 use swarm_netns::Process;
-use swarm_overlay::dns::{DirectoryChange, HostNames};
+use swarm_overlay::dns::HostNames;
 
 /// The name of the process. It differs from the daemon's, so that `pgrep -x swarmd` does not report a stopped daemon as running.
 pub const STANDBY_NAME: &CStr = c"swarmd-standby";
@@ -83,22 +83,27 @@ impl RunningStandby {
         self.call(Request::GetHostNames).await
     }
 
-    pub(super) async fn close_plugin(&mut self) -> io::Result<()> {
-        Arc::make_mut(&mut self.sockets).remove(&SocketRole::Plugin);
-        self.call(Request::ClosePlugin).await
+    pub(super) async fn replace_plugin(&mut self, listener: &Descriptors) -> io::Result<()> {
+        Arc::make_mut(&mut self.sockets).insert(SocketRole::Plugin, listener.clone());
+        self.exchange::<()>(Request::ReplacePlugin, copies(listener)?).await.map(drop)
     }
 
-    /// Sends the changes of names, and the sockets and next hops that differ from the standby's.
+    /// Sends the changes of names, and the sockets and next hops that differ from the standby's. Adds its counters to the daemon's.
     pub(super) async fn update(
         &mut self,
         sockets: Arc<SocketTable>,
-        names: Vec<DirectoryChange>,
+        names: &NameService,
         next_hops: &Arc<NextHops>,
-    ) -> io::Result<Activity> {
-        let closed = self.stage(sockets).await?;
+    ) -> io::Result<()> {
         let has_hops = self.next_hops.replace(next_hops.clone()).as_ref() == Some(next_hops);
-        let next_hops = (!has_hops).then(|| NextHops::clone(next_hops));
-        self.call(Request::Commit(Update { closed, names, next_hops })).await
+        let update = Update {
+            names: names.directory.take_unsent(),
+            resolv_conf: names.resolv_conf(),
+            next_hops: (!has_hops).then(|| NextHops::clone(next_hops)),
+            closed: self.stage(sockets).await?,
+        };
+        names.add_activity(&self.call(Request::Commit(update)).await?);
+        Ok(())
     }
 
     /// Sends the new sockets, and returns the roles of those that are gone.

@@ -65,19 +65,31 @@ impl Duties {
         daemon_gone: &CancellationToken,
     ) -> io::Result<()> {
         let mut ending = Vec::new();
-        for role in update.closed.iter().chain(staged.keys()) {
-            ending.extend(self.end(*role));
+        for role in update.closed {
+            ending.extend(self.end(role));
         }
         self.names.directory.change(update.names);
+        self.names.set_resolv_conf_copy(update.resolv_conf);
         if let Some(next_hops) = update.next_hops {
             *self.ports.next_hops.lock() = next_hops;
         }
         for (role, descriptors) in staged {
-            let duty = Duty { descriptors, tasks: BackgroundTasks::new() };
-            self.start(role, &duty, daemon_gone)?;
-            self.running.lock().insert(role, duty);
+            self.replace(role, descriptors, daemon_gone)?;
         }
         join_all(ending.iter().map(BackgroundTasks::idle)).await;
+        Ok(())
+    }
+
+    pub(super) fn replace(
+        &self,
+        role: SocketRole,
+        descriptors: Descriptors,
+        daemon_gone: &CancellationToken,
+    ) -> io::Result<()> {
+        self.end(role);
+        let duty = Duty { descriptors, tasks: BackgroundTasks::new() };
+        self.start(role, &duty, daemon_gone)?;
+        self.running.lock().insert(role, duty);
         Ok(())
     }
 
@@ -115,7 +127,7 @@ impl Duties {
     }
 
     /// Returns the tasks, which hold the sockets until they have ended.
-    pub(super) fn end(&self, role: SocketRole) -> Option<BackgroundTasks> {
+    fn end(&self, role: SocketRole) -> Option<BackgroundTasks> {
         match role {
             SocketRole::Sandbox(id, SandboxRole::EngineClient) => drop(self.names.engines.lock().remove(&id)),
             SocketRole::Sandbox(id, SandboxRole::AardvarkClient(ip)) => {

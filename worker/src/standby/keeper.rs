@@ -14,6 +14,7 @@ use swarm_model::{AvoidedNodes, Backoff};
 use swarm_overlay::dns::{DirectoryChange, HostChange};
 use swarm_overlay::mesh::Mesh;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 /// An empty update after this time finds a standby that hangs, and fetches its counters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,8 +41,12 @@ pub(crate) async fn adopt(run_dir: &Path, served: &Served) -> Option<RunningStan
     Some(kept)
 }
 
-/// Runs until the worker stops. The standby keeps running then.
-pub(crate) async fn keep_standby(host: Arc<WorkerContext>, adopted: Option<RunningStandby>) {
+/// Runs until `stop`. The standby keeps running then.
+pub(crate) async fn keep_standby(
+    host: Arc<WorkerContext>,
+    adopted: Option<RunningStandby>,
+    stop: CancellationToken,
+) {
     let keeper = Keeper {
         host: &host,
         outdated: None,
@@ -49,8 +54,7 @@ pub(crate) async fn keep_standby(host: Arc<WorkerContext>, adopted: Option<Runni
         avoided: AvoidedNodes::new(),
         next_hops: Arc::default(),
     };
-    host.served.confirmed.send_replace(Some(0));
-    host.tasks.stop.run_until_cancelled(keeper.run(adopted)).await;
+    stop.run_until_cancelled(keeper.run(adopted)).await;
     host.served.confirmed.send_replace(None);
 }
 
@@ -69,6 +73,7 @@ impl Keeper<'_> {
         if let Some(standby) = &mut adopted {
             self.await_assignment(standby).await;
         }
+        self.host.served.confirmed.send_replace(Some(0));
         self.outdated = adopted.take_if(|standby| !standby.has_own_binary);
         let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
@@ -89,13 +94,15 @@ impl Keeper<'_> {
         let mut targets = self.host.balancer.watch_target();
         let mut sockets = self.host.served.sockets.watch();
         while targets.borrow_and_update().known_mesh().is_none() {
-            let is_plugin_back = sockets.borrow_and_update().contains_key(&SocketRole::Plugin);
-            if is_plugin_back && standby.close_plugin().await.is_err() {
+            let plugin = sockets.borrow_and_update().get(&SocketRole::Plugin).cloned();
+            if let Some(listener) = &plugin
+                && standby.replace_plugin(listener).await.is_err()
+            {
                 return;
             }
             tokio::select! {
                 _ = targets.changed() => {}
-                _ = sockets.changed(), if !is_plugin_back => {}
+                _ = sockets.changed(), if plugin.is_none() => {}
                 () = standby.exited() => return,
             }
         }
@@ -125,7 +132,7 @@ impl Keeper<'_> {
             let open = sockets.borrow_and_update().clone();
             let mesh = targets.borrow_and_update().known_mesh();
             self.choose_targets(mesh);
-            names.add_activity(&standby.update(open, served.directory.take_unsent(), &self.next_hops).await?);
+            standby.update(open, names, &self.next_hops).await?;
             if let Some(outdated) = self.outdated.take() {
                 outdated.drain().await;
             }

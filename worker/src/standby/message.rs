@@ -22,8 +22,8 @@ pub(super) enum Request {
     GetSockets(SocketRole),
     /// Gets `HostNames`.
     GetHostNames,
-    /// A daemon serves the engine's plugin again, on a new socket.
-    ClosePlugin,
+    /// A daemon serves the engine's plugin again, on the listener that comes with this.
+    ReplacePlugin,
     /// The standby leaves its sockets to another, and exits when its connections have ended.
     Drain,
     /// Comes with descriptors, which are served from the next commit on.
@@ -43,6 +43,8 @@ pub(super) struct Description {
 pub(super) struct Update {
     pub(super) closed: Vec<SocketRole>,
     pub(super) names: Vec<DirectoryChange>,
+    /// The contents of the host's file, for a standby that may not read it.
+    pub(super) resolv_conf: Vec<u8>,
     /// `None` if they have not changed.
     pub(super) next_hops: Option<NextHops>,
 }

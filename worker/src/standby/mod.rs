@@ -11,6 +11,7 @@ mod ports;
 mod relay;
 mod server;
 
+pub(crate) use client::RunningStandby;
 pub use client::{STANDBY_NAME, stop_standbys};
 pub(crate) use keeper::{adopt, keep_standby};
 pub use server::StandbyServer;

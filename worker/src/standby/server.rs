@@ -121,7 +121,9 @@ impl Control {
             Request::Describe => return success(&self.describe()),
             Request::GetSockets(role) => return Frame::new(&Ok::<_, String>(()), duties.descriptors(role)?),
             Request::GetHostNames => return success(duties.names.directory.read().host()),
-            Request::ClosePlugin => drop(duties.end(SocketRole::Plugin)),
+            Request::ReplacePlugin => {
+                duties.replace(SocketRole::Plugin, frame.descriptors.into(), &session.ended)?
+            }
             Request::Drain => duties.draining.cancel(),
             Request::Stage(role) => drop(session.staged.insert(role, frame.descriptors.into())),
             Request::Commit(update) => {

@@ -201,6 +201,30 @@ fn socket_that_asked_the_engine_reaches_our_server_after_the_takeover() {
     });
 }
 
+#[test]
+fn container_keeps_its_names_without_a_worker_until_an_uninstall() {
+    on_a_host(|host| async move {
+        let manager = MockManager::start().await;
+        let network = manager.add_network(7, "web", |_| {});
+        let (worker, engine) = worker(&host, &manager).await;
+        let key = host.path().join("key");
+        let (address, name) = engine.join(network, key.to_str().unwrap()).await;
+        manager.add_remote(network, 9, "far", "10.0.7.99");
+        let inside = NetNs::create(&key).unwrap();
+        start_engine_dns(&inside);
+        move_interface_in(&inside, &key, (&name, &address));
+        let socket = || inside.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
+        let resolve = |name| addresses(&ask_from(&socket(), name, RecordType::A));
+        until("our server answers", || resolve("far.") == ["10.0.7.99"]).await;
+
+        worker.shutdown().await;
+        assert_eq!(resolve("far."), ["10.0.7.99"]);
+        assert_eq!(resolve("example.com."), ["198.51.100.7"]);
+        crate::stop_standbys(&host.config(&[]).run_dir).await;
+        assert_eq!(resolve("far."), ["198.51.100.7"]);
+    });
+}
+
 /// If swarmd passed such a query on to the engine, the engine would ask the host's resolvers (CVE-2024-29018).
 #[test]
 fn container_on_internal_networks_cannot_resolve_outside() {
