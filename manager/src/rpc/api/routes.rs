@@ -4,6 +4,8 @@ use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
 use swarm_model::{NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
+use swarm_os::now_ms;
+use swarm_planner::is_node_lost;
 use swarm_proto::v1;
 use swarm_services::{AcceptedService, has_same_route_labels};
 use swarm_state::State;
@@ -17,7 +19,8 @@ pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListRoutesResponse 
 }
 
 fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
-    let (settings, ready) = (state.http_settings(), count_ready_targets(state));
+    let settings = state.http_settings();
+    let ready = count_ready_targets(state, now_ms());
     let mut listed = Vec::new();
     for (route, service) in state.routes().into_iter().filter(|(_, service)| scope.includes(&service.stack)) {
         listed.push(v1::ListedRoute {
@@ -33,11 +36,11 @@ fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
 }
 
 /// The number of ready tasks for each service and target port.
-fn count_ready_targets(state: &State) -> BTreeMap<(ServiceId, u16), u32> {
+fn count_ready_targets(state: &State, now_ms: u64) -> BTreeMap<(ServiceId, u16), u32> {
     let mut counts = BTreeMap::new();
     let Some(ingress) = state.ingress() else { return counts };
     for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.readiness.is_ready()) {
-        let is_up = state.node(&endpoint.node).is_some_and(|node| node.status.state != NodeState::Down);
+        let is_up = state.node(&endpoint.node).is_some_and(|node| !is_node_lost(node, now_ms));
         let Some(target) = endpoint.route_target.as_ref().filter(|_| is_up) else { continue };
         for port in &target.ports {
             *counts.entry((target.service, *port)).or_default() += 1;

@@ -10,7 +10,7 @@ use swarm_health::sites::{
 };
 use swarm_model::{Node, NodeState, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName, Task};
 use swarm_os::now_ms;
-use swarm_planner::count_wanted;
+use swarm_planner::{count_wanted, is_node_lost};
 use swarm_state::{CertificateSource, State};
 
 /// The users' certificates by the name of the secret, each with the hosts that use it.
@@ -113,15 +113,15 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
             .map(|route| state.as_served(route).clone())
             .collect(),
         wanted: count_wanted(state, service, now_ms),
-        ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task)).collect(),
+        ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task, now_ms)).collect(),
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
     }
 }
 
-fn ready_task(state: &State, task: &Task) -> Option<ReadyTask> {
+fn ready_task(state: &State, task: &Task, now_ms: u64) -> Option<ReadyTask> {
     let mut endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let endpoint = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
-    let node = state.node(&task.node).filter(|node| node.status.state != NodeState::Down)?;
+    let node = state.node(&task.node).filter(|node| !is_node_lost(node, now_ms))?;
     (task.wanted && endpoint.readiness.is_ready()).then(|| ReadyTask {
         endpoint: endpoint.id,
         slot: task.slot,
