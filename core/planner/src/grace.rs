@@ -102,6 +102,14 @@ impl HostWatch {
         self.hosts.iter().filter_map(|(id, host)| host.command(state, state.node(id)?)).collect()
     }
 
+    /// True if the probes stand in for a second report that the node is unreachable, because no third node could make one. With more
+    /// nodes they do not count: a leader that is cut off for a moment would give up all of them.
+    pub fn confirms_failure(&self, state: &State, node: &NodeId) -> bool {
+        let may_report = |node: &&Node| matches!(node.status.state, NodeState::Ready | NodeState::Unknown);
+        self.hosts.get(node).is_some_and(WatchedHost::has_died)
+            && state.nodes().filter(may_report).count() <= 2
+    }
+
     /// True if the node must not become Down yet, because it may still get a grace.
     pub fn delays_down(&self, state: &State, node: &NodeId) -> bool {
         let Some((host, node)) = self.hosts.get(node).zip(state.node(node)) else { return false };
@@ -129,6 +137,10 @@ impl WatchedHost {
         self.doubt.is_some_and(|doubt| doubt.has_responded && !doubt.has_failed())
     }
 
+    fn has_died(&self) -> bool {
+        self.has_ever_responded && self.doubt.is_some_and(Doubt::has_failed)
+    }
+
     fn may_get_grace(&self, node: &Node) -> bool {
         let outage_ms = self.outage.map_or(0, |outage| outage.last_ms.saturating_sub(outage.first_ms));
         // A host that shuts down stops its engine first.
@@ -140,9 +152,8 @@ impl WatchedHost {
     }
 
     fn command(&self, state: &State, node: &Node) -> Option<Command> {
-        let has_died = self.doubt?.has_failed() && self.has_ever_responded;
         let session = state.session(&node.id)?.id;
-        if has_died && node.announced_stop && !is_ready(node) {
+        if self.has_died() && node.announced_stop && !is_ready(node) {
             return Some(Command::EndGrace { node: node.id, session });
         }
         let begins_grace = self.is_alive() && self.may_get_grace(node);

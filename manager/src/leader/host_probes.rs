@@ -56,6 +56,10 @@ impl HostProbes {
         ctx.replica.read(|state| self.watch.delays_down(state, node))
     }
 
+    pub fn confirms_failure(&self, ctx: &ManagerContext, node: &NodeId) -> bool {
+        ctx.replica.read(|state| self.watch.confirms_failure(state, node))
+    }
+
     fn collect_results(&mut self, state: &State) {
         while let Some(Ok((id, has_responded))) = self.running.try_join_next() {
             if let Some(node) = state.node(&id) {

@@ -150,7 +150,9 @@ impl Rounds {
         let since_election =
             self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
         let grace_periods = grace_periods.after_election(since_election, ctx.raft.timing().election_delay());
-        let unreachable = ctx.no_answer_reports.unreachable_nodes(Instant::now());
+        let mut unreachable = ctx.no_answer_reports.unreachable_nodes(Instant::now());
+        let suspects = ctx.no_answer_reports.suspects(Instant::now());
+        unreachable.extend(suspects.into_iter().filter(|node| self.host_probes.confirms_failure(ctx, node)));
         let mut changes = ctx.replica.read(|state| {
             let nodes = || state.nodes().filter(|node| view.is_responsible_for(state, node));
             let served: BTreeSet<NodeId> =

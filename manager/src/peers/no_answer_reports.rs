@@ -3,7 +3,8 @@
 //! Managers do not act on gossip itself, because any member could send gossip in another member's name. Instead, each
 //! node reports in its session which nodes did not respond to its own probes, and managers forward these reports to the
 //! leader. Two reporters are needed. A node without a session then loses its grace period: it is Down within the next
-//! rounds, not after three heartbeats. A node with a session loses nothing.
+//! rounds, not after three heartbeats. A node with a session loses nothing. Between only two nodes, the leader's probes of
+//! the host stand in for the second reporter.
 //!
 //! The protocol calls such a report `Doubt`, and the call that forwards reports `Weigh`. Older releases depend on that call's name.
 

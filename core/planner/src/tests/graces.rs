@@ -127,3 +127,20 @@ fn crash_loop_gets_no_grace_after_two_minutes_until_it_recovers() {
         assert_eq!(leader.keeps_tasks_when_down(), keeps_tasks);
     }
 }
+
+#[test]
+fn silent_probes_are_a_witness_only_without_a_third_node() {
+    let mut leader = Watcher::new();
+    let is_confirmed = |leader: &Watcher| leader.watch.confirms_failure(&leader.cluster.state, &id(2));
+    leader.run(1, true);
+    leader.suspects.insert(id(2));
+    leader.cluster.lose(3);
+    leader.cluster.lose(4);
+    leader.run(2, false);
+    assert!(!is_confirmed(&leader), "h1 could report it");
+    leader.cluster.lose(1);
+    assert!(is_confirmed(&leader));
+    leader.run(1, true);
+    leader.run(1, false);
+    assert!(!is_confirmed(&leader), "one missed probe may be a stall");
+}
