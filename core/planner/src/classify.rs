@@ -1,5 +1,6 @@
 //! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
+use crate::absent::is_stranded;
 use crate::obstacle::mismatch;
 use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
@@ -36,7 +37,7 @@ pub struct SlotTasks<'a> {
     pub old: Option<(&'a Task, Replacement)>,
     /// Left over from replacements that were not finished. They stop without being replaced.
     pub superseded: Vec<&'a Task>,
-    /// On lost nodes. They are stopped once they have a replacement, and continue if their node returns before that.
+    /// On lost nodes, or stranded. They are stopped once they have a replacement, and continue if their node returns before that.
     pub lost: Vec<&'a Task>,
     /// Told to stop, with a container that may still run.
     pub stopping: Vec<&'a Task>,
@@ -61,6 +62,8 @@ impl<'a> SlotTasks<'a> {
                 sets.lost.push(task);
             } else if task.is_held && (task_version != version || !can_start(view, task, task_version)) {
                 sets.superseded.push(task);
+            } else if is_stranded(view, slot, task) {
+                sets.lost.push(task);
             } else if !task.is_held && volumes::check_not_moving(view, task.node, &task.volumes).is_err() {
                 old.push((task, Replacement::Moving));
             } else if is_evicted(view, task, task_version) {

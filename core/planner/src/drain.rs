@@ -3,7 +3,7 @@
 use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
-use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
+use crate::obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
 use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
 use crate::waiting::waiting;
@@ -241,9 +241,19 @@ impl<'a> ServiceDrain<'a> {
             {
                 start
             }
-            (Some(old), _) => stop_progress(self.view.state, self.node, old, self.view.now_ms),
+            (Some(old), _) => self
+                .obstacle(slot)
+                .filter(|_| old.wanted && self.is_stop_delayed(slot))
+                .unwrap_or_else(|| stop_progress(self.view.state, self.node, old, self.view.now_ms)),
             (None, Some(start)) => start,
         }
+    }
+
+    fn is_stop_delayed(&self, slot: &SlotView<'a>) -> bool {
+        let waiting = self.waiting.get(&slot.id).filter(|_| self.node.is_drained());
+        waiting.is_some_and(|waiting| {
+            waiting.cause == WaitCause::Predecessor && waiting.prospect == Prospect::Soon
+        })
     }
 
     fn has_given_up(&self, slot: &SlotView<'a>) -> bool {

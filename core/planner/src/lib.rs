@@ -15,13 +15,14 @@
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
-//! `grace` decides whether a node without a session keeps its tasks.
+//! `grace` decides whether a node without a session keeps its tasks, and `absent` which replacements wait for it.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
 
 extern crate alloc;
 
+mod absent;
 mod adopt;
 mod anonymous;
 mod budget;
@@ -72,7 +73,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use lost::is_task_lost;
+pub use lost::{is_node_lost, is_task_lost};
 pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 use pass::Pass;

@@ -15,6 +15,12 @@ pub fn is_node_lost(node: &Node, now_ms: u64) -> bool {
     node.engine.is_none() || (node.status.state == NodeState::Down && !is_back_soon)
 }
 
+/// True if the node keeps its tasks although its daemon is away.
+pub fn is_in_grace(node: &Node, now_ms: u64) -> bool {
+    let is_away = matches!(node.status.state, NodeState::Unknown | NodeState::Down);
+    node.announced_stop && is_away && !is_node_lost(node, now_ms)
+}
+
 /// True if the task's node is lost, or has been removed.
 pub fn is_task_lost(state: &State, task: &Task, now_ms: u64) -> bool {
     state.node(&task.node).is_none_or(|node| is_node_lost(node, now_ms))

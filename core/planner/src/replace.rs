@@ -7,6 +7,7 @@
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
+use crate::absent::{AbsentNodes, check_can_stop};
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::obstacle::{Blocked, Prospect, WaitCause, unavailability};
@@ -32,6 +33,7 @@ pub struct Replacer<'v, 'a> {
     /// Read from the service's document when a drain first needs it.
     moves_stop_first: OnceCell<bool>,
     failing_nodes: OnceCell<FailingNodes>,
+    absent_nodes: OnceCell<AbsentNodes<'a>>,
     /// Found when a drain or a rebalance first wants to stop a running task.
     unstable: Option<UnstableSlots>,
     is_any_stopping: bool,
@@ -47,6 +49,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             steps: Steps::default(),
             moves_stop_first: OnceCell::new(),
             failing_nodes: OnceCell::new(),
+            absent_nodes: OnceCell::new(),
             unstable: None,
             is_any_stopping: view.is_any_stopping(),
         }
@@ -74,7 +77,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => self.release(target, new)?,
-            Some((old, _)) if self.pace.has_run_for_monitor(new) => self.stop([old]),
+            Some((old, _)) if self.pace.has_run_for_monitor(new) => {
+                self.check_callers(old)?;
+                self.stop([old]);
+            }
             // It does not run, so replacing it takes nothing down.
             None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
                 self.steps.changes.extend(self.placer.place_elsewhere(target, new));
@@ -177,6 +183,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
         }
         let replaces = target.replaces();
         let waits_for_exit = !replaces.is_empty() && (stops_first || spot.needs_their_room);
+        if waits_for_exit && let Some((old, _)) = target.tasks.old {
+            // The node is chosen later, so that the slot can stay with its anonymous volumes.
+            check_can_stop(self.view, old)?;
+        }
         let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook;
         self.stop(target.tasks.superseded.iter().copied().chain(idle_evicted));
         if is_held && !self.placer.can_hold(spot.node) {
@@ -236,6 +246,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// Stops the old task once the held one could start at once.
     fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, new.node, &new.volumes)?;
+        check_can_stop(self.view, old)?;
         if self.is_prepared(new) {
             self.placer.check_endpoints(target, &[old])?;
             self.take_down(target, old)?;
@@ -244,6 +255,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
+        check_can_stop(self.view, old)?;
+        self.check_callers(old)?;
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
@@ -254,6 +267,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
             self.budget.set(&mut target.stage, Stage::Switching);
         }
         Ok(())
+    }
+
+    fn check_callers(&self, old: &Task) -> Result<(), Blocked> {
+        self.absent_nodes.get_or_init(|| AbsentNodes::of(self.view)).check_callers(self.view, old)
     }
 
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {

@@ -206,9 +206,11 @@ impl<'a> ServiceView<'a> {
     }
 
     /// The time until a node counts as lost because its daemon has not come back from an announced restart. A slot that is
-    /// `waiting` may wait for any node.
+    /// `waiting` or being rebalanced may wait for any node.
     pub fn lost_in_ms(&self, waiting: &[Waiting]) -> Option<u64> {
-        let is_any_awaited = waiting.iter().any(|waiting| waiting.prospect == Prospect::Soon);
+        let is_rebalancing = self.wanted.iter().flat_map(SlotView::live).any(|task| task.moves_to.is_some());
+        let is_any_awaited =
+            is_rebalancing || waiting.iter().any(|waiting| waiting.prospect == Prospect::Soon);
         let others = is_any_awaited.then(|| self.state.nodes().map(|node| node.id)).into_iter().flatten();
         let with_tasks =
             self.wanted.iter().chain(&self.surplus).flat_map(|slot| &slot.tasks).map(|task| task.node);

@@ -42,8 +42,10 @@ impl SlotStatus {
                 Some(_) | None => Self::Failed,
             };
         }
+        let keeps_old_task = blocked.is_some() && tasks.is_old_serving();
         if let Some(new) = new
             && pace.is_stable(new)
+            && !keeps_old_task
         {
             return Self::Stable;
         }

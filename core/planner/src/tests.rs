@@ -1,6 +1,7 @@
 //! Scenarios for the scheduler. After each change the leader plans and the nodes do what they are told, until nothing is left to do.
 //! `tests/simulation` checks the same rules under random faults, with the nodes' real logic.
 
+mod absent;
 mod anonymous;
 mod canaries;
 mod cut_off;

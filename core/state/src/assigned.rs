@@ -164,7 +164,7 @@ impl State {
         self.has_endpoint_on(node, network) || self.indices.predefined.contains(network)
     }
 
-    fn has_endpoint_on(&self, node: &NodeId, network: &NetworkId) -> bool {
+    pub(crate) fn has_endpoint_on(&self, node: &NodeId, network: &NetworkId) -> bool {
         self.indices.presence.get(network).is_some_and(|nodes| nodes.contains_key(node))
     }
 

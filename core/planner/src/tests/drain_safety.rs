@@ -12,7 +12,7 @@ impl Cluster {
     }
 
     /// Takes all steps that need no time to pass.
-    fn settle_for_now(&mut self) {
+    pub(super) fn settle_for_now(&mut self) {
         while self.lead() || self.work() {}
     }
 }

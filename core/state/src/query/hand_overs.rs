@@ -3,7 +3,7 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, TaskId};
+use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, Task, TaskId};
 
 impl State {
     /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
@@ -11,6 +11,14 @@ impl State {
         let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
         let tasks = is_enabled.then_some(&self.indices.handing_over);
         tasks.into_iter().flatten().copied()
+    }
+
+    /// True if the node may send connections to the task: from a network that they share, a published port or a route.
+    pub fn may_call(&self, node: &NodeId, task: &Task) -> bool {
+        let mut networks =
+            task.endpoints.iter().filter_map(|id| self.endpoint(id)).map(|endpoint| &endpoint.network);
+        networks
+            .any(|network| self.indices.predefined.contains(network) || self.has_endpoint_on(node, network))
     }
 
     /// The nodes that may send connections to these tasks, by the manager that has their session. Nodes that are down are left out.

@@ -10,7 +10,7 @@ use swarm_planner::{UnsuitableNodes, Waiting, finished_slots};
 use swarm_proto::v1;
 use swarm_state::State;
 
-/// A held task without a status message gets its message from `hold_reasons`.
+/// A waiting task without a status message gets its message from `hold_reasons`.
 pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, String>) -> v1::Task {
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
@@ -20,6 +20,8 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
             "preparing"
         };
         status.message = hold_reasons.get(&task.id).map_or(default_message, String::as_str).to_owned();
+    } else if let Some(reason) = hold_reasons.get(&task.id).filter(|_| status.message.is_empty()) {
+        status.message.clone_from(reason);
     }
     let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let addresses = endpoints.flat_map(|endpoint| {

@@ -155,8 +155,13 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         .collect();
     let running = current.iter().filter(|(_, status)| status.state() == TaskState::Running).count();
     let between_runs = current.iter().filter(|(_, status)| is_between_runs(status)).count();
-    let delayed =
-        current.iter().find(|(_, status)| !status.message.is_empty() && status.state() != TaskState::Running);
+    let with_message = || current.iter().filter(|(_, status)| !status.message.is_empty());
+    // A running task may say why its predecessor is not stopped yet.
+    let is_updating =
+        service.update.as_ref().is_some_and(|update| update.rollout_phase() == RolloutPhase::Updating);
+    let delayed = with_message()
+        .find(|(_, status)| status.state() != TaskState::Running)
+        .or_else(|| with_message().next().filter(|_| is_updating));
     let delay = match delayed {
         Some((_, status)) => format!(": {}", failure_reason(status)),
         None => String::new(),

@@ -1,0 +1,64 @@
+//! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
+
+use crate::lost::is_in_grace;
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::slots::{ServiceView, SlotView};
+use crate::{anonymous, volumes};
+use alloc::format;
+use alloc::vec::Vec;
+use swarm_model::{Node, NodeState, Task};
+use swarm_services::moves_stop_first;
+
+/// The nodes in their grace.
+pub struct AbsentNodes<'a>(Vec<&'a Node>);
+
+impl<'a> AbsentNodes<'a> {
+    pub fn of(view: &ServiceView<'a>) -> Self {
+        Self(view.state.nodes().filter(|node| is_in_grace(node, view.now_ms)).collect())
+    }
+
+    /// Fails if one of them would keep sending connections to the task after it has stopped.
+    pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
+        let mut knowing = self.0.iter().filter(|node| old.created_ms <= node.status.since_ms);
+        match knowing.find(|node| old.is_running() && view.state.may_call(&node.id, old)) {
+            Some(node) => Err(wait_for(node, "that node may still send connections to the previous task")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Fails if the task runs, and no daemon is there to stop it. It would get no more traffic, while its successor waits for its exit.
+pub fn check_can_stop(view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
+    match absent_node(view, old).filter(|_| old.is_running()) {
+        Some(node) => Err(wait_for(node, "it has to stop the previous task")),
+        None => Ok(()),
+    }
+}
+
+/// True if the grace has nothing to preserve for the task, so that another node should take its slot.
+pub fn is_stranded(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
+    let spec = &view.service.spec;
+    // A task that is not held may have a container that its node has not reported.
+    let may_run_twice = || !spec.mode.is_job() && !moves_stop_first(spec);
+    absent_node(view, task).is_some_and(|node| node.status.state == NodeState::Down)
+        && !task.status.has_had_container()
+        && (task.is_held || may_run_twice())
+        && !is_tied(view, slot, task)
+}
+
+/// True if the slot belongs to the task's node, has data, or has to wait for another task there anyway.
+fn is_tied(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
+    slot.id.node().is_some()
+        || slot.tasks.iter().any(|other| other.node == task.node && other.status.has_had_container())
+        || !matches!(volumes::home(view, slot.id, task.version), Ok(None))
+        || anonymous::homes(view).get(&slot.id).is_some_and(|home| home.has_data && home.node.id == task.node)
+}
+
+fn absent_node<'a>(view: &ServiceView<'a>, task: &Task) -> Option<&'a Node> {
+    view.state.node(&task.node).filter(|node| is_in_grace(node, view.now_ms))
+}
+
+fn wait_for(node: &Node, why: &str) -> Blocked {
+    let reason = format!("waiting up to two minutes for swarmd on {} to return: {why}", node.hostname);
+    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
+}
