@@ -54,12 +54,19 @@ const EXT4_INTERNAL_BLOCKS: u64 = 4096;
 
 /// By default, an ext4 file system that a container has filled to 100% still has 5% for root.
 fn free_for_root(path: &Path) -> Option<u64> {
-    if !geteuid().is_root() || statfs(path).ok()?.filesystem_type() != EXT4_SUPER_MAGIC {
+    // A kernel without user namespaces has no such file.
+    let is_remapped = fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !is_identity_map(&map));
+    if !geteuid().is_root() || is_remapped || statfs(path).ok()?.filesystem_type() != EXT4_SUPER_MAGIC {
         return None;
     }
     let file_system = statvfs(path).ok()?;
     let blocks = file_system.blocks_free().saturating_sub(EXT4_INTERNAL_BLOCKS);
     Some(blocks.max(file_system.blocks_available()).saturating_mul(file_system.fragment_size()))
+}
+
+/// The reserved blocks belong to the host's root, not to the root of a user namespace.
+fn is_identity_map(uid_map: &str) -> bool {
+    uid_map.split_whitespace().eq(["0", "0", "4294967295"])
 }
 
 impl std::fmt::Debug for FreeSpace {
@@ -133,6 +140,13 @@ pub const RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn root_of_a_user_namespace_has_no_reserved_blocks() {
+        assert!(is_identity_map("         0          0 4294967295\n"));
+        assert!(!is_identity_map("0 100000 65536\n"));
+        assert!(!is_identity_map("0 0 1\n"), "the parent may be a user namespace too");
+    }
 
     #[test]
     fn full_disk_needs_extra_space_to_stop_being_full() {

@@ -17,7 +17,7 @@ use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes, remove_unused_images,
-    run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves,
+    run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves, yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -156,6 +156,7 @@ impl Manager {
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(maintain_blobs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(greet_others(ctx.peers.clone(), stop.clone()));
+        ctx.tasks.spawn(yield_when_full(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(collect_findings(ctx.peers.clone(), ctx.findings.clone(), stop.clone()));

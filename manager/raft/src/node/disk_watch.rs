@@ -25,6 +25,8 @@ const HANGS_AFTER: Duration = Duration::from_secs(3);
 const PROBE_AFTER: Duration = Duration::from_secs(10);
 /// Minimum interval between leadership transfers. If leadership comes back, the other disks are probably no better.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(30);
+/// A failed write stops the manager. This is less than what `disk_reserve.rs` keeps back from commands.
+const MIN_FLUSH_BYTES: u64 = 1024 * 1024;
 
 /// Runs as long as the node exists.
 pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfig) {
@@ -38,10 +40,12 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
             let before = *state.borrow();
             let current = disk.state().await;
             disk.log_change(before, current);
+            if can_flush(current, disk.space.usable_bytes) {
+                disk.log.flush_committed();
+            }
             if current == DiskState::Writable {
                 last_handover = None;
-                disk.log.flush_committed();
-            } else if last_handover.is_none_or(|at| at.elapsed() > HAND_OVER_INTERVAL) {
+            } else if is_hand_over_due(current, last_handover.map(|at| at.elapsed())) {
                 let has_tried = try_hand_over(&node).await;
                 if has_tried {
                     last_handover = Some(Instant::now());
@@ -52,6 +56,21 @@ pub fn run(node: &Arc<Inner>, state: watch::Sender<DiskState>, config: RaftConfi
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     });
+}
+
+/// A full disk still takes entries, so it also has to record that they are committed.
+fn can_flush(disk: DiskState, usable_bytes: u64) -> bool {
+    match disk {
+        DiskState::Writable => true,
+        DiskState::Full => usable_bytes >= MIN_FLUSH_BYTES,
+        DiskState::Hangs => false,
+    }
+}
+
+/// A leader with a full disk still works, and each transfer restarts the timers of rollouts. So it tries only once. Further transfers
+/// are up to the caller, which knows the other disks.
+fn is_hand_over_due(disk: DiskState, since_last: Option<Duration>) -> bool {
+    since_last.is_none_or(|elapsed| disk == DiskState::Hangs && elapsed > HAND_OVER_INTERVAL)
 }
 
 struct Disk {
@@ -137,4 +156,27 @@ async fn try_hand_over(node: &Weak<Inner>) -> bool {
         tracing::warn!(%error, "the disk is not writable, and the leadership transfer may have failed");
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_hanging_disk_hands_over_repeatedly() {
+        assert!(is_hand_over_due(DiskState::Full, None));
+        assert!(!is_hand_over_due(DiskState::Full, Some(Duration::MAX)));
+        assert!(!is_hand_over_due(DiskState::Hangs, Some(CHECK_INTERVAL)));
+        assert!(is_hand_over_due(DiskState::Hangs, Some(Duration::MAX)));
+    }
+
+    #[test]
+    fn full_disk_records_commits_whenever_it_takes_entries() {
+        for usable in (0..32).map(|exponent| 1 << exponent) {
+            let reserve = DiskReserve::default();
+            reserve.set_usable(usable);
+            assert!(can_flush(DiskState::Full, usable) || !reserve.try_take(&[1]), "{usable}");
+        }
+        assert!(!can_flush(DiskState::Full, 0));
+    }
 }
