@@ -84,6 +84,12 @@ mod slow {
                 h1.ctl(&format!("{admin} volume rm --force --node h1 data"))?
                     .refused(&[code::UNAVAILABLE])?;
             }
+            let backup = w.dir().join("backup.tar");
+            let export = format!("volume export --live --force --node h1 data {}", backup.display());
+            stale_output(h1, &export)?;
+            fs::write(&backup, "good")?;
+            h1.ctl(&export)?.refused_naming(&[code::UNAVAILABLE], &["not replaced"])?;
+            ensure!(fs::read(&backup)? == b"good", "the backup was replaced");
             let audit = fs::read_to_string(h1.state_dir().join("audit/audit.log"))?;
             let is_export = |line: &str| line.contains("anna") && line.contains("export volume data on h4");
             ensure!(audit.lines().any(is_export), "{audit}");

@@ -7,6 +7,7 @@ use crate::error::{CliError, exit};
 use crate::signals::Signals;
 use crate::stdio::{print, say};
 use crate::verbs::output::Output;
+use std::path::Path;
 use swarm_proto::stream::{Frame, unexpected_frame};
 use swarm_proto::v1::{self, volume_request::Action};
 
@@ -42,6 +43,7 @@ async fn export(target: &Target, args: &VolumeExportArgs, mut output: Output) ->
         output = written.map_err(|e| CliError::Failed(e.to_string()))??;
     };
     if end.is_stale {
+        check_nothing_is_replaced(&output, &args.file)?;
         say(
             "warning: this manager has no quorum; if other managers have moved the volume, this copy is out of date",
         );
@@ -50,4 +52,14 @@ async fn export(target: &Target, args: &VolumeExportArgs, mut output: Output) ->
         Some(path) => print(&format!("Exported volume {} to {}.\n", args.name, path.display())),
         None => Ok(()),
     }
+}
+
+/// The existing file may be a good backup, and the export a copy that the cluster has abandoned.
+fn check_nothing_is_replaced(output: &Output, path: &Path) -> Result<(), CliError> {
+    if matches!(output, Output::Stdout) || !path.exists() {
+        return Ok(());
+    }
+    let reason = "this manager has no quorum, so the export may be out of date";
+    Err(CliError::Unavailable(format!("{} was not replaced: {reason}", path.display()))
+        .with_help("export to a new file, or use a manager that has a quorum"))
 }
