@@ -236,7 +236,8 @@ fn manager_facts(
             outdated.insert(node);
         }
     }
-    ManagerFacts { voters: status.voters.len(), away, full, hanging, outdated, is_leaderless }
+    let leader = status.leader.as_ref().and_then(|(_, member)| member.node.parse().ok());
+    ManagerFacts { voters: status.voters.len(), away, full, hanging, outdated, is_leaderless, leader }
 }
 
 /// A manager with a full disk stores no changes.

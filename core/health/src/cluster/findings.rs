@@ -110,6 +110,7 @@ impl ClusterFacts {
 
     fn tolerated_losses(&self) -> String {
         match self.managers.spare_voters() {
+            None if self.managers.depends_on_reserve() => "The quorum depends on full disks.".to_string(),
             None => "The cluster has lost quorum.".to_string(),
             Some(0) => "If one more manager fails, the cluster loses quorum.".to_string(),
             Some(1) => "The cluster can tolerate the loss of one more manager.".to_string(),
@@ -155,6 +156,16 @@ impl ClusterFacts {
             start_managers()
         };
         Some(quorum_lost(&why.join(", and "), &fix))
+    }
+
+    pub(super) fn quorum_on_reserve(&self) -> Finding {
+        let full = hosts(self.nodes.iter().filter(|node| self.managers.full.contains(&node.node.id)));
+        Finding {
+            what: format!("The quorum depends on managers whose disks are full: {full}."),
+            breaks: "Changes succeed only until these managers have used up their reserve.".into(),
+            fix: FREE_SPACE.into(),
+            ..Finding::new("quorum-disks-full", Severity::Broken)
+        }
     }
 
     /// The manager responds, but does not count toward the quorum.

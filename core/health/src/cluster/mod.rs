@@ -115,7 +115,7 @@ pub struct ManagerFacts {
     pub voters: usize,
     /// Voters that do not answer.
     pub away: BTreeSet<NodeId>,
-    /// Voters that answer, but store no changes because their disks are full. They report that themselves.
+    /// Voters that answer, but whose disks are full. They report that themselves.
     pub full: BTreeSet<NodeId>,
     /// Voters that answer, but store no changes because their disks do not answer.
     pub hanging: BTreeSet<NodeId>,
@@ -123,6 +123,7 @@ pub struct ManagerFacts {
     pub outdated: BTreeSet<NodeId>,
     /// There has been no leader for longer than an election takes.
     pub is_leaderless: bool,
+    pub leader: Option<NodeId>,
 }
 
 /// Which nodes responded during an examination (a run of `swarmctl doctor`). Empty if no node was queried.
@@ -140,6 +141,15 @@ impl ManagerFacts {
             [&self.away, &self.full, &self.hanging, &self.outdated].into_iter().flatten().collect();
         let able = self.voters.saturating_sub(unable.len());
         able.checked_sub(swarm_model::majority(self.voters))
+    }
+
+    /// Whether the majority needs full followers. They accept a healthy leader's changes while their reserve lasts.
+    fn depends_on_reserve(&self) -> bool {
+        let unable: BTreeSet<&NodeId> =
+            [&self.away, &self.hanging, &self.outdated].into_iter().flatten().collect();
+        let is_healthy = |leader: NodeId| !unable.contains(&leader) && !self.full.contains(&leader);
+        let has_majority = self.voters.saturating_sub(unable.len()) >= swarm_model::majority(self.voters);
+        !self.has_quorum() && has_majority && !self.is_leaderless && self.leader.is_some_and(is_healthy)
     }
 
     /// Also true if no voters are known, because nothing shows a loss then.
@@ -226,7 +236,9 @@ impl ClusterReport {
     /// Adds the findings about `lost`, the nodes that have been missing for long enough, and about managers that cannot vote.
     fn add_missing(&mut self, facts: &ClusterFacts, lost: &[&NodeFacts], answers: &Answers) {
         let is_away = |node: &NodeFacts| facts.managers.away.contains(&node.node.id);
-        if !facts.managers.has_quorum() {
+        if facts.managers.depends_on_reserve() {
+            self.findings.push(facts.quorum_on_reserve());
+        } else if !facts.managers.has_quorum() {
             let away: Vec<&NodeFacts> = lost.iter().copied().filter(|node| is_away(node)).collect();
             // `has_quorum` counts every manager that is away now, `no_quorum` only those that have been away for long enough.
             // Once that confirms the loss, nothing else is reported here: without a quorum, node records are out of date.

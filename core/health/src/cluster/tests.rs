@@ -128,6 +128,16 @@ fn quorum_lost_by_full_disks_is_named() {
 }
 
 #[test]
+fn healthy_leader_with_full_followers_has_not_lost_the_quorum() {
+    let mut facts = cluster();
+    facts.managers.full.extend([id(1), id(3)]);
+    for (leader, code) in [(2, "quorum-disks-full"), (1, "quorum-lost")] {
+        facts.managers.leader = Some(id(leader));
+        assert_eq!(codes(&lasting(facts.clone())), [code]);
+    }
+}
+
+#[test]
 fn manager_that_stores_nothing_is_named_with_the_risk() {
     let mut facts = cluster();
     facts.managers.hanging.insert(id(2));

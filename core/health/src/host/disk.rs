@@ -120,7 +120,7 @@ impl Disk {
     fn breaks(&self, host: &str) -> String {
         match self.is_manager {
             true => {
-                format!("The manager on {host} cannot store changes, so it does not count toward the quorum.")
+                format!("The manager on {host} stores changes only until its reserve is used up.")
             }
             false => format!("{host} cannot save its state, so no new sandboxes can start there."),
         }
