@@ -3,8 +3,8 @@
 //! The engine isolates them only with `enable_icc=false`, its own iptables rules and `br_netfilter`. These tables need none of that.
 //!
 //! Not every kernel has `meta ibrname`, so a set lists the bridge's ports. A frame is dropped if either of its ports is listed, so a
-//! new container cannot reach the running ones even before the set has its port. The ports' `isolated` flag would need both, and
-//! would break the hairpin connections that `br_netfilter` bridges.
+//! new container cannot reach the running ones even before the set has its port. Between two new ports, the destination address
+//! decides. The ports' `isolated` flag would break the hairpin connections that `br_netfilter` bridges.
 
 use crate::GATEWAY_BRIDGE;
 use crate::fnv::Fnv;
@@ -40,7 +40,9 @@ impl Isolation {
     /// `None` if nft cannot express the bridge's name.
     pub fn of(gateway: &EngineGateway) -> Option<Self> {
         let bridge = quote(&gateway.bridge)?;
-        Some(Self { chains: [bridged(), routed(&bridge, gateway), hairpin(&bridge, &gateway.subnets)] })
+        Some(Self {
+            chains: [bridged(&gateway.subnets), routed(&bridge, gateway), hairpin(&bridge, &gateway.subnets)],
+        })
     }
 
     pub fn expected(&self) -> Expected {
@@ -80,13 +82,18 @@ pub fn removal() -> String {
 }
 
 /// Runs before `br_netfilter` (priority -1), which changes the packet type.
-fn bridged() -> Chain {
-    let rules = Vec::from([
+fn bridged(subnets: &[IpNet]) -> Chain {
+    let mut rules = Vec::from([
         // The frame was sent to the host, and `br_netfilter` has redirected it to the target of a published port.
         "meta pkttype host accept".into(),
         format!("iifname @{PORT_SET} oifname \"{CONTAINER_PORT_PREFIX}*\" drop"),
         format!("iifname \"{CONTAINER_PORT_PREFIX}*\" oifname @{PORT_SET} drop"),
     ]);
+    let between_containers =
+        format!("iifname \"{CONTAINER_PORT_PREFIX}*\" oifname \"{CONTAINER_PORT_PREFIX}*\"");
+    for subnet in subnets {
+        rules.push(format!("{between_containers} {} daddr {subnet} drop", protocol(subnet)));
+    }
     Chain { family: "bridge", name: "bridged", hook: "type filter hook forward priority -200", rules }
 }
 
@@ -94,7 +101,10 @@ fn bridged() -> Chain {
 fn routed(bridge: &str, gateway: &EngineGateway) -> Chain {
     let mut rules = Vec::from([format!("oifname != {bridge} accept"), "ct status dnat accept".into()]);
     // Without NAT, only the engine's own rules know which ports are published.
-    let external = format!("iifname != {bridge} iifname != {{ \"docker0\", \"{GATEWAY_BRIDGE}\" }}");
+    // The bridges are listed, because `br-*` would miss those with a chosen name and match uplinks such as `br-ex`.
+    let local = gateway.other_bridges.iter().map(String::as_str).chain([GATEWAY_BRIDGE]);
+    let local = Vec::from_iter(local.filter_map(quote)).join(", ");
+    let external = format!("iifname != {{ {bridge}, {local} }}");
     for (family, is_routed) in [("ipv4", gateway.is_ipv4_routed), ("ipv6", gateway.is_ipv6_routed)] {
         rules.extend(is_routed.then(|| format!("meta nfproto {family} {external} accept")));
     }
@@ -105,9 +115,27 @@ fn routed(bridge: &str, gateway: &EngineGateway) -> Chain {
 /// The target of a published port cannot reply to its neighbor directly, so the connection gets the bridge's address as its source.
 fn hairpin(bridge: &str, subnets: &[IpNet]) -> Chain {
     let masquerade = |subnet: &IpNet| {
-        let family = if subnet.addr().is_ipv4() { "ip" } else { "ip6" };
+        let family = protocol(subnet);
         format!("oifname {bridge} ct status dnat {family} saddr {subnet} masquerade")
     };
     let rules = subnets.iter().map(masquerade).collect();
     Chain { family: "inet", name: "hairpin", hook: "type nat hook postrouting priority 99", rules }
+}
+
+fn protocol(subnet: &IpNet) -> &'static str {
+    if subnet.addr().is_ipv4() { "ip" } else { "ip6" }
+}
+
+#[cfg(test)]
+#[test]
+fn unlisted_ports_and_other_bridges_are_isolated() {
+    let gateway = EngineGateway {
+        subnets: ["172.30.0.0/24".parse().unwrap()].into(),
+        is_ipv4_routed: true,
+        other_bridges: ["br-1".into()].into(),
+        ..EngineGateway::default()
+    };
+    let text = Isolation::of(&gateway).unwrap().text(&BTreeSet::new());
+    assert!(text.contains(r#"oifname "veth*" ip daddr 172.30.0.0/24 drop"#), "{text}");
+    assert!(text.contains(r#"!= { "docker_gwbridge", "br-1", "swarm_gwbridge" } accept"#), "{text}");
 }

@@ -12,6 +12,7 @@ pub(crate) struct EngineSetup {
     pub(crate) docker: DockerClient,
     pub(crate) info: EngineInfo,
     pub(crate) own_networks: Vec<DockerNetwork>,
+    /// `None` if the network exists and is not a bridge.
     pub(crate) gateway: Option<EngineGateway>,
     pub(crate) cluster_networks: Vec<ClusterNetwork>,
 }
@@ -29,7 +30,7 @@ impl EngineSetup {
             docker: docker.clone(),
             info: info.clone(),
             own_networks: own.map(docker_network).collect(),
-            gateway: existing.iter().find_map(as_gateway),
+            gateway: gateway(existing),
             cluster_networks: wanted.iter().copied().map(cluster_network).collect(),
         }
     }
@@ -48,20 +49,29 @@ fn docker_network(network: &EngineNetwork) -> DockerNetwork {
     }
 }
 
-fn as_gateway(network: &EngineNetwork) -> Option<EngineGateway> {
-    let DockerNetwork { name, is_bridge, subnets } = docker_network(network);
-    if name != GATEWAY_NETWORK || !is_bridge {
-        return None;
-    }
-    let option = |key: &str| network.options.get(&format!("com.docker.network.bridge.{key}"));
-    let is_routed = |key: &str| option(key).is_some_and(|mode| mode == "routed");
-    let chosen_name = option("name").filter(|name| !name.is_empty()).cloned();
+fn gateway(networks: &[EngineNetwork]) -> Option<EngineGateway> {
+    let Some(network) = networks.iter().find(|network| network.name == GATEWAY_NETWORK) else {
+        return Some(EngineGateway::default());
+    };
+    let is_routed = |key: &str| bridge_option(network, key).is_some_and(|mode| mode == "routed");
+    let others = networks.iter().filter(|other| other.id != network.id);
     Some(EngineGateway {
-        bridge: chosen_name.unwrap_or_else(|| format!("br-{:.12}", network.id)),
-        subnets,
+        bridge: bridge_name(network)?,
+        subnets: docker_network(network).subnets,
         is_ipv4_routed: is_routed("gateway_mode_ipv4"),
         is_ipv6_routed: is_routed("gateway_mode_ipv6"),
+        other_bridges: others.filter_map(bridge_name).collect(),
     })
+}
+
+/// `None` if the network has another driver.
+fn bridge_name(network: &EngineNetwork) -> Option<String> {
+    let chosen = bridge_option(network, "name").filter(|name| !name.is_empty()).cloned();
+    (network.driver == "bridge").then(|| chosen.unwrap_or_else(|| format!("br-{:.12}", network.id)))
+}
+
+fn bridge_option<'n>(network: &'n EngineNetwork, key: &str) -> Option<&'n String> {
+    network.options.get(&format!("com.docker.network.bridge.{key}"))
 }
 
 fn cluster_network(network: &Network) -> ClusterNetwork {
@@ -80,18 +90,19 @@ fn parse_subnet(text: &str) -> Option<IpNet> {
 #[cfg(test)]
 #[test]
 fn gateway_follows_the_options_of_its_network() {
-    let mut network = EngineNetwork {
-        id: "0123456789abcdef".into(),
-        name: GATEWAY_NETWORK.into(),
-        driver: "bridge".into(),
+    let network = |id: &str, name: &str, driver: &str| EngineNetwork {
+        id: id.into(),
+        name: name.into(),
+        driver: driver.into(),
         ..EngineNetwork::default()
     };
-    assert_eq!(as_gateway(&network).unwrap().bridge, "br-0123456789ab");
+    let mut hand_made = network("1", GATEWAY_NETWORK, "bridge");
     for (key, value) in [("name", "gw0"), ("gateway_mode_ipv6", "routed")] {
-        network.options.insert(format!("com.docker.network.bridge.{key}"), value.into());
+        hand_made.options.insert(format!("com.docker.network.bridge.{key}"), value.into());
     }
-    let gateway = as_gateway(&network).unwrap();
-    assert!(gateway.bridge == "gw0" && gateway.is_ipv6_routed && !gateway.is_ipv4_routed);
-    network.name = "other".into();
-    assert_eq!(as_gateway(&network), None);
+    let found = gateway(&[network("0123456789abcdef", "other", "bridge"), hand_made]).unwrap();
+    assert!(found.bridge == "gw0" && found.is_ipv6_routed && !found.is_ipv4_routed);
+    assert_eq!(Vec::from_iter(found.other_bridges), ["br-0123456789ab"]);
+    assert_eq!(gateway(&[]), Some(EngineGateway::default()));
+    assert_eq!(gateway(&[network("1", GATEWAY_NETWORK, "macvlan")]), None);
 }

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 /// The pause between two passes. The engine takes longer from adding a port to starting its container.
 const PACE: Duration = Duration::from_millis(20);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
+const OTHER_DRIVER: &str = "it is not a bridge network; remove it, and Docker creates one";
 
 pub(crate) async fn keep_isolated(host: Arc<WorkerContext>) {
     while let Err(reason) = follow_bridge(&host).await {
@@ -47,7 +48,8 @@ async fn follow_bridge(host: &WorkerContext) -> Result<(), String> {
         if gateway.is_some() || setup.is_some() {
             apply(gateway.clone()).await?;
         }
-        host.engine.set_isolation_failure(None);
+        let has_other_driver = setup.is_some() && gateway.is_none();
+        host.engine.set_isolation_failure(has_other_driver.then(|| OTHER_DRIVER.to_owned()));
         if gateway != stored {
             if let Err(e) = store(&path, gateway.as_ref()).await {
                 tracing::warn!("could not write {}: {e}", path.display());
