@@ -3,6 +3,7 @@
 use super::Command;
 use super::jobs::RunChange;
 use super::releases::HistoryChange;
+use super::services::ServiceChange;
 use super::volumes::MoveStep;
 
 impl Command {
@@ -52,6 +53,7 @@ impl Command {
                 RunChange::Start | RunChange::Advance { .. } => false,
             },
             Self::ChangeHistory(history) => matches!(history.change, HistoryChange::Fail { .. }),
+            Self::UpdateService(update) => update.change == ServiceChange::Back,
             Self::Confined(confined) => confined.command.is_essential(),
             // These begin new work, or can wait.
             Self::NoOp
@@ -75,7 +77,6 @@ impl Command {
             | Self::RemoveUser { .. }
             | Self::AddKeyGeneration(_)
             | Self::CreateService(_)
-            | Self::UpdateService(_)
             | Self::CreateFile(_)
             | Self::UpdateFile(_)
             | Self::RemoveFile { .. }
