@@ -4,6 +4,7 @@
 //!
 //! Entry points:
 //!
+//! - `host_probe.rs`: probes whether another host is alive
 //! - `spawn.rs`: starts a command in a namespace
 //! - `socket_mounts.rs`: mounts a socket in a running container
 #![deny(unsafe_op_in_unsafe_fn)]
@@ -15,6 +16,7 @@ mod error;
 mod exec;
 mod fd_info;
 mod host_mounts;
+mod host_probe;
 mod loopback;
 mod mount_changes;
 mod mount_table;
@@ -36,6 +38,7 @@ pub use bpf_program::{BpfProgram, load_classifier};
 pub use error::NsError;
 pub use exec::{ExecSpec, exec_in};
 pub use host_mounts::{make_names_in_mounts_of, viewpoint, with_host_mounts};
+pub use host_probe::{HostResponse, probe_host};
 pub use loopback::set_loopback_up;
 pub use mount_changes::MountChanges;
 pub use mounts::remove;

@@ -8,7 +8,6 @@ use crate::diagnosis::misconfigurations;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +15,12 @@ use swarm_health::data_path::{AddressTest, DataPath, ETHERTYPE, Effect, Here, Li
 use swarm_health::{Area, Misconfiguration};
 use swarm_kernel::PathSocket;
 use swarm_model::{Avoidance, GOSSIP_PORT, NodeId};
+use swarm_netns::{HostResponse, probe_host};
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
 use swarm_overlay::path_check::{checked_nodes, path_target};
 use swarm_overlay::{HostFacts, IndexedAssignment};
-use tokio::net::TcpSocket;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// The pause before the next attempt while the network for the check is not built yet. It doubles with each attempt.
 const FIRST_RETRY: Duration = Duration::from_millis(5);
@@ -296,24 +295,10 @@ fn peers(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, Pe
 
 /// Connects to the port for gossip at a node's data-path address.
 async fn connect_to_address(from: IpAddr, to: IpAddr) -> AddressTest {
-    let connect = async {
-        let socket = if from.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.bind(SocketAddr::new(from, 0))?;
-        let stream = socket.connect(SocketAddr::new(to, GOSSIP_PORT)).await?;
-        // Closes the connection with a reset, which leaves no state on either side.
-        stream.set_zero_linger()
-    };
-    match timeout(ADDRESS_DEADLINE, connect).await {
-        Ok(Ok(())) => AddressTest::Answers,
-        Ok(Err(error)) => match error.kind() {
-            // An answer, too: nothing listens there, or a firewall refuses the connection.
-            ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable => AddressTest::Answers,
-            // Without a route, or with one that leads nowhere (`blackhole`, `prohibit`).
-            ErrorKind::NetworkUnreachable | ErrorKind::InvalidInput | ErrorKind::PermissionDenied => {
-                AddressTest::NoRoute
-            }
-            _ => AddressTest::Silent,
-        },
-        Err(_) => AddressTest::Silent,
+    match probe_host(Some(from), SocketAddr::new(to, GOSSIP_PORT), ADDRESS_DEADLINE).await {
+        // A firewall may reject this port at an address that is only for VXLAN.
+        HostResponse::Accepted | HostResponse::Reset | HostResponse::Rejected => AddressTest::Answers,
+        HostResponse::NoRoute => AddressTest::NoRoute,
+        HostResponse::Silent => AddressTest::Silent,
     }
 }
