@@ -1,7 +1,7 @@
 //! The reasons for which one node avoids the endpoints of another. Each node finds them by itself.
 
 use crate::NodeId;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 /// Ordered from the weakest reason to the strongest.
@@ -11,9 +11,11 @@ pub enum Avoidance {
     Doubted,
     /// Its host does not respond either, at the address for gossip. The data path may still work.
     Silent,
-    /// The data path to it is broken.
+    /// Its host is silent on the data path too.
+    Lost,
+    /// Plain VXLAN packets to it are lost. That says nothing about encrypted networks.
     Unreachable,
 }
 
-/// The strongest reason for each avoided node.
-pub type AvoidedNodes = BTreeMap<NodeId, Avoidance>;
+/// The reasons for each avoided node. No empty sets.
+pub type AvoidedNodes = BTreeMap<NodeId, BTreeSet<Avoidance>>;

@@ -15,7 +15,7 @@ pub use ipv6_readings::Ipv6Readings;
 pub use stacks::{Caller, Callers};
 pub use zone_table::{ZoneChange, ZoneTable};
 
-use crate::mesh::{Standing, choose};
+use crate::mesh::{Rank, Standing, choose};
 use crate::resolv_conf::{SearchFirst, without_domain};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -38,6 +38,7 @@ pub const MAX_NAME: usize = 253;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Zone {
     network: String,
+    is_encrypted: bool,
     endpoints: BTreeMap<EndpointId, EndpointNames>,
     names: BTreeMap<String, Vec<NamedAddress>>,
     /// Virtual IPs by alias, with one item for each endpoint that has the alias.
@@ -67,10 +68,13 @@ struct NamedAddress {
     node: NodeId,
 }
 
+type RankedAddress = (Rank, NamedAddress);
+
 impl Zone {
     pub fn new(network: &DnsName) -> Self {
         Self {
             network: network.key(),
+            is_encrypted: false,
             endpoints: BTreeMap::new(),
             names: BTreeMap::new(),
             virtuals: BTreeMap::new(),
@@ -150,7 +154,7 @@ impl Zone {
     }
 
     /// The addresses of the endpoints that should answer to `name`, which is in lower case. `None` if the name is unknown here.
-    fn lookup(&self, name: &str, avoided: &AvoidedNodes) -> Option<Vec<NamedAddress>> {
+    fn lookup(&self, name: &str, avoided: &AvoidedNodes) -> Option<Vec<RankedAddress>> {
         self.lookup_among(name, &|_| true, avoided)
     }
 
@@ -160,22 +164,23 @@ impl Zone {
         name: &str,
         is_included: &dyn Fn(&EndpointId) -> bool,
         avoided: &AvoidedNodes,
-    ) -> Option<Vec<NamedAddress>> {
+    ) -> Option<Vec<RankedAddress>> {
+        let ranked = |at: &NamedAddress| (self.standing(at).rank(avoided), *at);
         // If the alias has a virtual IP, only that is returned. Connections to it are load-balanced across the endpoints.
         let virtual_ip =
             self.virtuals.get(name).and_then(|all| all.iter().find(|at| is_included(&at.endpoint)));
         if let Some(virtual_ip) = virtual_ip {
-            return Some(Vec::from([*virtual_ip]));
+            return Some(Vec::from([ranked(virtual_ip)]));
         }
         let named = self.names.get(name)?.iter().filter(|at| is_included(&at.endpoint));
         let candidates: Vec<_> = named.map(|at| (self.standing(at), *at)).collect();
-        (!candidates.is_empty()).then(|| choose(&candidates, avoided).listed)
+        (!candidates.is_empty()).then(|| choose(&candidates, avoided).listed.iter().map(ranked).collect())
     }
 
     /// Draining does not change which endpoints are listed, so zones do not track it.
     fn standing(&self, at: &NamedAddress) -> Standing {
         let readiness = self.endpoints.get(&at.endpoint).map(|one| one.readiness).unwrap_or_default();
-        Standing { node: at.node, readiness, is_drained: false }
+        Standing { node: at.node, readiness, is_drained: false, is_encrypted: self.is_encrypted }
     }
 
     /// Appends the qualified names of an address: the alias of a virtual IP, or the first name of an endpoint.
@@ -259,7 +264,7 @@ pub struct Order<'o> {
     /// A single counter for several names or types would not work: clients ask for A and AAAA in turn, and then each
     /// type would always get the same half of the addresses first.
     pub turn: &'o dyn Fn() -> u64,
-    /// The addresses on these nodes come last, if they are listed.
+    /// The addresses on these nodes come after equally ready ones, if they are listed.
     pub avoided: &'o AvoidedNodes,
 }
 
@@ -287,17 +292,17 @@ pub fn answer<'a>(
     let Some(mut found) = found else {
         return Answer::Unknown;
     };
-    found.retain(|at| kind.includes(at.ip));
+    found.retain(|(_, at)| kind.includes(at.ip));
     if found.is_empty() {
         return Answer::Empty;
     }
     if found.len() > 1 {
         let first = first_in_turn((order.turn)(), found.len() as u64);
         found.rotate_left(first as usize);
-        // The sort is stable, so it keeps the rotation and only moves avoided nodes to the end.
-        found.sort_by_key(|at| order.avoided.get(&at.node).copied());
+        // The sort is stable, so it keeps the rotation among endpoints of one rank.
+        found.sort_by_key(|(rank, _)| *rank);
     }
-    Answer::Addresses(found.into_iter().map(|at| at.ip).collect())
+    Answer::Addresses(found.into_iter().map(|(_, at)| at.ip).collect())
 }
 
 /// Looks up a name in each zone until one has addresses for it. Empty if the name is one of the caller's stack that has no endpoint now.
@@ -305,7 +310,7 @@ fn find<'a, 'n>(
     mut names: impl Iterator<Item = (&'a Zone, &'n str)> + Clone,
     caller: Option<&Caller>,
     avoided: &AvoidedNodes,
-) -> Option<Vec<NamedAddress>> {
+) -> Option<Vec<RankedAddress>> {
     let mut is_name_of_stack = false;
     if let Some(caller) = caller {
         for (zone, name) in names.clone() {

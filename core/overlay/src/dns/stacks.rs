@@ -3,7 +3,7 @@
 //! The virtual IP of an alias load-balances across all endpoints that have the alias, whatever their stack. So an alias of the caller's
 //! stack resolves like the full name of its service, which has a virtual IP of its own.
 
-use super::{NamedAddress, Zone};
+use super::{RankedAddress, Zone};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
@@ -157,7 +157,7 @@ impl Zone {
         caller: &Caller,
         name: &str,
         avoided: &AvoidedNodes,
-    ) -> Option<Vec<NamedAddress>> {
+    ) -> Option<Vec<RankedAddress>> {
         let (prefix, alias) = match name.strip_prefix(TASKS_PREFIX) {
             Some(alias) => (TASKS_PREFIX, alias),
             None => ("", name),

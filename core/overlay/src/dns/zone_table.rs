@@ -28,6 +28,7 @@ pub enum ZoneChange {
         id: NetworkId,
         name: DnsName,
         is_internal: bool,
+        is_encrypted: bool,
     },
     /// Also forgets the endpoints on it. The next changes do not mention them, even if this host joins the network again.
     DropNetwork(NetworkId),
@@ -41,7 +42,12 @@ pub enum ZoneChange {
 
 impl ZoneChange {
     pub fn put_network(id: NetworkId, spec: &NetworkSpec) -> Self {
-        Self::PutNetwork { id, name: spec.name.clone(), is_internal: spec.internal }
+        Self::PutNetwork {
+            id,
+            name: spec.name.clone(),
+            is_internal: spec.internal,
+            is_encrypted: spec.encrypted,
+        }
     }
 }
 
@@ -70,10 +76,9 @@ impl ZoneTable {
 
     pub(super) fn apply(&mut self, change: ZoneChange) {
         match change {
-            ZoneChange::PutNetwork { id, name, is_internal } => {
-                self.networks
-                    .entry(id)
-                    .or_insert_with(|| NetworkZone { zone: Zone::new(&name), is_internal });
+            ZoneChange::PutNetwork { id, name, is_internal, is_encrypted } => {
+                let zone = Zone { is_encrypted, ..Zone::new(&name) };
+                self.networks.entry(id).or_insert(NetworkZone { zone, is_internal });
             }
             ZoneChange::DropNetwork(id) => {
                 self.networks.remove(&id);

@@ -9,16 +9,42 @@ pub struct Standing {
     pub node: NodeId,
     pub readiness: Readiness,
     pub is_drained: bool,
+    /// The endpoint is on an encrypted network.
+    pub is_encrypted: bool,
+}
+
+/// Endpoints are compared by these fields, in this order. The lowest rank is the best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    is_out_of_reach: bool,
+    /// A ready endpoint on a doubted or silent node may work, and a starting one is known not to.
+    readiness: u8,
+    avoidance: Option<Avoidance>,
+    is_drained: bool,
 }
 
 impl Standing {
     pub fn of(endpoint: &Endpoint, assigned: &NodeAssignment) -> Self {
         let is_drained = assigned.peers.get(&endpoint.node).is_some_and(|peer| peer.is_drained);
-        Self { node: endpoint.node, readiness: endpoint.readiness, is_drained }
+        let is_encrypted =
+            assigned.networks.get(&endpoint.network).is_some_and(|network| network.spec.encrypted);
+        Self { node: endpoint.node, readiness: endpoint.readiness, is_drained, is_encrypted }
     }
 
+    /// The strongest reason that applies on the endpoint's network.
     pub(super) fn avoidance(&self, avoided: &AvoidedNodes) -> Option<Avoidance> {
-        avoided.get(&self.node).copied()
+        let applies = |reason: &Avoidance| !self.is_encrypted || *reason != Avoidance::Unreachable;
+        avoided.get(&self.node)?.iter().copied().filter(applies).max()
+    }
+
+    pub(crate) fn rank(&self, avoided: &AvoidedNodes) -> Rank {
+        let avoidance = self.avoidance(avoided);
+        Rank {
+            is_out_of_reach: avoidance >= Some(Avoidance::Lost),
+            readiness: self.readiness.rank(),
+            avoidance,
+            is_drained: self.is_drained,
+        }
     }
 }
 
@@ -30,19 +56,22 @@ pub struct Eligible<T> {
     /// Flows of datagrams that go to one of these stay there. Like an open connection, a flow does not leave an endpoint that is no longer
     /// ready, or whose daemon is away.
     pub kept: Vec<T>,
-    /// DNS lists these: the endpoints of `new`, and equally ready ones that may still work. Programs find their peers through DNS, and
-    /// must not lose one whose daemon is away.
+    /// DNS lists these: the endpoints of `new`, the readiest ones, and the readiest on hosts that respond. Programs find their peers
+    /// through DNS. They must not lose one whose daemon is away, and the survivors of a lost host may need each other to become ready.
     pub listed: Vec<T>,
 }
 
-/// Ranks endpoints by their readiness, then by the reason to avoid their node, then by whether it is drained.
-///
-/// Readiness comes first, because a ready endpoint on an avoided node may work, and a starting one is known not to.
 pub fn choose<T: Copy>(all: &[(Standing, T)], avoided: &AvoidedNodes) -> Eligible<T> {
     let is_at_least = |one: &Standing, reason: Avoidance| one.avoidance(avoided) >= Some(reason);
-    let is_new = is_best(all, |one| (one.readiness.rank(), one.avoidance(avoided), one.is_drained));
+    let is_new = is_best(all, |one| one.rank(avoided));
     let keeps_flows = is_best(all, |one| (is_at_least(one, Avoidance::Silent), one.is_drained));
-    let is_listed = is_best(all, |one| (one.readiness.rank(), is_at_least(one, Avoidance::Unreachable)));
+    let is_readiest = is_best(all, |one| (is_at_least(one, Avoidance::Unreachable), one.readiness.rank()));
+    let is_live = |one: &Standing| {
+        !is_at_least(one, Avoidance::Silent) && one.readiness.rank() < Readiness::Stopping.rank()
+    };
+    let is_readiest_live = is_best(all, |one| (!is_live(one), one.readiness.rank()));
+    let is_listed =
+        |one: &Standing| is_new(one) || is_readiest(one) || (is_live(one) && is_readiest_live(one));
     Eligible {
         new: targets_where(all, &is_new),
         kept: targets_where(all, |one| is_new(one) || keeps_flows(one)),
@@ -63,7 +92,7 @@ fn targets_where<T: Copy>(all: &[(Standing, T)], is_wanted: impl Fn(&Standing) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Avoidance::{Doubted, Silent, Unreachable};
+    use Avoidance::{Doubted, Lost, Silent, Unreachable};
     use Readiness::{Ready, Starting};
 
     /// Endpoint N is on node N.
@@ -72,19 +101,31 @@ mod tests {
         let mut avoided = AvoidedNodes::new();
         for (&(readiness, avoidance), number) in endpoints.iter().zip(1u8..) {
             let node = NodeId::from_random([number; 16]);
-            all.push((Standing { node, readiness, is_drained: false }, number));
-            avoided.extend(avoidance.map(|reason| (node, reason)));
+            all.push((Standing { node, readiness, is_drained: false, is_encrypted: false }, number));
+            avoided.extend(avoidance.map(|reason| (node, [reason].into())));
         }
         choose(&all, &avoided)
     }
 
     #[test]
-    fn ready_endpoint_on_an_avoided_node_outranks_a_starting_one() {
-        for reason in [Doubted, Silent, Unreachable] {
-            let eligible = chosen(&[(Ready, Some(reason)), (Starting, None)]);
-            assert_eq!(eligible.new, [1]);
-            assert_eq!(eligible.listed, [1]);
-        }
+    fn ready_endpoint_outranks_a_starting_one_while_it_may_be_reached() {
+        let beside_starting = |reason| chosen(&[(Ready, Some(reason)), (Starting, None)]);
+        assert_eq!(beside_starting(Doubted).new, [1]);
+        assert_eq!(beside_starting(Doubted).listed, [1]);
+        assert_eq!(beside_starting(Silent).new, [1]);
+        assert_eq!(beside_starting(Silent).listed, [1, 2]);
+        assert_eq!(beside_starting(Lost).new, [2]);
+        assert_eq!(beside_starting(Lost).listed, [1, 2]);
+        assert_eq!(beside_starting(Unreachable).new, [2]);
+        assert_eq!(beside_starting(Unreachable).listed, [2]);
+    }
+
+    #[test]
+    fn vxlan_fault_does_not_count_on_an_encrypted_network() {
+        let node = NodeId::from_random([1; 16]);
+        let standing = Standing { node, readiness: Ready, is_drained: false, is_encrypted: true };
+        let avoided = AvoidedNodes::from([(node, [Doubted, Unreachable].into())]);
+        assert_eq!(standing.avoidance(&avoided), Some(Doubted));
     }
 
     #[test]

@@ -108,12 +108,17 @@ mod tests {
         let node = |number: u8| NodeId::from_random([number; 16]);
         let task = |(readiness, number): (&Readiness, u8)| RouteCandidate {
             endpoint: EndpointId::from_random([number; 16]),
-            standing: Standing { node: node(number), readiness: *readiness, is_drained: false },
+            standing: Standing {
+                node: node(number),
+                readiness: *readiness,
+                is_drained: false,
+                is_encrypted: false,
+            },
             address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),
         };
         let candidates: Vec<_> = tasks.iter().zip(1..).map(task).collect();
         let avoided: AvoidedNodes =
-            doubted.iter().map(|number| (node(*number), Avoidance::Doubted)).collect();
+            doubted.iter().map(|number| (node(*number), [Avoidance::Doubted].into())).collect();
         let choice = RouteChoice::of(&candidates, &avoided);
         let ports = |all: &[SocketAddrV4]| -> Vec<u16> { all.iter().map(SocketAddrV4::port).collect() };
         (ports(&choice.targets), ports(&choice.doubted))

@@ -24,8 +24,7 @@ const RESET_SECONDS: u32 = 60;
 impl Mesh {
     /// The targets on `avoided` nodes, by the sandbox or router that redirects connections to them. No empty sets.
     pub fn avoided_targets(&self, avoided: &AvoidedNodes) -> BTreeMap<SandboxId, BTreeSet<Ipv4Addr>> {
-        let if_avoided =
-            |standing: &Standing, ip: Ipv4Addr| avoided.contains_key(&standing.node).then_some(ip);
+        let if_avoided = |standing: &Standing, ip: Ipv4Addr| standing.avoidance(avoided).map(|_| ip);
         let mut targets: BTreeMap<SandboxId, BTreeSet<Ipv4Addr>> = BTreeMap::new();
         for (sandbox, services) in &self.balanced {
             let all = services.iter().flat_map(|service| &service.endpoints);

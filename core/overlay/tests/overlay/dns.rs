@@ -194,7 +194,7 @@ fn addresses_take_turns_in_being_first() {
 }
 
 fn doubting(node: u8) -> AvoidedNodes {
-    AvoidedNodes::from([(Id::from_random([node; 16]), Avoidance::Doubted)])
+    AvoidedNodes::from([(Id::from_random([node; 16]), [Avoidance::Doubted].into())])
 }
 
 /// Addresses on nodes that may be down come last, but are still returned.

@@ -140,7 +140,7 @@ fn rules(text: &str, with: &str) -> Vec<String> {
 }
 
 fn silent(nodes: &[u8]) -> AvoidedNodes {
-    nodes.iter().map(|number| (id(1, *number), Avoidance::Silent)).collect()
+    nodes.iter().map(|number| (id(1, *number), [Avoidance::Silent].into())).collect()
 }
 
 #[test]

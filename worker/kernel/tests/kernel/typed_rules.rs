@@ -12,8 +12,12 @@ use swarm_overlay::table::Rule;
 
 /// The table of a sandbox. Each number is a virtual IP with this many endpoints.
 fn virtual_addresses(endpoints: &[u32]) -> Table {
-    let standing =
-        Standing { node: Id::from_random([1; 16]), readiness: Readiness::Ready, is_drained: false };
+    let standing = Standing {
+        node: Id::from_random([1; 16]),
+        readiness: Readiness::Ready,
+        is_drained: false,
+        is_encrypted: false,
+    };
     let service = |(number, count): (u32, &u32)| VirtualService {
         ip: Ipv4Addr::from_bits(0x0a01_0001 + number),
         endpoints: (1..=*count).map(|host| (standing, Ipv4Addr::from_bits(0x0a02_0000 + host))).collect(),

@@ -118,10 +118,11 @@ impl Liveness {
     /// The input for every choice of targets.
     pub(crate) fn avoided(&self) -> AvoidedNodes {
         let mut avoided: AvoidedNodes =
-            self.doubted.lock().keys().map(|node| (*node, Avoidance::Doubted)).collect();
-        // Stronger reasons come later, and replace weaker ones.
+            self.doubted.lock().keys().map(|node| (*node, [Avoidance::Doubted].into())).collect();
         for (reason, nodes) in self.found.lock().iter() {
-            avoided.extend(nodes.iter().map(|node| (*node, *reason)));
+            for node in nodes {
+                avoided.entry(*node).or_default().insert(*reason);
+            }
         }
         avoided
     }
