@@ -116,6 +116,10 @@ impl WorkerConfig {
         self.state_dir.join("worker/assignment")
     }
 
+    pub(crate) fn avoided_nodes_file(&self) -> PathBuf {
+        self.run_dir.join("avoided-nodes")
+    }
+
     pub(crate) fn gossip_keys_file(&self) -> PathBuf {
         self.run_dir.join("gossip-keys")
     }

@@ -24,6 +24,7 @@ mod confirm;
 pub mod control_ports;
 pub mod cut_off;
 pub mod data_path;
+pub mod doubted_host;
 mod encryption;
 mod engine;
 pub mod engine_network;

@@ -337,6 +337,14 @@ fn flapping_path_counts_as_broken_until_it_is_stable() {
 }
 
 #[test]
+fn restored_path_counts_as_broken_until_it_has_recovered() {
+    let mut cluster = Cluster::new(2, 1, 0);
+    cluster.nodes[0].path.restore_broken_paths([node_ref(1).id].into());
+    assert_eq!(cluster.run(9 * SECOND, |cluster| count_broken(cluster) == 0), None);
+    assert!(cluster.run(20 * SECOND, |cluster| count_broken(cluster) == 0).is_some());
+}
+
+#[test]
 fn stopped_daemon_neither_breaks_nor_repairs_a_path() {
     let mut cluster = Cluster::new(3, 1, 0);
     cluster.passes = |_, to, size| size == 0 || to != 1;

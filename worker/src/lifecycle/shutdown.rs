@@ -52,6 +52,7 @@ impl Shutdown {
 /// Removes the worker's files after `leave`. Errors are only logged.
 pub(crate) fn remove_files(config: &WorkerConfig) {
     let _ = std::fs::remove_file(config.gossip_keys_file());
+    let _ = std::fs::remove_file(config.avoided_nodes_file());
     let _ = std::fs::remove_file(config.task_specs_file());
     crate::service_tasks::remove_project_files_except(&config.project_files_dir(), &[].into());
     let in_memory = [

@@ -6,7 +6,6 @@ use crate::cluster::assignment::{self, Assignments};
 use crate::cluster::departure::DepartureRecord;
 use crate::cluster::dial::Dial;
 use crate::cluster::gossip;
-use crate::cluster::gossip::Liveness;
 use crate::cluster::session::{self, Calls, Managers, NodeReport, Registration, UnassignedEndpoints};
 use crate::cluster::task_board::TaskBoard;
 use crate::concurrency::background::BackgroundTasks;
@@ -121,7 +120,7 @@ fn link_cluster(config: &WorkerConfig, dial: Arc<dyn Dial>, assignments: Arc<Ass
         managers,
         departure: Arc::new(DepartureRecord::load(config.departure_file())),
         report: NodeReport::new(config.addresses),
-        liveness: Arc::<Liveness>::default(),
+        liveness: Arc::new(gossip::restore_liveness(&config.avoided_nodes_file())),
     }
 }
 
@@ -145,6 +144,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     let live = host.sandboxes.live.clone();
     tasks.spawn(mesh::keep_tables(balancer.clone(), liveness.clone(), live.clone(), stop.clone()));
     tasks.spawn(mesh::reset_lost_connections(balancer.clone(), liveness.clone(), live, stop.clone()));
+    tasks.spawn(gossip::store_avoided(liveness.clone(), config.avoided_nodes_file(), stop.clone()));
     tasks.spawn(mesh::find_silent_hosts(host.clone()));
     tasks.spawn(sandbox::keep_router(host.clone()));
     tasks.spawn(edge::keep_proxy(host.clone()));

@@ -374,9 +374,14 @@ impl DataPath {
     /// Probes a node soon. If the node seems to miss this node's messages, the probe shows which direction is
     /// broken.
     pub fn hurry(&mut self, now: u64, node: NodeId) {
-        let can_probe = self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer));
-        let is_within_limit = self.paths.contains_key(&node) || self.paths.len() < MAX_EXAMINED;
-        if can_probe && is_within_limit {
+        if self.paths.contains_key(&node) || self.paths.len() < MAX_EXAMINED {
+            self.probe_suspect(now, node);
+        }
+    }
+
+    /// Like [`Self::hurry`], however many nodes are probed already.
+    pub fn probe_suspect(&mut self, now: u64, node: NodeId) {
+        if self.nodes.get(&node).is_some_and(|known| self.here.can_send_to(&known.peer)) {
             self.paths.entry(node).or_default().hurry(now);
         }
     }
@@ -442,6 +447,11 @@ impl DataPath {
     /// The nodes that new connections should avoid: see `broken.rs`.
     pub fn broken_paths(&self) -> BTreeSet<NodeId> {
         self.broken.nodes()
+    }
+
+    /// Takes over earlier results. These paths count as broken until they have recovered.
+    pub fn restore_broken_paths(&mut self, nodes: BTreeSet<NodeId>) {
+        nodes.into_iter().for_each(|node| self.broken.record_fault(node));
     }
 
     /// How many nodes are probed regularly.

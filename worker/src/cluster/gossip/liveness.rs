@@ -115,6 +115,10 @@ impl Liveness {
         }
     }
 
+    pub(crate) fn avoided_for(&self, reason: Avoidance) -> BTreeSet<NodeId> {
+        self.found.lock().get(&reason).cloned().unwrap_or_default()
+    }
+
     /// The input for every choice of targets.
     pub(crate) fn avoided(&self) -> AvoidedNodes {
         let mut avoided: AvoidedNodes =

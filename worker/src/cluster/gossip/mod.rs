@@ -3,6 +3,7 @@
 //! Gossip is advisory. Nothing may be created, moved or deleted because of it.
 
 mod assigned;
+mod avoided_file;
 mod contacts;
 pub mod fuzz;
 mod liveness;
@@ -15,6 +16,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use avoided_file::{restore_liveness, store_avoided};
 pub(crate) use liveness::Liveness;
 pub use liveness::NodeLiveness;
 pub use ring::{GossipKey, KeyRing};

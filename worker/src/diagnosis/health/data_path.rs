@@ -40,7 +40,7 @@ pub(crate) async fn check_data_path(host: Arc<WorkerContext>) {
     let seed = u64::from_be_bytes(swarm_identity::random::bytes());
     let facts = host.kernel.facts.facts.borrow().clone();
     let port = host.cluster.assignments.read(|assigned| assigned.settings.data_path_port);
-    let task = DataPathTask {
+    let mut task = DataPathTask {
         check: host.health.check(Area::DataPath),
         path: DataPath::new(here(&host, port, &facts, String::new()), seed),
         begun: Instant::now(),
@@ -50,6 +50,7 @@ pub(crate) async fn check_data_path(host: Arc<WorkerContext>) {
         tests: FuturesUnordered::new(),
         host: host.clone(),
     };
+    task.path.restore_broken_paths(host.cluster.liveness.avoided_for(Avoidance::Unreachable));
     host.tasks.stop.run_until_cancelled(task.run()).await;
 }
 
@@ -104,10 +105,7 @@ impl DataPathTask {
                     TestResult::Sending(is_dropped) => self.path.sending_tested(&node, is_dropped),
                     TestResult::Settings(found) => self.path.settings_tested(&node, found),
                 },
-                nodes = liveness.contacts.to_greet() => {
-                    let now = self.now();
-                    nodes.into_iter().for_each(|node| self.path.hurry(now, node));
-                }
+                nodes = liveness.contacts.to_greet() => nodes.into_iter().for_each(|node| self.greet(node)),
                 Ok(()) = revisions.changed() => refresh_at = refresh_at.min(Instant::now() + self.refresh_delay()),
                 Ok(()) = facts.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
                 due = self.check.due(next.saturating_duration_since(Instant::now())) => self.tick(due),
@@ -157,13 +155,23 @@ impl DataPathTask {
         }
         // Without a socket no answer can arrive, so no node is checked.
         if self.socket.is_none() {
+            let broken = self.path.broken_paths();
             self.path.follow(now, here, BTreeMap::new());
+            self.path.restore_broken_paths(broken);
             self.retry = MAX_RETRY.min(self.retry * 2);
             return self.retry;
         }
         self.retry = FIRST_RETRY;
         self.path.follow(now, here, peers);
         REVISIT
+    }
+
+    fn greet(&mut self, node: NodeId) {
+        if self.host.cluster.liveness.is_doubted(&node) {
+            self.path.probe_suspect(self.now(), node);
+        } else {
+            self.path.hurry(self.now(), node);
+        }
     }
 
     fn answer(&mut self, frame: &[u8]) {
