@@ -57,6 +57,7 @@ impl From<&model::Member> for v1::Member {
         Self {
             node: member.node.to_string(),
             addr: member.addr.to_string(),
+            is_cut_off: member.is_cut_off,
             path_target: member.path_target.as_ref().map(Into::into),
         }
     }
@@ -69,6 +70,7 @@ impl TryFrom<v1::Member> for model::Member {
         Ok(Self {
             node: parse("node", &member.node, ID)?,
             addr: parse("addr", &member.addr, SOCKET)?,
+            is_cut_off: member.is_cut_off,
             path_target: inner_or_none("path_target", member.path_target)?,
         })
     }

@@ -263,11 +263,8 @@ fn role() -> impl Strategy<Value = Role> {
 fn member() -> impl Strategy<Value = Member> {
     let target = (text(), any::<IpAddr>())
         .prop_map(|(hostname, data_path_addr)| PathTarget { hostname, data_path_addr });
-    (id(), socket(), option::of(target)).prop_map(|(node, addr, path_target)| Member {
-        node,
-        addr,
-        path_target,
-    })
+    (id(), socket(), option::of(target), any::<bool>())
+        .prop_map(|(node, addr, path_target, is_cut_off)| Member { is_cut_off, node, addr, path_target })
 }
 prop_compose! {
     fn pair()(node in id(), incarnation in option::of(any::<[u8; 16]>()), current: u64,

@@ -345,6 +345,20 @@ fn restored_path_counts_as_broken_until_it_has_recovered() {
 }
 
 #[test]
+fn suspect_is_checked_at_once_in_a_large_cluster() {
+    let mut cluster = Cluster::new(100, 1, 0);
+    cluster.run(15 * SECOND, |_| false);
+    cluster.passes = |_, to, size| size == 0 || to != 0;
+    let suspect = node_ref(0).id;
+    for number in 1..100 {
+        cluster.nodes[number].path.probe_suspect(cluster.now, suspect);
+        cluster.schedule(number);
+    }
+    cluster.run(5 * SECOND, |_| false);
+    assert!(cluster.nodes[1..].iter().all(|node| node.path.broken_paths().contains(&suspect)));
+}
+
+#[test]
 fn stopped_daemon_neither_breaks_nor_repairs_a_path() {
     let mut cluster = Cluster::new(3, 1, 0);
     cluster.passes = |_, to, size| size == 0 || to != 1;

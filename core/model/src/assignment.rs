@@ -114,6 +114,9 @@ pub struct Member {
     /// Set if the node answers data path checks of nodes that share no network with it. Since `REACHABILITY_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_target: Option<PathTarget>,
+    /// The leader has recorded that other nodes cannot reach it. Since `REACHABILITY_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_cut_off: bool,
 }
 
 /// The name and address with which other nodes check the data path to a node.

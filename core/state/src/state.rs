@@ -375,6 +375,11 @@ impl State {
         let answers_checks = node.features.min(self.feature_level()) >= REACHABILITY_LEVEL;
         let path_target = answers_checks
             .then(|| PathTarget { hostname: node.hostname.clone(), data_path_addr: node.data_path_addr });
-        (node.status.state != NodeState::Disconnected).then_some(Member { node: node.id, addr, path_target })
+        (node.status.state != NodeState::Disconnected).then_some(Member {
+            node: node.id,
+            addr,
+            path_target,
+            is_cut_off: node.is_cut_off,
+        })
     }
 }

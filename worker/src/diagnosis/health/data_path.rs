@@ -7,7 +7,7 @@ use crate::context::health_board::{Check, Due, ms};
 use crate::diagnosis::misconfigurations;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -163,7 +163,16 @@ impl DataPathTask {
         }
         self.retry = FIRST_RETRY;
         self.path.follow(now, here, peers);
+        self.probe_cut_off_nodes();
         REVISIT
+    }
+
+    /// In a large cluster, their regular turn could be many minutes away.
+    fn probe_cut_off_nodes(&mut self) {
+        let cut_off = self.host.cluster.assignments.read(cut_off_nodes);
+        for node in cut_off.difference(&self.path.broken_paths()) {
+            self.path.probe_suspect(self.now(), *node);
+        }
     }
 
     fn greet(&mut self, node: NodeId) {
@@ -284,6 +293,10 @@ async fn interface(facts: &HostFacts) -> String {
     let addr = facts.data_path_addr;
     let found = tokio::task::spawn_blocking(move || swarm_kernel::interface_with(addr)).await;
     found.map(Result::unwrap_or_default).unwrap_or_default()
+}
+
+fn cut_off_nodes(assigned: &IndexedAssignment) -> BTreeSet<NodeId> {
+    assigned.members.values().filter(|member| member.is_cut_off).map(|member| member.node).collect()
 }
 
 fn peers(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, Peer> {
