@@ -7,7 +7,6 @@ mod ipv6;
 mod lost_targets;
 mod return_paths;
 mod shadowed;
-mod silent_hosts;
 mod source_ports;
 mod tables;
 
@@ -15,7 +14,6 @@ pub(crate) use apply::remove_from_kernel;
 pub(crate) use ipv6::{descriptor_limit, keep_ipv6_ports};
 pub(crate) use lost_targets::reset_lost_connections;
 pub(crate) use shadowed::watch_shadowed;
-pub(crate) use silent_hosts::find_silent_hosts;
 pub(crate) use source_ports::keep_source_ports_apart;
 pub(crate) use tables::keep_tables;
 

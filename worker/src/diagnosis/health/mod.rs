@@ -10,6 +10,7 @@ mod engine_egress;
 mod host;
 mod join;
 mod sandboxes;
+mod silent_hosts;
 mod socket_mounts;
 
 pub(crate) use control_ports::check_control_ports;
@@ -19,6 +20,7 @@ pub(crate) use engine::check_engine;
 pub(crate) use host::{check_host, first_difference};
 pub(crate) use join::data_path_warning;
 pub(crate) use sandboxes::check_sandboxes;
+pub(crate) use silent_hosts::find_silent_hosts;
 pub(crate) use socket_mounts::check_socket_mounts;
 
 use std::time::Duration;
