@@ -12620,6 +12620,9 @@ pub struct Member {
     /// set if the node answers data path checks without a shared network; since feature level 12
     #[prost(message, optional, tag = "10")]
     pub path_target: ::core::option::Option<PathTarget>,
+    /// other nodes cannot reach it; since feature level 12
+    #[prost(bool, tag = "11")]
+    pub is_cut_off: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PathTarget {
