@@ -73,9 +73,10 @@ fn systemd_starts_the_standby_after_a_stop_or_a_crash() {
         host.start()?;
         unit_has_exited(host)?;
 
-        // While this file is damaged, the daemon cannot start again. `systemctl kill` also kills the daemon's own standby.
+        // While this file is damaged, the daemon cannot start again.
         host.sh("cd /var/lib/swarmd && mv node.json node.saved && echo damaged >node.json")?.ok()?;
         host.systemctl("kill -s KILL swarmd")?.ok()?;
+        host.kill_standbys()?;
         eventually("the standby runs", || host.systemctl("is-active swarmd-standby")?.ok())?;
         plugin_responds(host)?;
         host.sh("cd /var/lib/swarmd && mv node.saved node.json")?.ok()?;

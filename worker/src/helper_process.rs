@@ -51,9 +51,36 @@ fn log_destination() -> Stdio {
 }
 
 async fn reap(name: &CStr, mut child: Child) {
+    let name = name.to_string_lossy();
+    // The id cannot be reused before the wait below.
+    if let Some(pid) = child.id().filter(|_| is_systemd_service())
+        && let Err(error) = move_to_own_scope(&name, pid).await
+    {
+        tracing::info!("{name} stays in the daemon's control group: busctl: {error}");
+    }
     if let Ok(status) = child.wait().await
         && !status.success()
     {
-        tracing::info!("{} has exited with {status}", name.to_string_lossy());
+        tracing::info!("{name} has exited with {status}");
+    }
+}
+
+fn is_systemd_service() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some() && std::os::unix::process::parent_id() == 1
+}
+
+/// `systemctl kill` and systemd-oomd kill a unit's whole control group. The scope has no default dependencies, so the helper serves
+/// until the end of a shutdown.
+async fn move_to_own_scope(name: &str, pid: u32) -> io::Result<()> {
+    let call = format!(
+        "--timeout=10 call org.freedesktop.systemd1 /org/freedesktop/systemd1 org.freedesktop.systemd1.Manager \
+         StartTransientUnit ssa(sv)a(sa(sv)) {name}-{pid}.scope fail \
+         3 PIDs au 1 {pid} DefaultDependencies b false CollectMode s inactive-or-failed 0"
+    );
+    let output = Command::new("busctl").args(call.split(' ')).env_remove("NOTIFY_SOCKET").output().await?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
