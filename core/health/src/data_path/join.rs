@@ -59,7 +59,8 @@ impl JoinCheck {
         let nodes = alive.join(", ");
         JoinStep::Warn(format!(
             "VXLAN packets (UDP {port}) are lost between this host and {nodes}, so their containers cannot reach each other; \
-             allow UDP {port} between all nodes, then run `swarmctl doctor` on a manager"
+             allow UDP {port} between all nodes, then run `{}` on a manager",
+            crate::commands::examine()
         ))
     }
 }
