@@ -84,8 +84,10 @@ impl Standby {
         // After a reboot, the directory and the link are missing.
         fs::create_dir_all(&self.run_dir)?;
         let socket = self.run_dir.join(PLUGIN_SOCKET);
-        let bound = plugin_socket::bind_if_unused(&socket, &plugin_link::link_in(&self.plugins))?;
-        if bound.is_some() {
+        let link = plugin_link::link_in(&self.plugins);
+        let bound = plugin_socket::bind_if_unused(&socket, &link)?;
+        // The daemon's standby may have the socket, but cannot create the link.
+        if bound.is_some() || !link.exists() {
             plugin_link::create(&socket, &self.plugins).map_err(io::Error::other)?;
         }
         Ok(bound)
