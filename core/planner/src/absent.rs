@@ -1,30 +1,66 @@
 //! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
 
-use crate::lost::is_in_grace;
+use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeState, Task};
+use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeState, Service, Task};
 use swarm_services::moves_stop_first;
 
-/// The nodes in their grace.
-pub struct AbsentNodes<'a>(Vec<&'a Node>);
+pub struct AbsentNodes<'a> {
+    in_grace: Vec<&'a Node>,
+    /// A service that the running tasks may depend on, and that new tasks could not reach, with its node.
+    closed_off: Option<(&'a Service, &'a Node)>,
+}
 
 impl<'a> AbsentNodes<'a> {
     pub fn of(view: &ServiceView<'a>) -> Self {
-        Self(view.state.nodes().filter(|node| is_in_grace(node, view.now_ms)).collect())
+        // Below this level, nothing tells a host that has failed from one that lacks only its daemon.
+        let are_hosts_probed = view.state.feature_level() >= CRASH_GRACE_LEVEL;
+        let absent: Vec<&Node> = view.state.nodes().filter(|node| is_daemon_away(node)).collect();
+        let in_grace: Vec<&Node> =
+            absent.iter().copied().filter(|node| is_in_grace(node, view.now_ms)).collect();
+        let alive = if are_hosts_probed { &absent } else { &in_grace };
+        let closed_off = alive.iter().find_map(|node| Some((closed_off_service(view, node)?, *node)));
+        Self { in_grace, closed_off }
     }
 
-    /// Fails if one of them would keep sending connections to the task after it has stopped.
+    /// Fails if a new task would take requests from the running ones, without reaching everything that they reach. This lasts beyond
+    /// the grace, for as long as the host lives.
+    pub fn check_dependencies(&self) -> Result<(), Blocked> {
+        let Some((service, node)) = self.closed_off else { return Ok(()) };
+        let reason = format!(
+            "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
+            node.hostname, service.spec.name
+        );
+        Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason))
+    }
+
+    /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
     pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
-        let mut knowing = self.0.iter().filter(|node| old.created_ms <= node.status.since_ms);
+        let mut knowing = self.in_grace.iter().filter(|node| old.created_ms <= node.status.since_ms);
         match knowing.find(|node| old.is_running() && view.state.may_call(&node.id, old)) {
             Some(node) => Err(wait_for(node, "that node may still send connections to the previous task")),
             None => Ok(()),
         }
     }
+}
+
+/// Another service that shares a network with this one's running tasks, and runs on this node and on none that has a daemon.
+fn closed_off_service<'a>(view: &ServiceView<'a>, node: &Node) -> Option<&'a Service> {
+    let state = view.state;
+    let is_serving = |task: &&Task| task.wanted && task.is_running();
+    let is_reachable = |task: &Task| !view.is_lost(task) && absent_node(view, task).is_none();
+    let own = state.tasks_of(&view.service.id).filter(is_serving).find(|task| !view.is_lost(task))?;
+    state
+        .tasks_on(&node.id)
+        .filter(is_serving)
+        .filter(|task| task.service != own.service && state.share_network(task, own))
+        .filter_map(|task| state.service(&task.service))
+        .filter(|service| !service.spec.mode.is_job())
+        .find(|service| !state.tasks_of(&service.id).filter(is_serving).any(is_reachable))
 }
 
 /// Fails if the task runs, and no daemon is there to stop it. It would get no more traffic, while its successor waits for its exit.

@@ -66,7 +66,9 @@ impl HostWatch {
             let host = self.hosts.entry(node.id).or_default();
             host.track_outage(node, now.steady_ms);
             let is_doubted = !is_ready(node) || suspects.contains(&node.id);
-            let needs_probes = leads && is_doubted && !is_node_lost(node, now.wall_ms);
+            // Other services may wait for a task that has outlasted the grace (`absent`).
+            let is_awaited = || node.announced_stop && state.tasks_on(&node.id).any(|task| task.wanted);
+            let needs_probes = leads && is_doubted && (!is_node_lost(node, now.wall_ms) || is_awaited());
             host.doubt = needs_probes.then_some(host.doubt.unwrap_or_default());
         }
     }

@@ -17,8 +17,12 @@ pub fn is_node_lost(node: &Node, now_ms: u64) -> bool {
 
 /// True if the node keeps its tasks although its daemon is away.
 pub fn is_in_grace(node: &Node, now_ms: u64) -> bool {
-    let is_away = matches!(node.status.state, NodeState::Unknown | NodeState::Down);
-    node.announced_stop && is_away && !is_node_lost(node, now_ms)
+    is_daemon_away(node) && !is_node_lost(node, now_ms)
+}
+
+/// True if the daemon has stopped or crashed, and its host is not known to have failed.
+pub fn is_daemon_away(node: &Node) -> bool {
+    node.announced_stop && matches!(node.status.state, NodeState::Unknown | NodeState::Down)
 }
 
 /// True if the task's node is lost, or has been removed.

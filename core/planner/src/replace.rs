@@ -78,7 +78,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => self.release(target, new)?,
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
-                self.check_callers(old)?;
+                self.check_dispensable(old)?;
                 self.stop([old]);
             }
             // It does not run, so replacing it takes nothing down.
@@ -172,6 +172,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         if !self.has_turn(target) || self.placer.is_exhausted() {
             return Ok(());
         }
+        self.absent_nodes().check_dependencies()?;
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
@@ -256,7 +257,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
         check_can_stop(self.view, old)?;
-        self.check_callers(old)?;
+        self.check_dispensable(old)?;
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
@@ -269,8 +270,15 @@ impl<'v, 'a> Replacer<'v, 'a> {
         Ok(())
     }
 
-    fn check_callers(&self, old: &Task) -> Result<(), Blocked> {
-        self.absent_nodes.get_or_init(|| AbsentNodes::of(self.view)).check_callers(self.view, old)
+    fn check_dispensable(&self, old: &Task) -> Result<(), Blocked> {
+        if old.is_running() {
+            self.absent_nodes().check_dependencies()?;
+        }
+        self.absent_nodes().check_callers(self.view, old)
+    }
+
+    fn absent_nodes(&self) -> &AbsentNodes<'a> {
+        self.absent_nodes.get_or_init(|| AbsentNodes::of(self.view))
     }
 
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {

@@ -85,3 +85,42 @@ fn held_successor_leaves_a_node_in_its_grace_unless_it_has_data() {
         assert_eq!(cluster.live(1).iter().map(Task::is_running).collect::<Vec<_>>(), [!has_volume]);
     }
 }
+
+#[test]
+fn update_starts_no_task_that_could_not_reach_its_database() {
+    for returns in [true, false] {
+        let mut cluster = Cluster::new();
+        let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
+        cluster.ask(Command::CreateNetwork(CreateNetwork {
+            id: id(7),
+            spec,
+            avoid: Vec::new(),
+            is_ingress: false,
+        }));
+        let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
+        let mut web = StoredSpec { networks, ..replicated(1) };
+        let mut database = StoredSpec { name: "db".parse().unwrap(), ..web.clone() };
+        web.update.order = UpdateOrder::StartFirst;
+        database.local_volumes.extend(["data".into()]);
+        cluster.create(1, web);
+        cluster.settle();
+        cluster.create(2, database);
+        cluster.settle();
+        let old = cluster.live(1)[0].id;
+        let away = cluster.node_of(2);
+        assert_ne!(away, cluster.node_of(1));
+
+        cluster.begin_grace(away);
+        cluster.update(1, |spec| spec.template = "new".into());
+        for _minute in 0..12 {
+            cluster.assert_awaits_daemon(away, old);
+            assert_eq!(cluster.live(1).len(), 1);
+        }
+        if returns {
+            cluster.connect(away);
+        } else {
+            cluster.ask(Command::EndGrace { node: id(away), session: id(away) });
+        }
+        cluster.assert_replaces(old);
+    }
+}

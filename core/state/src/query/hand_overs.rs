@@ -15,10 +15,19 @@ impl State {
 
     /// True if the node may send connections to the task: from a network that they share, a published port or a route.
     pub fn may_call(&self, node: &NodeId, task: &Task) -> bool {
-        let mut networks =
-            task.endpoints.iter().filter_map(|id| self.endpoint(id)).map(|endpoint| &endpoint.network);
-        networks
-            .any(|network| self.indices.predefined.contains(network) || self.has_endpoint_on(node, network))
+        self.attached_networks(task)
+            .any(|network| self.indices.predefined.contains(&network) || self.has_endpoint_on(node, &network))
+    }
+
+    /// True if the tasks have a network in common, other than the ingress network.
+    pub fn share_network(&self, one: &Task, other: &Task) -> bool {
+        let mut own =
+            self.attached_networks(one).filter(|network| !self.indices.predefined.contains(network));
+        own.any(|network| self.attached_networks(other).any(|theirs| theirs == network))
+    }
+
+    fn attached_networks(&self, task: &Task) -> impl Iterator<Item = NetworkId> {
+        task.endpoints.iter().filter_map(|id| self.endpoint(id)).map(|endpoint| endpoint.network)
     }
 
     /// The nodes that may send connections to these tasks, by the manager that has their session. Nodes that are down are left out.
