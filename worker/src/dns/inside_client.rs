@@ -8,6 +8,7 @@ use super::pool::QuerySocket;
 use super::reply::{is_final, is_truncated};
 use super::sockets::enlarge_receive_buffer;
 use super::upstream::exchange;
+use futures::FutureExt;
 use nix::sys::socket::{setsockopt, sockopt::Mark};
 use parking_lot::Mutex;
 use rustix::net::connect_unspec;
@@ -15,8 +16,14 @@ use std::io;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use swarm_overlay::engine_dns::OWN_QUERY_MARK;
 use tokio::net::TcpSocket;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+/// After this time without an answer, a query yields the TCP socket to one that needs it.
+const TCP_TURN: Duration = Duration::from_secs(1);
 
 /// Prepares a bound UDP socket for [`InsideClient::new`], and opens a TCP socket at its address. Must run inside the namespace.
 pub(super) fn client_sockets(udp: UdpSocket, server: SocketAddr) -> io::Result<[OwnedFd; 2]> {
@@ -39,6 +46,7 @@ pub(super) struct InsideClient {
     /// Concurrent queries share one use of `udp`.
     udp_in_use: Mutex<Weak<QuerySocket>>,
     tcp: tokio::sync::Mutex<TcpStream>,
+    tcp_needed: Notify,
 }
 
 impl InsideClient {
@@ -47,6 +55,7 @@ impl InsideClient {
             server,
             udp: udp.into(),
             udp_in_use: Mutex::default(),
+            tcp_needed: Notify::new(),
             tcp: tokio::sync::Mutex::new(tcp.into()),
         }
     }
@@ -64,21 +73,40 @@ impl InsideClient {
 
     /// While another query has the TCP socket, UDP is tried too, so that a slow name does not hold up the others.
     async fn ask_for_whole_answer(&self, query: &[u8]) -> io::Result<Vec<u8>> {
-        let socket = tokio::select! {
-            biased;
-            socket = self.tcp.lock() => socket,
-            Some(answer) = self.whole_answer_over_udp(query) => return Ok(answer),
-        };
+        loop {
+            let socket = tokio::select! {
+                biased;
+                socket = self.tcp.lock() => socket,
+                answer = self.whole_answer_over_udp(query) => return Ok(answer),
+            };
+            tokio::select! {
+                answer = self.over_tcp(&socket, query) => return answer,
+                () = sleep(TCP_TURN).then(|()| self.tcp_needed.notified()) => {}
+            }
+        }
+    }
+
+    async fn over_tcp(&self, socket: &TcpStream, query: &[u8]) -> io::Result<Vec<u8>> {
         // An earlier query may have been cancelled.
-        connect_unspec(&*socket)?;
+        connect_unspec(socket)?;
         let stream = TcpSocket::from_std_stream(socket.try_clone()?).connect(self.server).await?;
         let answer = exchange(stream, query).await;
-        connect_unspec(&*socket)?;
+        connect_unspec(socket)?;
         answer
     }
 
-    async fn whole_answer_over_udp(&self, query: &[u8]) -> Option<Vec<u8>> {
-        self.over_udp(query).await.ok().filter(|answer| is_final(answer) && !is_truncated(answer))
+    /// If UDP brings no such answer, this keeps asking for the TCP socket and never returns.
+    async fn whole_answer_over_udp(&self, query: &[u8]) -> Vec<u8> {
+        if let Ok(answer) = self.over_udp(query).await
+            && is_final(&answer)
+            && !is_truncated(&answer)
+        {
+            return answer;
+        }
+        loop {
+            self.tcp_needed.notify_waiters();
+            sleep(TCP_TURN / 10).await;
+        }
     }
 
     async fn over_udp(&self, query: &[u8]) -> io::Result<Vec<u8>> {
@@ -105,7 +133,6 @@ mod tests {
     use super::*;
     use crate::dns::tcp::{read_message, write_message};
     use std::collections::BTreeSet;
-    use std::time::Duration;
     use swarm_netns::NetNs;
     use tokio::net::TcpListener;
 
@@ -172,5 +199,17 @@ mod tests {
             _ = other => {}
         }
         tokio::join!(answer_tcp(&tcp), ask(&client, Transport::Tcp));
+    }
+
+    #[tokio::test]
+    async fn unanswered_query_yields_the_tcp_socket_to_one_that_needs_it() {
+        let (client, udp, tcp) = NetNs::unnamed().unwrap().run_async(open).await.unwrap();
+        drop(udp);
+        let other =
+            async { (tcp.accept().await, tokio::join!(answer_tcp(&tcp), ask(&client, Transport::Tcp))) };
+        tokio::select! {
+            () = ask(&client, Transport::Tcp) => panic!("the first query has kept the socket"),
+            _ = other => {}
+        }
     }
 }
