@@ -61,7 +61,7 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
   systemctl stop swarmd-standby || :
   # The daemon's HTTP proxy and standby outlive it.
   /usr/bin/swarmd --config /etc/swarmd/swarmd.toml --stop-proxies || :
-  echo "Running containers keep their networks until this host restarts."
+  echo "Running containers keep their networks until this host restarts, but no longer resolve cluster names."
 fi
 
 %postun
