@@ -3,7 +3,7 @@
 //! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and `lost` waits for the node. Silence
 //! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none.
 
-use crate::lost::{ANNOUNCED_STOP_MS, is_node_lost};
+use crate::lost::{ANNOUNCED_STOP_MS, awaited_until, is_node_lost};
 use crate::timers::Now;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,6 +14,9 @@ use swarm_state::{AnnounceStop, Command, State};
 const MAX_MISSED_PROBES: u32 = 2;
 /// A daemon that loses its session again within this time has not recovered.
 const RECOVERY_MS: u64 = 10_000;
+/// After the grace, the pause between probes is the time since then, divided by this. A frozen daemon accepts none of the
+/// connections, and a full queue would make its host silent.
+const PAUSE_DIVISOR: u64 = 100;
 const MAX_PARALLEL_PROBES: usize = 256;
 
 /// What one manager knows about the hosts of the nodes that take tasks.
@@ -26,8 +29,10 @@ pub struct HostWatch {
 struct WatchedHost {
     last_probe_ms: Option<u64>,
     is_being_probed: bool,
-    /// Until then, silence ends no grace, because a firewall may drop all probes. So every manager probes every host once in advance.
+    /// Until then, silence shortens no grace, because a firewall may drop all probes. So every manager probes every host once in advance.
     has_ever_responded: bool,
+    /// The time since the two minutes of its grace have passed.
+    overdue_ms: Option<u64>,
     /// Only the leader has doubts.
     doubt: Option<Doubt>,
     outage: Option<Outage>,
@@ -65,6 +70,7 @@ impl HostWatch {
         for node in state.nodes().filter(|node| is_watched(state, node)) {
             let host = self.hosts.entry(node.id).or_default();
             host.track_outage(node, now.steady_ms);
+            host.overdue_ms = awaited_until(node).and_then(|until| now.wall_ms.checked_sub(until));
             let is_doubted = !is_ready(node) || suspects.contains(&node.id);
             // Other services may wait for a task that has outlasted the grace (`absent`).
             let is_awaited = || node.announced_stop && state.tasks_on(&node.id).any(|task| task.wanted);
@@ -76,7 +82,7 @@ impl HostWatch {
     /// Returns the nodes to probe now. Each needs a call of [`Self::finish_probe`].
     pub fn begin_probes(&mut self, now: Now) -> Vec<NodeId> {
         let running = self.hosts.values().filter(|host| host.is_being_probed).count();
-        let mut due: Vec<_> = self.hosts.iter_mut().filter(|(_, host)| host.is_probe_due()).collect();
+        let mut due: Vec<_> = self.hosts.iter_mut().filter(|(_, host)| host.is_probe_due(now)).collect();
         due.sort_by_key(|(_, host)| (host.doubt.is_none(), host.last_probe_ms));
         due.truncate(MAX_PARALLEL_PROBES.saturating_sub(running));
         for (_, host) in &mut due {
@@ -131,8 +137,11 @@ impl WatchedHost {
         }
     }
 
-    fn is_probe_due(&self) -> bool {
-        !self.is_being_probed && (self.doubt.is_some() || self.last_probe_ms.is_none())
+    fn is_probe_due(&self, now: Now) -> bool {
+        let Some(last_ms) = self.last_probe_ms else { return !self.is_being_probed };
+        let has_paused =
+            now.steady_ms.saturating_sub(last_ms) >= self.overdue_ms.unwrap_or(0) / PAUSE_DIVISOR;
+        !self.is_being_probed && self.doubt.is_some_and(|doubt| has_paused || doubt.missed_probes > 0)
     }
 
     fn is_alive(&self) -> bool {
@@ -140,7 +149,7 @@ impl WatchedHost {
     }
 
     fn has_died(&self) -> bool {
-        self.has_ever_responded && self.doubt.is_some_and(Doubt::has_failed)
+        (self.has_ever_responded || self.overdue_ms.is_some()) && self.doubt.is_some_and(Doubt::has_failed)
     }
 
     fn may_get_grace(&self, node: &Node) -> bool {
@@ -167,7 +176,7 @@ fn is_ready(node: &Node) -> bool {
     node.status.state == NodeState::Ready
 }
 
-fn is_watched(state: &State, node: &Node) -> bool {
+pub fn is_watched(state: &State, node: &Node) -> bool {
     state.feature_level() >= CRASH_GRACE_LEVEL
         && node.engine.is_some()
         && node.status.state != NodeState::Disconnected

@@ -15,6 +15,20 @@ impl Watcher {
         Self { cluster: Cluster::new(), watch: HostWatch::default(), suspects: BTreeSet::new() }
     }
 
+    /// h2 has a task, and is Down after a clean stop.
+    fn with_stopped_daemon() -> Self {
+        let mut leader = Self::new();
+        leader.cluster.create(1, constrained(replicated(1), "node.hostname == h2"));
+        leader.cluster.settle();
+        leader.stop();
+        leader.cluster.lose(2);
+        leader
+    }
+
+    fn is_awaited(&self) -> bool {
+        crate::lost::is_daemon_away(self.cluster.state.node(&id(2)).unwrap())
+    }
+
     fn crash(&mut self) {
         let state = NodeState::Unknown;
         self.cluster.ask(Command::SetNodeStatus {
@@ -30,18 +44,22 @@ impl Watcher {
         self.crash();
     }
 
-    fn run(&mut self, seconds: u32, responds: bool) {
+    /// Returns the number of probes.
+    fn run(&mut self, seconds: u32, responds: bool) -> usize {
+        let mut probes = 0;
         for _ in 0..seconds {
             self.cluster.now_ms += 1000;
             let now = Now { wall_ms: self.cluster.now_ms, steady_ms: self.cluster.now_ms };
             self.watch.observe(&self.cluster.state, &self.suspects, true, now);
             for node in self.watch.begin_probes(now) {
                 self.watch.finish_probe(self.cluster.state.node(&node).unwrap(), responds);
+                probes += 1;
             }
             for command in self.watch.commands(&self.cluster.state) {
                 self.cluster.ask(command);
             }
         }
+        probes
     }
 
     fn delays_down(&self) -> bool {
@@ -143,4 +161,22 @@ fn silent_probes_are_a_witness_only_without_a_third_node() {
     leader.run(1, true);
     leader.run(1, false);
     assert!(!is_confirmed(&leader), "one missed probe may be a stall");
+}
+
+#[test]
+fn host_that_has_never_responded_is_awaited_for_two_minutes_only() {
+    let mut leader = Watcher::with_stopped_daemon();
+    leader.run(119, false);
+    assert!(leader.is_awaited());
+    leader.run(2, false);
+    assert!(!leader.is_awaited());
+}
+
+#[test]
+fn probes_do_not_fill_the_accept_queue_of_a_frozen_daemon() {
+    let mut leader = Watcher::with_stopped_daemon();
+    let probes = leader.run(4 * 3_600, true);
+    assert!(probes < 1_000 && leader.is_awaited(), "{probes} probes");
+    leader.run(150, false);
+    assert!(!leader.is_awaited());
 }
