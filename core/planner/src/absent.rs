@@ -1,12 +1,13 @@
 //! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
 
+use crate::grace::is_watched;
 use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeState, Service, Task};
+use swarm_model::{Node, NodeState, Service, Task};
 use swarm_services::moves_stop_first;
 
 pub struct AbsentNodes<'a> {
@@ -17,13 +18,12 @@ pub struct AbsentNodes<'a> {
 
 impl<'a> AbsentNodes<'a> {
     pub fn of(view: &ServiceView<'a>) -> Self {
-        // Below this level, nothing tells a host that has failed from one that lacks only its daemon.
-        let are_hosts_probed = view.state.feature_level() >= CRASH_GRACE_LEVEL;
-        let absent: Vec<&Node> = view.state.nodes().filter(|node| is_daemon_away(node)).collect();
-        let in_grace: Vec<&Node> =
-            absent.iter().copied().filter(|node| is_in_grace(node, view.now_ms)).collect();
-        let alive = if are_hosts_probed { &absent } else { &in_grace };
-        let closed_off = alive.iter().find_map(|node| Some((closed_off_service(view, node)?, *node)));
+        let absent = || view.state.nodes().filter(|node| is_daemon_away(node));
+        let in_grace = absent().filter(|node| is_in_grace(node, view.now_ms)).collect();
+        // Only probes tell a host that has failed from one that lacks its daemon.
+        let mut alive =
+            absent().filter(|node| is_in_grace(node, view.now_ms) || is_watched(view.state, node));
+        let closed_off = alive.find_map(|node| Some((closed_off_service(view, node)?, node)));
         Self { in_grace, closed_off }
     }
 
@@ -35,13 +35,15 @@ impl<'a> AbsentNodes<'a> {
             "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
             node.hostname, service.spec.name
         );
-        Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason))
+        Err(Blocked::new(WaitCause::Daemon, Prospect::Soon, reason))
     }
 
     /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
     pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
         let mut knowing = self.in_grace.iter().filter(|node| old.created_ms <= node.status.since_ms);
-        match knowing.find(|node| old.is_running() && view.state.may_call(&node.id, old)) {
+        match knowing
+            .find(|node| old.is_running() && !view.is_lost(old) && view.state.may_call(&node.id, old))
+        {
             Some(node) => Err(wait_for(node, "that node may still send connections to the previous task")),
             None => Ok(()),
         }
@@ -96,5 +98,5 @@ fn absent_node<'a>(view: &ServiceView<'a>, task: &Task) -> Option<&'a Node> {
 
 fn wait_for(node: &Node, why: &str) -> Blocked {
     let reason = format!("waiting up to two minutes for swarmd on {} to return: {why}", node.hostname);
-    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
+    Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }

@@ -3,7 +3,7 @@
 use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
-use crate::obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
+use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
 use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
 use crate::waiting::waiting;
@@ -251,9 +251,7 @@ impl<'a> ServiceDrain<'a> {
 
     fn is_stop_delayed(&self, slot: &SlotView<'a>) -> bool {
         let waiting = self.waiting.get(&slot.id).filter(|_| self.node.is_drained());
-        waiting.is_some_and(|waiting| {
-            waiting.cause == WaitCause::Predecessor && waiting.prospect == Prospect::Soon
-        })
+        waiting.is_some_and(|waiting| waiting.cause.is_delay() && waiting.prospect == Prospect::Soon)
     }
 
     fn has_given_up(&self, slot: &SlotView<'a>) -> bool {

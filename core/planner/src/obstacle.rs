@@ -131,8 +131,17 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
+    /// A node's daemon has to return first, or its host has to fail.
+    Daemon,
     /// The `pre_start` steps have not succeeded, or the canaries are not promoted, and the slot has no other version to run.
     Gate,
+}
+
+impl WaitCause {
+    /// True if the slot only has to wait its turn, so that no time limit and no fallback applies.
+    pub(crate) fn is_delay(self) -> bool {
+        matches!(self, Self::Predecessor | Self::Daemon)
+    }
 }
 
 /// Whether waiting can help a task that cannot be placed. The best prospect among all nodes counts.

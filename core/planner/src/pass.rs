@@ -49,7 +49,8 @@ impl<'v, 'a> Pass<'v, 'a> {
             _ => 0,
         });
         targets.into_iter().for_each(|target| pass.advance_slot(target));
-        surplus::remove(view, &mut pass.replacer.budget, &mut pass.replacer.steps);
+        surplus::remove(view, &mut pass.replacer);
+        pass.replacer.keep_called_tasks();
         pass.note_missing_nodes();
         // A failure still counts when the node of a global slot is lost or drained afterward.
         let failed = view.surplus.iter().filter(|slot| slot.id.node().is_some() && has_failed(view, slot));
@@ -98,7 +99,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         self.replacer.steps.statuses.push(status);
         let Some(blocked) = blocked else { return };
         let has_no_task = target.tasks.current.is_none();
-        if has_no_task && !matches!(blocked.cause, WaitCause::GaveUp | WaitCause::Predecessor) {
+        if has_no_task && blocked.cause != WaitCause::GaveUp && !blocked.cause.is_delay() {
             let earlier = self.versions.fallback(slot).filter(|version| *version != target.version);
             let earlier = earlier.and_then(|version| Target::new(view, slot, version, &self.adopted));
             self.replacer.fall_back(&target, blocked.prospect, earlier);

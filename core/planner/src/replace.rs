@@ -10,7 +10,7 @@
 use crate::absent::{AbsentNodes, check_can_stop};
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
-use crate::obstacle::{Blocked, Prospect, WaitCause, unavailability};
+use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::place::Placer;
 use crate::rebalance::FailingNodes;
@@ -73,6 +73,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             Some((old, Replacement::Evicted)) if !old.is_running() => self.stop([old]),
             _ if target.awaits_hook => self.hold_for_hook(target, new)?,
             Some(_) if new.is_held && self.was_held_only_for_hook(target, new) => {
+                self.absent_nodes().check_dependencies()?;
                 self.release(target, new)?
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
@@ -138,6 +139,21 @@ impl<'v, 'a> Replacer<'v, 'a> {
         {
             self.steps.unreplaced.push(old);
         }
+    }
+
+    /// Takes those tasks out of `Steps::unreplaced` that may not stop yet.
+    pub fn keep_called_tasks(&mut self) {
+        let mut unreplaced = core::mem::take(&mut self.steps.unreplaced);
+        unreplaced.retain(|task| self.may_drop(task));
+        self.steps.unreplaced = unreplaced;
+    }
+
+    /// True if the task may stop without a replacement. Otherwise it is noted as waiting.
+    pub fn may_drop(&mut self, task: &Task) -> bool {
+        let Err(blocked) = self.absent_nodes().check_callers(self.view, task) else { return true };
+        let waiting = Waiting::new(blocked, self.view.service.updated_ms);
+        self.steps.waiting.push(Waiting { slot: Some(task.slot_id()), task: Some(task.id), ..waiting });
+        false
     }
 
     /// A finished slot gets no new task. If a replacement has given up, the task that it should replace keeps running.
@@ -226,6 +242,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// The steps run on the held task's node, once the task could start there. So a version that cannot run migrates nothing.
     fn hold_for_hook(&mut self, target: &Target<'v, 'a>, held: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
+        self.absent_nodes().check_dependencies()?;
         if self.is_prepared(held) && held.status.data.missing.is_none() {
             self.steps.prepared_for_hook = Some(held);
         }

@@ -159,11 +159,11 @@ fn judge_progress(
     let awaits_nodes = has_only_skipped_slots_left
         && blocked
             .is_some_and(|blocked| matches!(blocked.prospect, Prospect::Soon | Prospect::NodeUnavailable));
-    let awaits_other_service = steps.waiting.iter().any(|waiting| waiting.cause == WaitCause::Predecessor);
+    let is_delayed = steps.waiting.iter().any(|waiting| waiting.cause.is_delay());
     let awaits_release = view.service.awaits_start() && view.state.release_involving(view.service).is_some();
     let is_waiting = awaits_nodes
         || awaits_release
-        || awaits_other_service
+        || is_delayed
         || is_step_running(view)
         || view.is_any_stopping()
         || steps.due_in_ms.is_some();

@@ -3,16 +3,22 @@
 use crate::budget::Budget;
 use crate::classify::is_evicted;
 use crate::pace::has_been_tried;
+use crate::replace::Replacer;
 use crate::slots::{ServiceView, SlotView};
-use crate::steps::Steps;
 use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
-pub fn remove<'a>(view: &ServiceView<'a>, budget: &mut Budget, steps: &mut Steps<'a>) {
+pub fn remove<'a>(view: &ServiceView<'a>, replacer: &mut Replacer<'_, 'a>) {
     let recorded = view.surplus.iter().filter(|slot| slot.record.is_some());
+    let Replacer { budget, steps, .. } = replacer;
     match view.service.spec.mode {
-        ServiceMode::Replicated { .. } => steps.changes.extend(recorded.map(remove_slot)),
+        ServiceMode::Replicated { replicas: 0 } => steps.changes.extend(recorded.map(remove_slot)),
+        ServiceMode::Replicated { .. } => {
+            let unused = recorded.filter(|slot| slot.live().all(|task| replacer.may_drop(task)));
+            let removals: Vec<_> = unused.map(remove_slot).collect();
+            replacer.steps.changes.extend(removals);
+        }
         ServiceMode::ReplicatedJob { completions, .. } => {
             let scaled_away = recorded.filter(|slot| slot.id.number() > completions && slot.tasks.is_empty());
             steps.changes.extend(stop_runs(view).into_iter().chain(scaled_away.map(remove_slot)));

@@ -4,9 +4,11 @@
 //! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual. If they
 //! fail on the target, the move turns around.
 
+use crate::absent::AbsentNodes;
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use crate::slot_version::version_with_old_rules;
+use crate::slots::ServiceView;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -83,7 +85,7 @@ fn watch(state: &State, record: &VolumeMove, now_ms: u64) -> MoveAction {
     }
 }
 
-/// `None` if the task's replacement could start at once.
+/// `None` if the task may stop, and its replacement could start at once.
 fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64) -> Option<MoveAction> {
     let (service, host) = (state.service(&old.service)?, state.hostname(record.to));
     let abort = |why: &str| {
@@ -93,7 +95,11 @@ fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64
         .tasks_in(&old.service, old.slot_id())
         .find(|task| task.is_live() && task.is_held && task.node == record.to)
     {
-        Some(new) if new.status.is_prepared => return None,
+        Some(new) if new.status.is_prepared => {
+            let view = ServiceView::new(state, service, now_ms);
+            let blocked = AbsentNodes::of(&view).check_callers(&view, old).err()?;
+            return Some(MoveAction::Wait { reason: blocked.reason, limit_ms: PHASE_MS });
+        }
         Some(new) if new.status.data.missing.is_some() => return Some(abort(&new.status.message)),
         Some(new) if new.status.failures > 0 => return Some(abort(&new.status.describe_failure())),
         Some(_) => {}

@@ -45,6 +45,8 @@ pub struct ServiceFacts {
     pub is_promotable: bool,
     /// Why the scheduler cannot place or start a task.
     pub obstacle: Option<String>,
+    /// The obstacle is a node without its daemon. The rollout outlasts that, so the release has to as well.
+    pub awaits_daemon: bool,
     /// Those with a node, the most recently changed one last.
     pub tasks: Vec<TaskFacts>,
 }

@@ -248,7 +248,9 @@ fn limit(service: &ServiceFacts, text: &str) -> Option<Limit> {
     if service.tasks.iter().any(lacks_volume) {
         return limit(MISSING_VOLUME_MS, FailureCause::MissingVolume, text);
     }
-    if service.is_in_update() && service.obstacle.is_none() && !service.awaits_start {
+    if service.awaits_daemon
+        || (service.is_in_update() && service.obstacle.is_none() && !service.awaits_start)
+    {
         return None;
     }
     if keeps_exiting(service) {

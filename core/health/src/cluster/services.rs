@@ -31,6 +31,8 @@ pub enum ServiceTrouble {
     Job(JobProblem),
     /// A node that could run its tasks is down, paused or drained.
     NodeUnavailable(String),
+    /// Its tasks cannot change while the daemon of some node is away.
+    AwaitsDaemon(String),
     /// The matching nodes lack CPU, memory or a host port, or are at a limit.
     NodesFull(String),
     /// No node matches its placement rules.
@@ -77,11 +79,16 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         )
     };
     let (code, what, fix) = match trouble {
-ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
+        ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         ServiceTrouble::VolumeHidden { target, volume } => return hidden_volume(name, target, volume),
         ServiceTrouble::NodeUnavailable(reason) => unplaced(
             reason,
             &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),
+        ),
+        ServiceTrouble::AwaitsDaemon(reason) => (
+            "service-unplaced",
+            format!("Service \"{name}\" is {reason}."),
+            "Start swarmd on that node. If the node will not return, remove it.".into(),
         ),
         ServiceTrouble::NodesFull(reason) => unplaced(
             reason,

@@ -1,11 +1,11 @@
 //! Reads the facts for a release from the replicated state.
 
 use crate::counts::{count_wanted, finished_slots};
-use crate::obstacle::WaitCause;
+use crate::obstacle::{WaitCause, Waiting};
 use crate::pace::has_recorded_monitor_run;
 use crate::runs::next_run_ms;
 use crate::waiting::waiting;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use swarm_model::{HookRun, NodeState, ReleaseRun, Service, SlotResult, StepKind, StepState, Task};
 use swarm_release::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
@@ -23,7 +23,10 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
                 facts.services.entry(name.clone()).or_insert_with(|| service_facts(state, service, now_ms));
             // These two cost a pass of the scheduler and the parsing of a spec.
             if step.state == StepState::Running && *name == step.name {
-                known.obstacle = obstacle(state, service, now_ms);
+                let obstacle = obstacle(state, service, now_ms);
+                known.awaits_daemon =
+                    obstacle.as_ref().is_some_and(|waiting| waiting.cause == WaitCause::Daemon);
+                known.obstacle = obstacle.map(|waiting| waiting.reason);
                 known.max_attempts = TaskTemplate::parse(&service.spec.template)
                     .unwrap_or_default()
                     .restart_policy
@@ -90,9 +93,6 @@ fn is_reachable(state: &State, task: &Task) -> bool {
     node.and_then(|node| node.engine.as_ref()).is_some_and(|engine| !engine.is_away)
 }
 
-fn obstacle(state: &State, service: &Service, now_ms: u64) -> Option<String> {
-    waiting(state, service, now_ms)
-        .into_iter()
-        .find(|waiting| waiting.cause != WaitCause::Gate)
-        .map(|waiting| waiting.reason)
+fn obstacle(state: &State, service: &Service, now_ms: u64) -> Option<Waiting> {
+    waiting(state, service, now_ms).into_iter().find(|waiting| waiting.cause != WaitCause::Gate)
 }

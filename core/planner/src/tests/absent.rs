@@ -1,9 +1,47 @@
 //! Tests replacements while a node is in its grace.
 
 use super::drains::on_h1;
+use super::hooks::read;
+use super::volumes::with_volume;
 use super::*;
 
+fn published(spec: StoredSpec) -> StoredSpec {
+    let port = ServicePort {
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: Some(8080),
+        mode: PublishMode::Ingress,
+        ip: None,
+    };
+    StoredSpec { ports: vec![port], ..spec }
+}
+
+fn on_network(spec: StoredSpec) -> StoredSpec {
+    StoredSpec {
+        networks: vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }],
+        ..spec
+    }
+}
+
 impl Cluster {
+    /// `web` is service 1. It shares a network with service 2, which has a volume on another node.
+    fn with_database(web: StoredSpec) -> Self {
+        let mut cluster = Self::new();
+        let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
+        cluster.ask(Command::CreateNetwork(CreateNetwork {
+            id: id(7),
+            spec,
+            avoid: Vec::new(),
+            is_ingress: false,
+        }));
+        cluster.create(1, on_network(web));
+        cluster.settle();
+        cluster.create(2, on_network(with_volume("db", 1, "data")));
+        cluster.settle();
+        assert_ne!(cluster.node_of(1), cluster.node_of(2));
+        cluster
+    }
+
     fn begin_grace(&mut self, n: u64) {
         self.ask(Command::AnnounceStop(AnnounceStop { node: id(n), session: id(n) }));
         self.lose(n);
@@ -47,15 +85,8 @@ fn stop_first_drain_waits_for_the_daemon_of_the_old_task() {
 fn update_keeps_the_targets_of_a_node_until_its_grace_ends() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         let mut cluster = Cluster::new();
-        let mut spec = replicated(1);
+        let mut spec = published(replicated(1));
         spec.update.order = order;
-        spec.ports = vec![ServicePort {
-            protocol: Protocol::Tcp,
-            target: 80,
-            published: Some(8080),
-            mode: PublishMode::Ingress,
-            ip: None,
-        }];
         cluster.create(1, spec);
         cluster.settle();
         let old = cluster.live(1)[0].id;
@@ -89,27 +120,11 @@ fn held_successor_leaves_a_node_in_its_grace_unless_it_has_data() {
 #[test]
 fn update_starts_no_task_that_could_not_reach_its_database() {
     for returns in [true, false] {
-        let mut cluster = Cluster::new();
-        let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
-        cluster.ask(Command::CreateNetwork(CreateNetwork {
-            id: id(7),
-            spec,
-            avoid: Vec::new(),
-            is_ingress: false,
-        }));
-        let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
-        let mut web = StoredSpec { networks, ..replicated(1) };
-        let mut database = StoredSpec { name: "db".parse().unwrap(), ..web.clone() };
+        let mut web = replicated(1);
         web.update.order = UpdateOrder::StartFirst;
-        database.local_volumes.extend(["data".into()]);
-        cluster.create(1, web);
-        cluster.settle();
-        cluster.create(2, database);
-        cluster.settle();
+        let mut cluster = Cluster::with_database(web);
         let old = cluster.live(1)[0].id;
         let away = cluster.node_of(2);
-        assert_ne!(away, cluster.node_of(1));
-
         cluster.begin_grace(away);
         cluster.update(1, |spec| spec.template = "new".into());
         for _minute in 0..12 {
@@ -123,4 +138,68 @@ fn update_starts_no_task_that_could_not_reach_its_database() {
         }
         cluster.assert_replaces(old);
     }
+}
+
+#[test]
+fn hook_does_not_begin_while_it_could_not_reach_the_database() {
+    let one = r#"{"Replicated": {"Replicas": 1}}"#;
+    let mut cluster = Cluster::with_database(read("v1", "", one, ""));
+    let old = cluster.live(1)[0].id;
+    let hooked = read("v2", r#""swarm.pre-start": "[{\"command\": [\"migrate\"]}]""#, one, "");
+    cluster.update(1, |spec| *spec = StoredSpec { networks: spec.networks.clone(), ..hooked });
+    cluster.lead();
+    assert!(cluster.live(1).iter().any(|task| task.is_held));
+    let away = cluster.node_of(2);
+    cluster.begin_grace(away);
+    cluster.assert_awaits_daemon(away, old);
+    assert!(cluster.service(1).current_hook().is_none());
+    cluster.connect(away);
+    cluster.lead();
+    assert!(cluster.service(1).current_hook().is_some());
+}
+
+#[test]
+fn scaling_down_waits_for_a_node_in_its_grace_unless_no_task_remains() {
+    for (replicas, kept) in [(1, 2), (0, 0)] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, published(replicated(2)));
+        cluster.settle();
+        cluster.begin_grace(4);
+        cluster.scale(1, replicas);
+        cluster.settle_for_now();
+        assert_eq!(cluster.live(1).len(), kept);
+        cluster.settle();
+        assert_eq!(cluster.live(1).len(), replicas as usize);
+    }
+}
+
+#[test]
+fn drain_keeps_a_global_task_for_a_node_in_its_grace() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, published(spec("web", ServiceMode::Global)));
+    cluster.settle();
+    let old = cluster.state.tasks_on(&id(1)).next().unwrap().id;
+    cluster.begin_grace(4);
+    cluster.set_availability(1, Availability::Drain);
+    cluster.assert_awaits_daemon(4, old);
+    cluster.connect(4);
+    cluster.settle();
+    assert_eq!(cluster.hosts(1), "h0 h2 h3 h4");
+}
+
+#[test]
+fn volume_move_waits_for_the_daemon_of_a_client() {
+    let mut cluster = Cluster::with_database(replicated(1));
+    let client = cluster.node_of(1);
+    let old = cluster.live(2)[0].id;
+    assert_eq!(cluster.begin_move(1, cluster.node_of(2), 4), Reply::Done);
+    cluster.settle_for_now();
+    cluster.begin_grace(client);
+    let action = |cluster: &Cluster| {
+        next_move_action(&cluster.state, cluster.state.unfinished_moves().next().unwrap(), cluster.now_ms)
+    };
+    assert!(matches!(action(&cluster), Some(MoveAction::Wait { .. })));
+    assert!(cluster.state.task(&old).unwrap().wanted);
+    cluster.connect(client);
+    assert_eq!(action(&cluster), Some(MoveAction::StopTasks));
 }

@@ -146,6 +146,15 @@ fn rollback_of_a_namesake_does_not_reopen_a_removal() {
 }
 
 #[test]
+fn step_that_waits_for_a_daemon_does_not_stall() {
+    let mut stack = Stack::default();
+    stack.add("web", Deploy, Running);
+    stack.service("web").obstacle = Some("waiting for swarmd".into());
+    stack.service("web").awaits_daemon = true;
+    assert_eq!([0, 2 * STALL_MS].map(|now_ms| stack.at(now_ms)), [Next::Watch, Next::Watch]);
+}
+
+#[test]
 fn only_a_new_situation_restarts_the_stall_timer() {
     let mut stack = Stack::default();
     stack.add("web", Deploy, Running);
