@@ -24,6 +24,15 @@ pub const PORT_SET: &str = "ports";
 /// The engine names the ports of containers so. Any other port is an uplink that an operator has added.
 pub const CONTAINER_PORT_PREFIX: &str = "veth";
 
+/// Which bridges the rule for two new ports applies to.
+#[derive(Debug, Clone, Copy)]
+pub enum SubnetScope {
+    /// While no daemon updates the tables, the engine may delete the bridge and give its subnet to another.
+    OwnBridge,
+    /// For a kernel without `meta ibrname`.
+    AllBridges,
+}
+
 pub struct Isolation {
     /// Family `bridge` comes first.
     chains: [Chain; 3],
@@ -38,10 +47,11 @@ struct Chain {
 
 impl Isolation {
     /// `None` if nft cannot express the bridge's name.
-    pub fn of(gateway: &EngineGateway) -> Option<Self> {
+    pub fn of(gateway: &EngineGateway, scope: SubnetScope) -> Option<Self> {
         let bridge = quote(&gateway.bridge)?;
+        let subnets = &gateway.subnets;
         Some(Self {
-            chains: [bridged(&gateway.subnets), routed(&bridge, gateway), hairpin(&bridge, &gateway.subnets)],
+            chains: [bridged(&bridge, subnets, scope), routed(&bridge, gateway), hairpin(&bridge, subnets)],
         })
     }
 
@@ -82,15 +92,19 @@ pub fn removal() -> String {
 }
 
 /// Runs before `br_netfilter` (priority -1), which changes the packet type.
-fn bridged(subnets: &[IpNet]) -> Chain {
+fn bridged(bridge: &str, subnets: &[IpNet], scope: SubnetScope) -> Chain {
     let mut rules = Vec::from([
         // The frame was sent to the host, and `br_netfilter` has redirected it to the target of a published port.
         "meta pkttype host accept".into(),
         format!("iifname @{PORT_SET} oifname \"{CONTAINER_PORT_PREFIX}*\" drop"),
         format!("iifname \"{CONTAINER_PORT_PREFIX}*\" oifname @{PORT_SET} drop"),
     ]);
+    let on_bridge = match scope {
+        SubnetScope::OwnBridge => format!("meta ibrname {bridge} "),
+        SubnetScope::AllBridges => String::new(),
+    };
     let between_containers =
-        format!("iifname \"{CONTAINER_PORT_PREFIX}*\" oifname \"{CONTAINER_PORT_PREFIX}*\"");
+        format!("{on_bridge}iifname \"{CONTAINER_PORT_PREFIX}*\" oifname \"{CONTAINER_PORT_PREFIX}*\"");
     for subnet in subnets {
         rules.push(format!("{between_containers} {} daddr {subnet} drop", protocol(subnet)));
     }
@@ -135,7 +149,9 @@ fn unlisted_ports_and_other_bridges_are_isolated() {
         other_bridges: ["br-1".into()].into(),
         ..EngineGateway::default()
     };
-    let text = Isolation::of(&gateway).unwrap().text(&BTreeSet::new());
-    assert!(text.contains(r#"oifname "veth*" ip daddr 172.30.0.0/24 drop"#), "{text}");
+    let text = Isolation::of(&gateway, SubnetScope::OwnBridge).unwrap().text(&BTreeSet::new());
+    let by_subnet =
+        r#"ibrname "docker_gwbridge" iifname "veth*" oifname "veth*" ip daddr 172.30.0.0/24 drop"#;
+    assert!(text.contains(by_subnet), "{text}");
     assert!(text.contains(r#"!= { "docker_gwbridge", "br-1", "swarm_gwbridge" } accept"#), "{text}");
 }

@@ -9,7 +9,9 @@ use crate::netlink::uapi::{NFT_DEL_SETELEM, NFT_FAMILY_BRIDGE, NFT_FAMILY_INET, 
 use crate::netlink::wire::{self, Messages};
 use std::collections::BTreeSet;
 use swarm_model::EngineGateway;
-use swarm_overlay::isolation::{CONTAINER_PORT_PREFIX, ISOLATION_TABLE, Isolation, PORT_SET, removal};
+use swarm_overlay::isolation::{
+    CONTAINER_PORT_PREFIX, ISOLATION_TABLE, Isolation, PORT_SET, SubnetScope, removal,
+};
 
 /// Makes the tables match the bridge and its current ports; `None` removes them.
 pub fn ensure_isolation(gateway: Option<&EngineGateway>) -> Result<(), KernelError> {
@@ -18,14 +20,23 @@ pub fn ensure_isolation(gateway: Option<&EngineGateway>) -> Result<(), KernelErr
     let Some(gateway) = gateway else {
         return if loaded.is_empty() { Ok(()) } else { nft::load(&removal()) };
     };
-    let isolation = Isolation::of(gateway).ok_or_else(|| KernelError::Rules {
-        reason: format!("nft cannot match the interface name {:?}", gateway.bridge),
-    })?;
+    let preferred = isolation(gateway, SubnetScope::OwnBridge)?;
+    let fallback = isolation(gateway, SubnetScope::AllBridges)?;
     let ports = container_ports(&gateway.bridge)?;
-    match filter::compare_rules(&loaded, ISOLATION_TABLE, isolation.expected()) {
-        LoadedRules::Expected => update_ports(&mut socket, &ports),
-        LoadedRules::None | LoadedRules::Other => nft::load(&isolation.text(&ports)),
+    if is_loaded(&loaded, &preferred) || is_loaded(&loaded, &fallback) {
+        return update_ports(&mut socket, &ports);
     }
+    nft::load(&preferred.text(&ports)).or_else(|_| nft::load(&fallback.text(&ports)))
+}
+
+fn isolation(gateway: &EngineGateway, scope: SubnetScope) -> Result<Isolation, KernelError> {
+    Isolation::of(gateway, scope).ok_or_else(|| KernelError::Rules {
+        reason: format!("nft cannot match the interface name {:?}", gateway.bridge),
+    })
+}
+
+fn is_loaded(rules: &[Answer], isolation: &Isolation) -> bool {
+    matches!(filter::compare_rules(rules, ISOLATION_TABLE, isolation.expected()), LoadedRules::Expected)
 }
 
 fn loaded_rules(socket: &mut NetlinkSocket) -> Result<Vec<Answer>, KernelError> {
