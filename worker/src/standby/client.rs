@@ -126,8 +126,13 @@ impl RunningStandby {
     }
 
     pub(super) async fn drain(mut self) {
-        if let Err(error) = self.call::<()>(Request::Drain).await {
-            // An idle standby may exit before its response is sent.
+        let Err(error) = self.call::<()>(Request::Drain).await else { return };
+        // An idle standby may exit before its response is sent. If it has died earlier, its successor has its socket's path.
+        let has_exited = matches!(
+            error.kind(),
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+        );
+        if !has_exited {
             tracing::debug!(%error, "the standby has not confirmed its drain");
             self.kill().await;
         }
@@ -175,4 +180,15 @@ fn control_sockets(run_dir: &Path) -> SocketDirectory {
 fn process_of(connection: &Connection) -> Option<Process> {
     let pid = connection.peer()?.pid().filter(|pid| pid.cast_unsigned() != std::process::id())?;
     Process::open(pid).ok()
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn drain_of_a_dead_standby_leaves_the_socket_of_its_successor() {
+    let run_dir = tempfile::tempdir().unwrap();
+    let sockets = control_sockets(run_dir.path());
+    let (dead, _) = sockets.create().await.unwrap();
+    let (successor, _listener) = sockets.create().await.unwrap();
+    RunningStandby::new(dead, None).drain().await;
+    assert!(successor.path().exists());
 }
