@@ -3,7 +3,7 @@
 //! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and `lost` waits for the node. Silence
 //! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none.
 
-use crate::lost::{ANNOUNCED_STOP_MS, awaited_until, is_node_lost};
+use crate::lost::{ANNOUNCED_STOP_MS, awaited_until, has_running_engine, is_daemon_away, is_node_lost};
 use crate::timers::Now;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -73,7 +73,7 @@ impl HostWatch {
             host.overdue_ms = awaited_until(node).and_then(|until| now.wall_ms.checked_sub(until));
             let is_doubted = !is_ready(node) || suspects.contains(&node.id);
             // Other services may wait for a task that has outlasted the grace (`absent`).
-            let is_awaited = || node.announced_stop && state.tasks_on(&node.id).any(|task| task.wanted);
+            let is_awaited = || is_daemon_away(node) && state.tasks_on(&node.id).any(|task| task.wanted);
             let needs_probes = leads && is_doubted && (!is_node_lost(node, now.wall_ms) || is_awaited());
             host.doubt = needs_probes.then_some(host.doubt.unwrap_or_default());
         }
@@ -154,11 +154,9 @@ impl WatchedHost {
 
     fn may_get_grace(&self, node: &Node) -> bool {
         let outage_ms = self.outage.map_or(0, |outage| outage.last_ms.saturating_sub(outage.first_ms));
-        // A host that shuts down stops its engine first.
-        let runs_containers = node.engine.as_ref().is_some_and(|engine| !engine.is_away);
         node.status.state == NodeState::Unknown
             && !node.announced_stop
-            && runs_containers
+            && has_running_engine(node)
             && outage_ms < ANNOUNCED_STOP_MS
     }
 

@@ -20,9 +20,16 @@ pub fn is_in_grace(node: &Node, now_ms: u64) -> bool {
     is_daemon_away(node) && !is_node_lost(node, now_ms)
 }
 
-/// True if the daemon has stopped or crashed, and its host is not known to have failed.
+/// True if the daemon has stopped or crashed, and neither its host nor its engine is known to have failed.
 pub fn is_daemon_away(node: &Node) -> bool {
-    node.announced_stop && matches!(node.status.state, NodeState::Unknown | NodeState::Down)
+    node.announced_stop
+        && has_running_engine(node)
+        && matches!(node.status.state, NodeState::Unknown | NodeState::Down)
+}
+
+/// Without one, a grace has no containers to preserve.
+pub fn has_running_engine(node: &Node) -> bool {
+    node.engine.as_ref().is_some_and(|engine| !engine.is_away)
 }
 
 /// True if the task's node is lost, or has been removed.
@@ -32,6 +39,6 @@ pub fn is_task_lost(state: &State, task: &Task, now_ms: u64) -> bool {
 
 /// When the wait for a restarting daemon ends. `None` if the node is not restarting.
 pub fn awaited_until(node: &Node) -> Option<u64> {
-    let is_restarting = node.announced_stop && node.status.state == NodeState::Down;
+    let is_restarting = is_daemon_away(node) && node.status.state == NodeState::Down;
     is_restarting.then(|| node.status.since_ms.saturating_add(ANNOUNCED_STOP_MS))
 }

@@ -5,6 +5,7 @@
 //! fail on the target, the move turns around.
 
 use crate::absent::AbsentNodes;
+use crate::lost::has_running_engine;
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use crate::slot_version::version_with_old_rules;
@@ -191,5 +192,5 @@ fn hindrance(
 }
 
 fn is_reachable(node: &Node) -> bool {
-    node.status.state == NodeState::Ready && node.engine.as_ref().is_some_and(|engine| !engine.is_away)
+    node.status.state == NodeState::Ready && has_running_engine(node)
 }

@@ -48,7 +48,8 @@ pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, re
     if host.engine.is_served() {
         host.task_board.note_engine_ended();
     }
-    if timed_out {
+    // The daemon may be stopped before the next search, and its tasks would then get a grace.
+    if timed_out || !engine.listens() {
         host.task_board.note_no_engine();
     }
     host.engine.set_troubles(if timed_out { vec![EngineTrouble::NoAnswer] } else { Vec::new() });

@@ -180,3 +180,16 @@ fn probes_do_not_fill_the_accept_queue_of_a_frozen_daemon() {
     leader.run(150, false);
     assert!(!leader.is_awaited());
 }
+
+#[test]
+fn daemon_that_ends_after_its_engine_gets_no_grace() {
+    for end_daemon in [Watcher::crash, Watcher::stop] {
+        let mut leader = Watcher::new();
+        let known = leader.cluster.state.node(&id(2)).unwrap().engine.clone().unwrap();
+        let engine = Some(Engine { is_away: true, ..known });
+        leader.cluster.ask(Command::NoteEngine(NoteEngine { node: id(2), session: id(2), engine }));
+        end_daemon(&mut leader);
+        leader.run(1, true);
+        assert!(!leader.keeps_tasks_when_down());
+    }
+}
