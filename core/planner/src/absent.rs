@@ -7,13 +7,13 @@ use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeState, Service, Task};
+use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, stack_name};
 use swarm_services::moves_stop_first;
 
 pub struct AbsentNodes<'a> {
     in_grace: Vec<&'a Node>,
-    /// A service that the running tasks may depend on, and that new tasks could not reach, with its node.
-    closed_off: Option<(&'a Service, &'a Node)>,
+    /// The services that the running tasks may depend on, and that new tasks could not reach, with their nodes.
+    closed_off: Vec<(&'a Service, &'a Node)>,
 }
 
 impl<'a> AbsentNodes<'a> {
@@ -21,21 +21,28 @@ impl<'a> AbsentNodes<'a> {
         let absent = || view.state.nodes().filter(|node| is_daemon_away(node));
         let in_grace = absent().filter(|node| is_in_grace(node, view.now_ms)).collect();
         // Only probes tell a host that has failed from one that lacks its daemon.
-        let mut alive =
-            absent().filter(|node| is_in_grace(node, view.now_ms) || is_watched(view.state, node));
-        let closed_off = alive.find_map(|node| Some((closed_off_service(view, node)?, node)));
+        let alive = absent().filter(|node| is_in_grace(node, view.now_ms) || is_watched(view.state, node));
+        let with_services =
+            |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
+        let closed_off = alive.flat_map(with_services).collect();
         Self { in_grace, closed_off }
     }
 
     /// Fails if a new task would take requests from the running ones, without reaching everything that they reach. This lasts beyond
     /// the grace, for as long as the host lives.
     pub fn check_dependencies(&self) -> Result<(), Blocked> {
-        let Some((service, node)) = self.closed_off else { return Ok(()) };
-        let reason = format!(
-            "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
-            node.hostname, service.spec.name
-        );
-        Err(Blocked::new(WaitCause::Daemon, Prospect::Soon, reason))
+        self.closed_off.first().map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
+    }
+
+    /// The same for a slot in which nothing runs. Waiting costs a replica there, so after the grace it takes a sign of a dependency.
+    pub fn check_likely_dependencies(&self, view: &ServiceView<'_>) -> Result<(), Blocked> {
+        let is_awaited = |(service, node): &&(&Service, &Node)| {
+            is_in_grace(node, view.now_ms) || is_likely_dependency(&view.service.spec, &service.spec)
+        };
+        self.closed_off
+            .iter()
+            .find(is_awaited)
+            .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
     /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
@@ -50,19 +57,32 @@ impl<'a> AbsentNodes<'a> {
     }
 }
 
-/// Another service that shares a network with this one's running tasks, and runs on this node and on none that has a daemon.
-fn closed_off_service<'a>(view: &ServiceView<'a>, node: &Node) -> Option<&'a Service> {
+/// The other services that share a network with this one's running tasks, and run on this node and on none that has a daemon.
+fn closed_off_services<'a>(view: &ServiceView<'a>, node: &Node) -> Vec<&'a Service> {
     let state = view.state;
     let is_serving = |task: &&Task| task.wanted && task.is_running();
     let is_reachable = |task: &Task| !view.is_lost(task) && absent_node(view, task).is_none();
-    let own = state.tasks_of(&view.service.id).filter(is_serving).find(|task| !view.is_lost(task))?;
+    let own = state.tasks_of(&view.service.id).filter(is_serving).find(|task| !view.is_lost(task));
+    let Some(own) = own else { return Vec::new() };
     state
         .tasks_on(&node.id)
         .filter(is_serving)
         .filter(|task| task.service != own.service && state.share_network(task, own))
         .filter_map(|task| state.service(&task.service))
         .filter(|service| !service.spec.mode.is_job())
-        .find(|service| !state.tasks_of(&service.id).filter(is_serving).any(is_reachable))
+        .filter(|service| !state.tasks_of(&service.id).filter(is_serving).any(is_reachable))
+        .collect()
+}
+
+/// True if both belong to one stack, or the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`.
+fn is_likely_dependency(caller: &StoredSpec, other: &StoredSpec) -> bool {
+    let aliases = other.networks.iter().flat_map(|network| &network.aliases);
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
+    let is_named = |name: &DnsName| {
+        caller.template.split(is_separator).any(|word| word.eq_ignore_ascii_case(name.as_str()))
+    };
+    let stack = stack_name(&caller.labels);
+    (stack.is_some() && stack == stack_name(&other.labels)) || aliases.chain([&other.name]).any(is_named)
 }
 
 /// Fails if the task runs, and no daemon is there to stop it. It would get no more traffic, while its successor waits for its exit.
@@ -94,6 +114,14 @@ fn is_tied(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
 
 fn absent_node<'a>(view: &ServiceView<'a>, task: &Task) -> Option<&'a Node> {
     view.state.node(&task.node).filter(|node| is_in_grace(node, view.now_ms))
+}
+
+fn wait_for_service(service: &Service, node: &Node) -> Blocked {
+    let reason = format!(
+        "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
+        node.hostname, service.spec.name
+    );
+    Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }
 
 fn wait_for(node: &Node, why: &str) -> Blocked {

@@ -188,7 +188,11 @@ impl<'v, 'a> Replacer<'v, 'a> {
         if !self.has_turn(target) || self.placer.is_exhausted() {
             return Ok(());
         }
-        self.absent_nodes().check_dependencies()?;
+        if target.tasks.is_old_serving() || target.awaits_hook {
+            self.absent_nodes().check_dependencies()?;
+        } else {
+            self.absent_nodes().check_likely_dependencies(self.view)?;
+        }
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
         let stops_first = idle_evicted.is_some() || self.stops_first(target);

@@ -4,6 +4,7 @@ use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
+use alloc::sync::Arc;
 
 fn published(spec: StoredSpec) -> StoredSpec {
     let port = ServicePort {
@@ -202,4 +203,26 @@ fn volume_move_waits_for_the_daemon_of_a_client() {
     assert!(cluster.state.task(&old).unwrap().wanted);
     cluster.connect(client);
     assert_eq!(action(&cluster), Some(MoveAction::StopTasks));
+}
+
+#[test]
+fn lost_replica_waits_beyond_the_grace_only_for_a_likely_dependency() {
+    for (url, stack, is_replaced) in
+        [("pg://db/x", "a", false), ("pg://db2/x", "b", false), ("pg://db2/x", "a", true)]
+    {
+        let template = format!(r#"{{"ContainerSpec":{{"Env":["URL={url}"]}}}}"#).into();
+        let mut cluster = Cluster::with_database(StoredSpec { template, ..replicated(2) });
+        for (service, stack) in [(1, stack), (2, "b")] {
+            let labels = Arc::new([(swarm_model::STACK_LABEL.into(), stack.into())].into());
+            cluster.update(service, |spec| spec.labels = labels);
+        }
+        cluster.settle();
+        let lost = cluster.live(1)[0].id;
+        let away = cluster.node_of(2);
+        cluster.begin_grace(away);
+        cluster.lose(cluster.node_of(1));
+        cluster.assert_awaits_daemon(away, lost);
+        cluster.settle();
+        assert_eq!(cluster.live(1).iter().all(|task| task.id != lost), is_replaced, "{url} {stack}");
+    }
 }
