@@ -137,6 +137,7 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 missing: status.missing_data.map(Into::into),
                 notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },
+            has_exited_unattended: false,
         }
     }
 }

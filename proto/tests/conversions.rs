@@ -103,7 +103,7 @@ prop_compose! {
             notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),
         };
-        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data }
+        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data, has_exited_unattended: false }
     }
 }
 prop_compose! {

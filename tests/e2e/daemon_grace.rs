@@ -53,6 +53,32 @@ mod slow {
     }
 
     #[test]
+    fn task_is_replaced_if_its_engine_stops_after_the_daemon() {
+        scenario(Setup::hosts(2), |w| {
+            let engines = form(w, 2)?;
+            let h1 = w.host(1);
+            let h2 = w.host(2);
+            run_task_on(h2, h1)?;
+            // Only an exit of the engine moves a task with this policy.
+            swarm(h1, "docker service update -d --no-resolve-image --restart-condition on-failure web")?
+                .ok()?;
+            h2.stop()?;
+            wait_until_down(h2, h1)?;
+            engines[1].stop()?;
+            container_of(h1, "web", "")?;
+
+            h2.start()?;
+            eventually("the daemon has the gossip port again", || {
+                let listeners = h2.sh("ss -tlnpH sport = 7946")?.ok()?;
+                ensure!(listeners.contains(r#""swarmd""#), "{listeners}");
+                Ok(())
+            })?;
+            ensure!(!h2.log().contains("gossip is disabled"));
+            Ok(())
+        });
+    }
+
+    #[test]
     fn frozen_daemon_keeps_its_task_but_a_firewalled_host_does_not() {
         scenario(Setup::hosts(2), |w| {
             let _engines = form(w, 2)?;

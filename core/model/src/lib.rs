@@ -31,6 +31,7 @@ mod engine;
 mod engine_gateway;
 mod epoch;
 mod esp;
+mod exit_report;
 mod finding;
 mod gates;
 mod grants;
@@ -117,6 +118,7 @@ pub use engine::{Engine, Resources};
 pub use engine_gateway::{EngineGateway, GATEWAY_NETWORK};
 pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS};
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
+pub use exit_report::ExitReport;
 pub use finding::{ClusterFinding, Finding, NodeRef, Severity};
 pub use gates::{
     CANARY_LABEL, Gates, HookFailure, HookRun, HookState, JobOrigin, MAX_HOOK_STEPS, PRE_START_LABEL,

@@ -147,6 +147,10 @@ pub struct TaskStatus {
     pub last_attempt: Option<AttemptEnd>,
     #[serde(default, skip_serializing_if = "DataStatus::is_empty")]
     pub data: DataStatus,
+    /// True if its container has exited while the daemon was away. The leader sets it, and the node's next report clears it. Since
+    /// `CRASH_GRACE_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_exited_unattended: bool,
 }
 
 impl TaskStatus {
@@ -174,8 +178,8 @@ impl TaskStatus {
 
     /// True if a container runs, even if it is not healthy yet.
     pub fn has_running_container(&self) -> bool {
-        let has_exited =
-            self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == self.container);
+        let has_exited = self.has_exited_unattended
+            || self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == self.container);
         match self.state {
             TaskState::Running => true,
             TaskState::Starting => !self.container.is_empty() && !has_exited,

@@ -8,7 +8,7 @@ use crate::{anonymous, volumes};
 use alloc::format;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, stack_name};
-use swarm_services::moves_stop_first;
+use swarm_services::{DataKind, data_left_behind, moves_stop_first};
 
 pub struct AbsentNodes<'a> {
     in_grace: Vec<&'a Node>,
@@ -98,16 +98,19 @@ pub fn is_stranded(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> 
     let spec = &view.service.spec;
     // A task that is not held may have a container that its node has not reported.
     let may_run_twice = || !spec.mode.is_job() && !moves_stop_first(spec);
+    let has_not_started = || !task.status.has_had_container() && (task.is_held || may_run_twice());
+    let has_bind_mount =
+        || data_left_behind(view.service, task).iter().any(|data| data.kind == DataKind::BindMount);
     absent_node(view, task).is_some_and(|node| node.status.state == NodeState::Down)
-        && !task.status.has_had_container()
-        && (task.is_held || may_run_twice())
+        && (has_not_started() || (task.status.has_exited_unattended && !has_bind_mount()))
         && !is_tied(view, slot, task)
 }
 
 /// True if the slot belongs to the task's node, has data, or has to wait for another task there anyway.
 fn is_tied(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
+    let may_run = |other: &Task| other.status.has_had_container() && !other.status.has_exited_unattended;
     slot.id.node().is_some()
-        || slot.tasks.iter().any(|other| other.node == task.node && other.status.has_had_container())
+        || slot.tasks.iter().any(|other| other.node == task.node && may_run(other))
         || !matches!(volumes::home(view, slot.id, task.version), Ok(None))
         || anonymous::homes(view).get(&slot.id).is_some_and(|home| home.has_data && home.node.id == task.node)
 }

@@ -1,14 +1,16 @@
 //! Decides whether a node that has lost its session keeps its tasks, from probes of its host.
 //!
 //! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and `lost` waits for the node. Silence
-//! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none.
+//! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none. A probe
+//! also brings word of the containers that have exited since, for which the grace has nothing to preserve.
 
 use crate::lost::{ANNOUNCED_STOP_MS, awaited_until, has_running_engine, is_daemon_away, is_node_lost};
 use crate::timers::Now;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState};
-use swarm_state::{AnnounceStop, Command, State};
+use swarm_model::{CRASH_GRACE_LEVEL, ExitReport, Node, NodeId, NodeState, Task, TaskId};
+use swarm_services::restarts_after_unknown_exit;
+use swarm_state::{AnnounceStop, Command, MAX_TASKS_PER_COMMAND, State};
 
 /// A host has failed when it has missed this many probes in a row.
 const MAX_MISSED_PROBES: u32 = 2;
@@ -36,6 +38,8 @@ struct WatchedHost {
     /// Only the leader has doubts.
     doubt: Option<Doubt>,
     outage: Option<Outage>,
+    /// From the last probe, until the next round has acted on it.
+    exits: ExitReport,
 }
 
 /// The results of the probes since a node lost its session or was reported as unreachable.
@@ -105,9 +109,15 @@ impl HostWatch {
         }
     }
 
-    /// The commands that begin and end graces.
-    pub fn commands(&self, state: &State) -> Vec<Command> {
-        self.hosts.iter().filter_map(|(id, host)| host.command(state, state.node(id)?)).collect()
+    pub fn note_exits(&mut self, node: &NodeId, exits: ExitReport) {
+        if let Some(host) = self.hosts.get_mut(node) {
+            host.exits = exits;
+        }
+    }
+
+    /// The commands that begin and end graces, and record exits. A command that is lost is repeated after the next probe.
+    pub fn take_commands(&mut self, state: &State) -> Vec<Command> {
+        self.hosts.iter_mut().filter_map(|(id, host)| host.take_command(state, state.node(id)?)).collect()
     }
 
     /// True if the probes stand in for a second report that the node is unreachable, because no third node could make one. With more
@@ -160,14 +170,37 @@ impl WatchedHost {
             && outage_ms < ANNOUNCED_STOP_MS
     }
 
-    fn command(&self, state: &State, node: &Node) -> Option<Command> {
+    fn take_command(&mut self, state: &State, node: &Node) -> Option<Command> {
+        let exits = core::mem::take(&mut self.exits);
         let session = state.session(&node.id)?.id;
         if self.has_died() && node.announced_stop && !is_ready(node) {
             return Some(Command::EndGrace { node: node.id, session });
         }
-        let begins_grace = self.is_alive() && self.may_get_grace(node);
-        begins_grace.then_some(Command::AnnounceStop(AnnounceStop { node: node.id, session }))
+        if self.is_alive() && self.may_get_grace(node) {
+            return Some(Command::AnnounceStop(AnnounceStop { node: node.id, session }));
+        }
+        let tasks = new_exits(state, node, &exits);
+        (is_daemon_away(node) && !tasks.is_empty()).then_some(Command::NoteExits {
+            node: node.id,
+            session,
+            tasks,
+        })
     }
+}
+
+/// The tasks that count as running although their container has exited, and that have to run again.
+fn new_exits(state: &State, node: &Node, exits: &ExitReport) -> Vec<TaskId> {
+    let restarts = |task: &&Task| {
+        let spec = state.service(&task.service).and_then(|service| service.spec_of(task.version));
+        spec.is_some_and(|spec| restarts_after_unknown_exit(spec, task, exits.has_engine_exited))
+    };
+    let exited = exits.tasks.iter().filter_map(|id| state.task(id));
+    exited
+        .filter(|task| task.node == node.id && task.wanted && task.status.has_running_container())
+        .filter(restarts)
+        .map(|task| task.id)
+        .take(MAX_TASKS_PER_COMMAND)
+        .collect()
 }
 
 fn is_ready(node: &Node) -> bool {

@@ -314,7 +314,12 @@ impl Cluster {
     }
 
     fn report(&mut self, task: TaskId, state: TaskState) {
-        self.report_status(task, |status| TaskStatus { state, container: "c".into(), ..status });
+        self.report_status(task, |status| TaskStatus {
+            state,
+            container: "c".into(),
+            has_exited_unattended: false,
+            ..status
+        });
     }
 
     /// The task's container exits, and will start again.

@@ -91,6 +91,7 @@ pub use ownership::{
 };
 pub use plain_restart::may_skip_hook;
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
+pub use restart::restarts_after_unknown_exit;
 pub use schedule::next_due_ms;
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
@@ -99,7 +100,7 @@ pub use stored_data::{
 };
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
-    DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
+    DataKind, DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
     is_built_in_network, name_in,
 };
 pub use unprivileged::describe_host_access;

@@ -2,8 +2,8 @@
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
-use swarm_model::doubled;
-use swarm_spec::{RestartCondition, RestartPolicy};
+use swarm_model::{StoredSpec, Task, doubled};
+use swarm_spec::{RestartCondition, RestartPolicy, TaskTemplate};
 
 /// The maximum backoff before a container that keeps failing is restarted.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
@@ -46,6 +46,17 @@ pub fn after_exit(policy: &RestartPolicy, is_job: bool, is_success: bool, attemp
 /// True if the policy repeats a program like cron. The default delay does not count: it is for servers, which should not exit at all.
 pub fn is_periodic(policy: &RestartPolicy, is_job: bool) -> bool {
     !is_job && policy.condition == RestartCondition::Any && policy.delay.is_some_and(|delay| delay > 0)
+}
+
+/// True if a task has to run again after an exit whose code is not known. A program that may have done its work must not.
+pub fn restarts_after_unknown_exit(spec: &StoredSpec, task: &Task, has_engine_exited: bool) -> bool {
+    let is_server = !spec.ports.is_empty() || !spec.routes.is_empty();
+    match TaskTemplate::parse(&spec.template).unwrap_or_default().restart_policy.condition {
+        _ if spec.mode.is_job() => false,
+        RestartCondition::Any => has_engine_exited || !task.status.is_periodic(),
+        RestartCondition::OnFailure => has_engine_exited || is_server,
+        RestartCondition::None => false,
+    }
 }
 
 /// True if the policy allows no further attempt after `ended` ones. `max_attempts` counts restarts, not the first run; 0 is no limit.

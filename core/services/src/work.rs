@@ -234,6 +234,7 @@ impl TaskHistory {
                 missing: self.data.missing.clone().filter(|_| running.is_none() && !state.is_final()),
                 ..self.data.clone()
             },
+            has_exited_unattended: false,
         };
         self.end = state.is_final().then(|| status.clone());
         (action, status)

@@ -141,6 +141,8 @@ pub struct ContainerState {
     /// `created`, `running`, `exited` and others.
     pub status: String,
     pub running: bool,
+    /// The main process, in the engine's PID namespace; 0 if there is none.
+    pub pid: i32,
     pub exit_code: i32,
     pub paused: bool,
     #[serde(rename = "OOMKilled")]

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -33,6 +33,15 @@ impl HostResponse {
 
 /// Takes the whole `deadline` unless the host is alive, so that a brief routing error counts no more than a brief silence.
 pub async fn probe_host(from: Option<IpAddr>, to: SocketAddr, deadline: Duration) -> HostResponse {
+    connect_to_host(from, to, deadline).await.0
+}
+
+/// Like [`probe_host`], and also returns the connection if one was accepted.
+pub async fn connect_to_host(
+    from: Option<IpAddr>,
+    to: SocketAddr,
+    deadline: Duration,
+) -> (HostResponse, Option<TcpStream>) {
     let end = Instant::now() + deadline;
     let mut attempts = JoinSet::new();
     for number in 0..ATTEMPTS {
@@ -40,16 +49,22 @@ pub async fn probe_host(from: Option<IpAddr>, to: SocketAddr, deadline: Duration
     }
     let mut response = HostResponse::Silent;
     while let Ok(Some(Ok(result))) = timeout_at(end, attempts.join_next()).await {
-        response = result.unwrap_or_else(|error| classify(&error));
-        if response.is_alive() {
-            return response;
+        match result {
+            Ok(Some(stream)) => return (HostResponse::Accepted, Some(stream)),
+            Ok(None) => return (HostResponse::Reset, None),
+            Err(error) => response = classify(&error),
         }
     }
     sleep_until(end).await;
-    response
+    (response, None)
 }
 
-async fn connect_after(delay: Duration, from: Option<IpAddr>, to: SocketAddr) -> io::Result<HostResponse> {
+/// `None` if the host has reset the connection.
+async fn connect_after(
+    delay: Duration,
+    from: Option<IpAddr>,
+    to: SocketAddr,
+) -> io::Result<Option<TcpStream>> {
     sleep(delay).await;
     let socket = socket_with_error_queue(to)?;
     if let Some(from) = from {
@@ -59,10 +74,8 @@ async fn connect_after(delay: Duration, from: Option<IpAddr>, to: SocketAddr) ->
     let duplicate = socket.as_fd().try_clone_to_owned()?;
     match socket.connect(to).await {
         // Closing with a reset leaves no state on this host.
-        Ok(stream) => stream.set_zero_linger().map(|()| HostResponse::Accepted),
-        Err(e) if e.kind() == ErrorKind::ConnectionRefused && !has_icmp_error(&duplicate) => {
-            Ok(HostResponse::Reset)
-        }
+        Ok(stream) => stream.set_zero_linger().map(|()| Some(stream)),
+        Err(e) if e.kind() == ErrorKind::ConnectionRefused && !has_icmp_error(&duplicate) => Ok(None),
         Err(e) => Err(e),
     }
 }

@@ -48,9 +48,7 @@ impl Process {
     /// Returns whether the process has exited. Also true for a zombie, for which its parent has not waited
     /// yet.
     pub fn has_exited(&self) -> bool {
-        use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-        let mut fds = [PollFd::new(self.pidfd.as_fd(), PollFlags::POLLIN)];
-        poll(&mut fds, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
+        has_process_exited(&self.pidfd)
     }
 
     /// Waits for the process to exit. Needs a tokio runtime.
@@ -74,6 +72,20 @@ impl Process {
         let error = io::Error::last_os_error();
         if error.raw_os_error() == Some(libc::ESRCH) { Ok(()) } else { Err(error) }
     }
+}
+
+/// The pidfd. Another process can watch it without any privilege.
+impl From<Process> for OwnedFd {
+    fn from(process: Process) -> Self {
+        process.pidfd
+    }
+}
+
+/// See [`Process::has_exited`].
+pub fn has_process_exited(pidfd: &OwnedFd) -> bool {
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+    let mut fds = [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
+    poll(&mut fds, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
 }
 
 fn pidfd_open(pid: i32) -> Result<OwnedFd, NsError> {

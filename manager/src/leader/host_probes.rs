@@ -5,20 +5,32 @@ use crate::rpc::ManagerContext;
 use futures::StreamExt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use swarm_model::{GOSSIP_PORT, NodeId};
-use swarm_netns::probe_host;
+use swarm_model::{ExitReport, GOSSIP_PORT, NodeId, NodeState};
+use swarm_netns::connect_to_host;
 use swarm_os::now_ms;
 use swarm_planner::{HostWatch, Now};
 use swarm_state::{Command, State};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 const PROBE_DEADLINE: Duration = Duration::from_secs(1);
+/// A frozen daemon sends nothing, so each of its probes takes this long.
+const REPORT_DEADLINE: Duration = Duration::from_millis(500);
+/// Enough for over 9,000 tasks.
+const MAX_REPORT_BYTES: u64 = 256 * 1024;
 
 pub struct HostProbes {
     watch: HostWatch,
-    /// Each returns whether the node's host has responded.
-    running: JoinSet<(NodeId, bool)>,
+    running: JoinSet<ProbeResult>,
     clock_origin: Instant,
+}
+
+struct ProbeResult {
+    node: NodeId,
+    has_responded: bool,
+    exits: ExitReport,
 }
 
 impl Default for HostProbes {
@@ -36,7 +48,7 @@ impl HostProbes {
         ctx.replica.read(|state| self.collect_results(state));
         ctx.replica.read(|state| self.watch.observe(state, &suspects, leads, now));
         ctx.replica.read(|state| self.start_probes(state, now));
-        let commands = ctx.replica.read(|state| self.watch.commands(state));
+        let commands = ctx.replica.read(|state| self.watch.take_commands(state));
         let proposals = commands.into_iter().map(|command| record_grace(ctx, command));
         futures::stream::iter(proposals).buffer_unordered(PARALLEL_PROPOSALS).collect::<()>().await;
     }
@@ -50,9 +62,10 @@ impl HostProbes {
     }
 
     fn collect_results(&mut self, state: &State) {
-        while let Some(Ok((id, has_responded))) = self.running.try_join_next() {
-            if let Some(node) = state.node(&id) {
-                self.watch.finish_probe(node, has_responded);
+        while let Some(Ok(result)) = self.running.try_join_next() {
+            if let Some(node) = state.node(&result.node) {
+                self.watch.finish_probe(node, result.has_responded);
+                self.watch.note_exits(&node.id, result.exits);
             }
         }
     }
@@ -61,9 +74,25 @@ impl HostProbes {
         for id in self.watch.begin_probes(now) {
             let Some(node) = state.node(&id) else { continue };
             let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
-            self.running.spawn(async move { (id, probe_host(None, addr, PROBE_DEADLINE).await.is_alive()) });
+            self.running.spawn(probe(id, addr, node.status.state == NodeState::Ready));
         }
     }
+}
+
+async fn probe(node: NodeId, addr: SocketAddr, has_session: bool) -> ProbeResult {
+    let (response, connection) = connect_to_host(None, addr, PROBE_DEADLINE).await;
+    let exits = match connection {
+        Some(stream) if !has_session => read_exits(stream).await.unwrap_or_default(),
+        _ => ExitReport::default(),
+    };
+    ProbeResult { node, has_responded: response.is_alive(), exits }
+}
+
+/// `None` if something other than a standby has the port.
+async fn read_exits(stream: TcpStream) -> Option<ExitReport> {
+    let mut report = Vec::new();
+    timeout(REPORT_DEADLINE, stream.take(MAX_REPORT_BYTES).read_to_end(&mut report)).await.ok()?.ok()?;
+    serde_json::from_slice(&report).ok()
 }
 
 async fn record_grace(ctx: &ManagerContext, command: Command) {

@@ -14,12 +14,14 @@ use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY, macvlan, offers, reconnect, standby};
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
+use crate::served::WatchedProcess;
 use crate::service_tasks::{self, TaskNetworks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_health::EngineTrouble;
 use swarm_model::{Network, NetworkId};
+use swarm_netns::Process;
 use swarm_overlay::dns::HostChange;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -34,6 +36,8 @@ const WITHDRAW_WITHIN: Duration = Duration::from_secs(15);
 
 /// Serves the engine, and returns when it has ended, or a request to it has failed.
 pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, restarts: &Restarts) {
+    let process = Process::open(engine.pid).ok().filter(|_| engine.listens());
+    host.served.watch_process(WatchedProcess::Engine, process);
     let offered = watch::Sender::new(None);
     let ended = tokio::select! {
         ended = serve(host, engine, restarts, offered.subscribe()) => ended,

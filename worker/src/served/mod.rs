@@ -4,11 +4,15 @@ mod directory;
 mod sockets;
 
 pub(crate) use directory::SharedDirectory;
-pub(crate) use sockets::{Descriptors, SandboxRole, ServedSockets, SocketRole, SocketTable, copies};
+pub(crate) use sockets::{
+    Descriptors, SandboxRole, ServedSockets, SocketRole, SocketTable, WatchedProcess, copies,
+};
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::SandboxId;
+use swarm_model::{SandboxId, TaskId};
+use swarm_netns::Process;
 use swarm_overlay::dns::HostChange;
 use tokio::sync::watch;
 
@@ -41,6 +45,21 @@ impl Served {
         let mut confirmed = self.confirmed.subscribe();
         let caught_up = confirmed.wait_for(|count| count.is_none_or(|count| count >= wanted));
         let _ = tokio::time::timeout(DELIVERY_DEADLINE, caught_up).await;
+    }
+
+    /// The standby tells the leader if the process exits while the daemon is away. `None` means that there is one that cannot be watched.
+    pub(crate) fn watch_process(&self, watched: WatchedProcess, process: Option<Process>) {
+        let role = SocketRole::Process(watched);
+        match process {
+            Some(process) => self.sockets.put(role, [process.into()]),
+            None => drop(self.sockets.close(|other| *other == role)),
+        }
+    }
+
+    pub(crate) fn forget_tasks_except(&self, kept: &BTreeSet<TaskId>) {
+        self.sockets.close(
+            |role| matches!(role, SocketRole::Process(WatchedProcess::Task(id)) if !kept.contains(id)),
+        );
     }
 
     pub(crate) fn forget_sandbox(&self, id: SandboxId) {

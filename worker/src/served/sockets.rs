@@ -6,7 +6,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use swarm_model::SandboxId;
+use swarm_model::{SandboxId, TaskId};
 use tokio::sync::watch;
 
 /// A daemon reads these from the standby of an earlier release, so a role keeps its name and its descriptors.
@@ -17,6 +17,15 @@ pub(crate) enum SocketRole {
     /// The listener of a published port.
     Ipv6Port(u16),
     Sandbox(SandboxId, SandboxRole),
+    /// A pidfd. It stays after the exit, because the daemon may stop before the managers know of that.
+    Process(WatchedProcess),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum WatchedProcess {
+    Engine,
+    /// The main process of the task's last container.
+    Task(TaskId),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,14 +44,14 @@ impl SocketRole {
     pub(crate) fn sandbox(&self) -> Option<SandboxId> {
         match self {
             Self::Sandbox(id, _) => Some(*id),
-            Self::Plugin | Self::Ipv6Port(_) => None,
+            Self::Plugin | Self::Ipv6Port(_) | Self::Process(_) => None,
         }
     }
 
     pub(crate) fn ipv6_port(&self) -> Option<u16> {
         match self {
             Self::Ipv6Port(port) => Some(*port),
-            Self::Plugin | Self::Sandbox(..) => None,
+            Self::Plugin | Self::Sandbox(..) | Self::Process(_) => None,
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Runs one task: starts its container, watches it, starts it again and stops it.
 
-use super::containers::inspect_current;
+use super::containers::{inspect_current, task_of_process};
 use super::data::DataWatch;
 use super::http_probe::Prober;
 use super::inspection::{ports, state};
 use super::networks;
 use super::start::{StartError, prepare, start};
 use crate::context::WorkerContext;
+use crate::served::WatchedProcess;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_health::PausedTask;
 use swarm_model::{AssignedTask, FailureReason, TaskId, TaskState, TaskStatus};
+use swarm_netns::Process;
 use swarm_services::{
     Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy,
     TaskTemplate, last_lines, refuse_task,
@@ -42,6 +44,8 @@ pub(super) struct Runner {
     pub(super) engine_errors: EngineErrors,
     pub(super) data: DataWatch,
     pub(super) prober: Prober,
+    /// The process that the standby was last told to watch.
+    pub(super) watched_pid: Option<i32>,
 }
 
 /// What a successful step has achieved.
@@ -183,8 +187,9 @@ impl Runner {
 
     /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
     async fn current_container(&mut self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
+        let last = inspect_current(&self.docker, &self.host.task_board.containers, task.id).await?;
+        self.watch_process(task.id, last.as_ref().map_or(0, |details| details.state.pid)).await;
         let board = &self.host.task_board;
-        let last = inspect_current(&self.docker, &board.containers, task.id).await?;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
         let paused = last.as_ref().filter(|details| details.state.paused).map(|details| PausedTask {
             service: task.service_name.to_string(),
@@ -226,6 +231,16 @@ impl Runner {
             found.output = output.ok().and_then(Result::ok).unwrap_or_default();
         }
         Ok(Some(found))
+    }
+
+    async fn watch_process(&mut self, task: TaskId, pid: i32) {
+        if self.watched_pid.replace(pid) == Some(pid) || pid == 0 {
+            return;
+        }
+        let process = Process::open(pid).ok();
+        // The engine may have another PID namespace, or the PID may have been reused.
+        let is_own = task_of_process(&self.host, pid).await == Some(task);
+        self.host.served.watch_process(WatchedProcess::Task(task), process.filter(|_| is_own));
     }
 }
 

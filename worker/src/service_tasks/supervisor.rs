@@ -62,6 +62,7 @@ pub(super) async fn run(host: Arc<WorkerContext>, docker: DockerClient) {
         }
         host.cluster.assignments.read(|assigned| host.task_board.images.note_tasks(assigned.tasks.values()));
         if cleaned_up_for.as_ref() != Some(&ids) {
+            host.served.forget_tasks_except(&ids);
             let removed = remove_surplus(&host, &docker, &ids).await;
             cleaned_up_for = removed.is_ok().then_some(ids);
         }
@@ -126,6 +127,7 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         engine_errors: EngineErrors::default(),
         data: DataWatch::default(),
         prober: Prober::default(),
+        watched_pid: None,
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }
 }

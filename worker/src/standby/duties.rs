@@ -6,7 +6,7 @@ use crate::concurrency::background::BackgroundTasks;
 use crate::dns::podman::AardvarkClient;
 use crate::dns::{self, Answerer, EngineServer, NameService};
 use crate::docker::stand_in;
-use crate::served::{Descriptors, SandboxRole, SocketRole, SocketTable, copies};
+use crate::served::{Descriptors, SandboxRole, SocketRole, SocketTable, WatchedProcess, copies};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -15,6 +15,8 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_model::ExitReport;
+use swarm_netns::has_process_exited;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -55,6 +57,19 @@ impl Duties {
 
     pub(super) fn descriptors(&self, role: SocketRole) -> io::Result<Vec<OwnedFd>> {
         copies(&self.running.lock().get(&role).ok_or(io::ErrorKind::NotFound)?.descriptors)
+    }
+
+    pub(super) fn exits(&self) -> ExitReport {
+        let mut report = ExitReport::default();
+        for (role, duty) in self.running.lock().iter() {
+            match role {
+                SocketRole::Process(_) if !duty.descriptors.iter().any(has_process_exited) => {}
+                SocketRole::Process(WatchedProcess::Engine) => report.has_engine_exited = true,
+                SocketRole::Process(WatchedProcess::Task(id)) => drop(report.tasks.insert(*id)),
+                SocketRole::Plugin | SocketRole::Ipv6Port(_) | SocketRole::Sandbox(..) => {}
+            }
+        }
+        report
     }
 
     /// The standby has one thread, so no query is answered between these steps. Returns when the closed ports are free.
@@ -121,7 +136,7 @@ impl Duties {
                     .lock()
                     .insert((id, ip), Arc::new(AardvarkClient::new(duty.sockets()?, ip)));
             }
-            SocketRole::Sandbox(_, SandboxRole::PodmanRedirects) => {}
+            SocketRole::Sandbox(_, SandboxRole::PodmanRedirects) | SocketRole::Process(_) => {}
         }
         Ok(())
     }
@@ -133,7 +148,10 @@ impl Duties {
             SocketRole::Sandbox(id, SandboxRole::AardvarkClient(ip)) => {
                 drop(self.names.aardvarks.lock().remove(&(id, ip)))
             }
-            SocketRole::Plugin | SocketRole::Ipv6Port(_) | SocketRole::Sandbox(..) => {}
+            SocketRole::Plugin
+            | SocketRole::Ipv6Port(_)
+            | SocketRole::Sandbox(..)
+            | SocketRole::Process(_) => {}
         }
         let Duty { tasks, .. } = self.running.lock().remove(&role)?;
         tasks.stop.cancel();

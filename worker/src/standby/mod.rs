@@ -5,6 +5,7 @@
 
 mod client;
 mod duties;
+mod exits;
 mod keeper;
 mod message;
 mod ports;

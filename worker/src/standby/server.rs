@@ -1,6 +1,7 @@
 //! The standby's end of the control socket, and the main loop of its process.
 
 use super::duties::Duties;
+use super::exits::ExitReporter;
 use super::message::{Description, Request};
 use crate::helper_process::own_executable;
 use crate::served::{SocketRole, SocketTable};
@@ -53,10 +54,12 @@ impl StandbyServer {
         let (socket, parent) = accept_parent(self.socket).await?;
         let control = Arc::new(Control {
             duties: Duties::new(resolv_conf),
+            exits: ExitReporter::default(),
             executable: self.executable,
             has_started: AtomicBool::new(false),
         });
         tokio::spawn(control.clone().serve_parent(parent));
+        tokio::spawn(control.clone().report_exits());
         tokio::select! {
             () = control.clone().accept_daemons(socket) => {}
             () = control.duties.drained() => {}
@@ -74,6 +77,7 @@ async fn deleted(file: &File) {
 
 struct Control {
     duties: Duties,
+    exits: ExitReporter,
     executable: FileId,
     has_started: AtomicBool,
 }
@@ -100,9 +104,16 @@ impl Control {
         }
     }
 
+    /// A draining standby leaves that to its successor.
+    async fn report_exits(self: Arc<Self>) {
+        self.duties.draining.run_until_cancelled(self.exits.run(&self.duties)).await;
+    }
+
     async fn serve_daemon(self: Arc<Self>, mut stream: UnixStream) {
         let mut session = Session::default();
+        self.exits.note_daemon().await;
         while self.serve_request(&mut stream, &mut session).await.is_ok() {}
+        self.exits.note_daemon_gone();
         session.ended.cancel();
     }
 

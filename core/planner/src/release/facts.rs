@@ -1,6 +1,7 @@
 //! Reads the facts for a release from the replicated state.
 
 use crate::counts::{count_wanted, finished_slots};
+use crate::lost::has_running_engine;
 use crate::obstacle::{WaitCause, Waiting};
 use crate::pace::has_recorded_monitor_run;
 use crate::runs::next_run_ms;
@@ -90,7 +91,7 @@ fn is_reachable(state: &State, task: &Task) -> bool {
     let node = state
         .node(&task.node)
         .filter(|node| matches!(node.status.state, NodeState::Ready | NodeState::Unknown));
-    node.and_then(|node| node.engine.as_ref()).is_some_and(|engine| !engine.is_away)
+    node.is_some_and(has_running_engine)
 }
 
 fn obstacle(state: &State, service: &Service, now_ms: u64) -> Option<Waiting> {

@@ -6,7 +6,7 @@ fn empty() -> DataStatus {
     DataStatus { anonymous_paths: vec!["/data".into()], ..DataStatus::default() }
 }
 
-fn with_files() -> DataStatus {
+pub(super) fn with_files() -> DataStatus {
     DataStatus {
         anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
         ..empty()

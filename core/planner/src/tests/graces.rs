@@ -1,18 +1,27 @@
 //! Tests when a node without a session keeps its tasks.
 
+use super::volumes::with_volume;
 use super::*;
 use alloc::collections::BTreeSet;
+use swarm_model::ExitReport;
 
 /// A leader that watches h2.
 struct Watcher {
     cluster: Cluster,
     watch: HostWatch,
     suspects: BTreeSet<swarm_model::NodeId>,
+    /// What the standby of h2 reports.
+    exits: ExitReport,
 }
 
 impl Watcher {
     fn new() -> Self {
-        Self { cluster: Cluster::new(), watch: HostWatch::default(), suspects: BTreeSet::new() }
+        Self {
+            cluster: Cluster::new(),
+            watch: HostWatch::default(),
+            suspects: BTreeSet::new(),
+            exits: ExitReport::default(),
+        }
     }
 
     /// h2 has a task, and is Down after a clean stop.
@@ -23,6 +32,28 @@ impl Watcher {
         leader.stop();
         leader.cluster.lose(2);
         leader
+    }
+
+    /// Services 1 and 2 run on h2, and could run elsewhere.
+    fn with_two_services(first: StoredSpec) -> Self {
+        let mut leader = Self::new();
+        let others = || (0..NODES).filter(|n| *n != 2);
+        others().for_each(|n| leader.cluster.set_availability(n, Availability::Pause));
+        leader.cluster.create(1, first);
+        leader.cluster.create(2, spec("other", ServiceMode::Replicated { replicas: 1 }));
+        leader.cluster.settle();
+        others().for_each(|n| leader.cluster.set_availability(n, Availability::Active));
+        leader
+    }
+
+    /// The daemon stops, and then the container of service 1 exits.
+    fn lose_container(&mut self, has_engine_exited: bool) {
+        self.stop();
+        self.cluster.lose(2);
+        self.exits = ExitReport { has_engine_exited, tasks: [self.cluster.live(1)[0].id].into() };
+        self.run(1, true);
+        self.cluster.settle_for_now();
+        assert!(self.cluster.live(2)[0].is_running() && self.cluster.node_of(2) == 2);
     }
 
     fn is_awaited(&self) -> bool {
@@ -53,9 +84,10 @@ impl Watcher {
             self.watch.observe(&self.cluster.state, &self.suspects, true, now);
             for node in self.watch.begin_probes(now) {
                 self.watch.finish_probe(self.cluster.state.node(&node).unwrap(), responds);
+                self.watch.note_exits(&node, self.exits.clone());
                 probes += 1;
             }
-            for command in self.watch.commands(&self.cluster.state) {
+            for command in self.watch.take_commands(&self.cluster.state) {
                 self.cluster.ask(command);
             }
         }
@@ -192,4 +224,49 @@ fn daemon_that_ends_after_its_engine_gets_no_grace() {
         leader.run(1, true);
         assert!(!leader.keeps_tasks_when_down());
     }
+}
+
+#[test]
+fn task_that_exits_in_the_grace_is_replaced_unless_it_may_have_finished() {
+    for (condition, has_engine_exited, is_replaced) in [
+        ("any", false, true),
+        ("on-failure", false, false),
+        ("on-failure", true, true),
+        ("none", true, false),
+    ] {
+        let template = format!(r#"{{"RestartPolicy":{{"Condition":"{condition}"}}}}"#).into();
+        let mut leader = Watcher::with_two_services(StoredSpec { template, ..replicated(1) });
+        leader.lose_container(has_engine_exited);
+        assert!(matches!(leader.cluster.live(1).as_slice(), [task] if task.is_running()));
+        assert_eq!(leader.cluster.node_of(1) != 2, is_replaced, "{condition} {has_engine_exited}");
+    }
+}
+
+#[test]
+fn task_with_data_that_exits_in_the_grace_waits_without_counting_as_running() {
+    let template = r#"{"ContainerSpec":{"Mounts":[{"Type":"bind","Source":"/srv","Target":"/srv"}]}}"#.into();
+    let with_bind_mount = StoredSpec { template, ..replicated(1) };
+    for (spec, has_anonymous_volume) in
+        [(with_volume("db", 1, "data"), false), (with_bind_mount, false), (replicated(1), true)]
+    {
+        let mut leader = Watcher::with_two_services(spec);
+        let task = leader.cluster.live(1)[0].id;
+        if has_anonymous_volume {
+            let data = super::anonymous::with_files();
+            leader.cluster.report_status(task, |status| TaskStatus { data, ..status });
+        }
+        leader.lose_container(true);
+        assert!(matches!(leader.cluster.live(1).as_slice(), [kept] if kept.id == task && !kept.is_running()));
+        leader.cluster.connect(2);
+        leader.cluster.settle();
+        assert!(matches!(leader.cluster.live(1).as_slice(), [kept] if kept.id == task && kept.is_running()));
+    }
+}
+
+#[test]
+fn report_of_an_exit_is_ignored_once_the_daemon_is_back() {
+    let mut leader = Watcher::with_two_services(replicated(1));
+    leader.exits.tasks.insert(leader.cluster.live(1)[0].id);
+    leader.run(1, true);
+    assert!(leader.cluster.live(1)[0].is_running());
 }

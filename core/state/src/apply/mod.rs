@@ -170,6 +170,9 @@ impl Step<'_> {
             Command::RemoveFile { file } => secrets_and_configs::remove(self, *file),
             Command::JudgeVersion(judge) => rollout::record_verdict(self, judge),
             Command::AnnounceStop(stop) => node::set_grace(self, stop.node, stop.session, true),
+            Command::NoteExits { node, session, tasks } => {
+                task_report::note_exits(self, *node, *session, tasks)
+            }
             Command::EndGrace { node, session } => node::set_grace(self, *node, *session, false),
             Command::FinishHandOvers(tasks) => hand_over::finish(self, tasks),
             Command::ExpireRetiredAddresses => Ok(hand_over::expire_addresses(self)),

@@ -120,7 +120,7 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
 }
 
 /// Rejects a report from an earlier session, because the node's daemon may have started again since.
-fn check_session(step: &Step<'_>, node: NodeId, session: SessionId) -> Result<(), Refusal> {
+pub fn check_session(step: &Step<'_>, node: NodeId, session: SessionId) -> Result<(), Refusal> {
     match step.state.session(&node) {
         Some(current) if current.id == session => Ok(()),
         Some(_) | None => Err(Refusal::SessionSuperseded(node)),

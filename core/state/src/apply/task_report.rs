@@ -7,7 +7,10 @@ use crate::size;
 use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, ServiceId, SlotId, Task, TaskId, TaskStatus};
+use swarm_model::{
+    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, ServiceId, SessionId, SlotId, Task, TaskId, TaskState,
+    TaskStatus,
+};
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
     check_task_count(report.tasks.len())?;
@@ -35,6 +38,30 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
     }
     if has_any_ended {
         secrets_and_configs::forget_unused_versions(step);
+    }
+    Ok(Reply::Done)
+}
+
+/// The tasks stop counting as running, and get no more traffic. They use up no attempt, because only their node can judge an exit.
+pub fn note_exits(
+    step: &mut Step<'_>,
+    node: NodeId,
+    session: SessionId,
+    tasks: &[TaskId],
+) -> Result<Reply, Refusal> {
+    check_task_count(tasks.len())?;
+    node::check_session(step, node, session)?;
+    for id in tasks {
+        let had_container = |task: &&Task| task.node == node && task.status.has_running_container();
+        let Some(task) = step.state.task(id).filter(had_container) else { continue };
+        let status = TaskStatus {
+            state: TaskState::Starting,
+            message: "container has exited, and swarmd is not running on its node".into(),
+            ports: Vec::new(),
+            has_exited_unattended: true,
+            ..task.status.clone()
+        };
+        record_status(step, *id, &status);
     }
     Ok(Reply::Done)
 }

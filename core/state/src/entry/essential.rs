@@ -29,6 +29,7 @@ impl Command {
             | Self::LeaveNode { .. } => true,
             // Replacing tasks.
             Self::ReportTasks(_)
+            | Self::NoteExits { .. }
             | Self::PlaceTasks(_)
             | Self::StopTasks(_)
             | Self::ChangeTasks(_)

@@ -84,7 +84,7 @@ impl Command {
             | Self::RenewCertificate { .. }
             | Self::SetAcmeAccount(_) => ROUTES_LEVEL,
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
-            Self::EndGrace { .. } => CRASH_GRACE_LEVEL,
+            Self::EndGrace { .. } | Self::NoteExits { .. } => CRASH_GRACE_LEVEL,
             Self::SetCutOff { .. } => REACHABILITY_LEVEL,
             Self::AdvanceRelease(_) => RELEASE_RUNS_LEVEL,
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,

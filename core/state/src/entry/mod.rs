@@ -258,6 +258,13 @@ pub enum Command {
         node: NodeId,
         session: SessionId,
     },
+    /// From the leader, since `CRASH_GRACE_LEVEL`: the containers of these tasks have exited while their daemon is away. Rejected if a
+    /// newer session exists. → `Done`.
+    NoteExits {
+        node: NodeId,
+        session: SessionId,
+        tasks: Vec<TaskId>,
+    },
     /// From the leader, since `REACHABILITY_LEVEL`. → `Done`.
     SetCutOff {
         node: NodeId,

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineProcess {
     pub socket: PathBuf,
+    pub pid: i32,
     /// Differs for each start of an engine on this host, also across reboots.
     pub run: String,
     /// The engine's descriptor of the listening socket, as `/proc/PID/fd/N`.

@@ -52,7 +52,7 @@ impl EngineSearch {
                 && is_in_own_namespace()
                 && let Some(run) = run_id(pid)
             {
-                return Some(EngineProcess { socket: path, run, descriptor, listener });
+                return Some(EngineProcess { socket: path, pid, run, descriptor, listener });
             }
         }
         None

@@ -21,4 +21,4 @@ pub(crate) use liveness::Liveness;
 pub use liveness::NodeLiveness;
 pub use ring::{GossipKey, KeyRing};
 pub(crate) use runs::ClockAhead;
-pub(crate) use task::run;
+pub(crate) use task::{listen_for_streams, run};

@@ -78,7 +78,7 @@ async fn bind_streams() -> TcpListener {
     bind_when_free("TCP", listen_for_streams).await
 }
 
-async fn listen_for_streams() -> io::Result<TcpListener> {
+pub(crate) async fn listen_for_streams() -> io::Result<TcpListener> {
     let listener = TcpListener::bind(&wildcard_addresses()[..]).await?;
     // The leader's probes queue up while this daemon is frozen. With a full queue, the host would look dead.
     listen(&listener, Backlog::MAXALLOWABLE)?;
