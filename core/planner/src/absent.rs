@@ -74,15 +74,17 @@ fn closed_off_services<'a>(view: &ServiceView<'a>, node: &Node) -> Vec<&'a Servi
         .collect()
 }
 
-/// True if both belong to one stack, or the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`.
-fn is_likely_dependency(caller: &StoredSpec, other: &StoredSpec) -> bool {
+/// True if the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`, or if the name may be where the planner
+/// cannot read it: in a secret or config, or in the code of the same stack. A needless wait costs less than failed requests.
+pub fn is_likely_dependency(caller: &StoredSpec, other: &StoredSpec) -> bool {
     let aliases = other.networks.iter().flat_map(|network| &network.aliases);
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
     let is_named = |name: &DnsName| {
         caller.template.split(is_separator).any(|word| word.eq_ignore_ascii_case(name.as_str()))
     };
-    let stack = stack_name(&caller.labels);
-    (stack.is_some() && stack == stack_name(&other.labels)) || aliases.chain([&other.name]).any(is_named)
+    !caller.files.is_empty()
+        || stack_name(&caller.labels) == stack_name(&other.labels)
+        || aliases.chain([&other.name]).any(is_named)
 }
 
 /// Fails if the task runs, and no daemon is there to stop it. It would get no more traffic, while its successor waits for its exit.

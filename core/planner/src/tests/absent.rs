@@ -4,7 +4,9 @@ use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
+use crate::absent::is_likely_dependency;
 use alloc::sync::Arc;
+use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
 
 fn published(spec: StoredSpec) -> StoredSpec {
     let port = ServicePort {
@@ -213,7 +215,7 @@ fn lost_replica_waits_beyond_the_grace_only_for_a_likely_dependency() {
         let template = format!(r#"{{"ContainerSpec":{{"Env":["URL={url}"]}}}}"#).into();
         let mut cluster = Cluster::with_database(StoredSpec { template, ..replicated(2) });
         for (service, stack) in [(1, stack), (2, "b")] {
-            let labels = Arc::new([(swarm_model::STACK_LABEL.into(), stack.into())].into());
+            let labels = Arc::new([(STACK_LABEL.into(), stack.into())].into());
             cluster.update(service, |spec| spec.labels = labels);
         }
         cluster.settle();
@@ -225,4 +227,23 @@ fn lost_replica_waits_beyond_the_grace_only_for_a_likely_dependency() {
         cluster.settle();
         assert_eq!(cluster.live(1).iter().all(|task| task.id != lost), is_replaced, "{url} {stack}");
     }
+}
+
+#[test]
+fn dependency_is_assumed_with_a_secret_or_without_stacks() {
+    let db = with_volume("db", 1, "data");
+    assert!(is_likely_dependency(&replicated(1), &db));
+    let web = StoredSpec { labels: Arc::new([(STACK_LABEL.into(), "shop".into())].into()), ..replicated(1) };
+    assert!(!is_likely_dependency(&web, &db));
+    let secret = SecretOrConfigRef {
+        kind: SecretOrConfigKind::Secret,
+        file: id(5),
+        version: 0,
+        target: "/run/secrets/url".into(),
+        uid: 0,
+        gid: 0,
+        mode: 0o444,
+        is_template: false,
+    };
+    assert!(is_likely_dependency(&StoredSpec { files: [secret].into(), ..web }, &db));
 }
