@@ -1,5 +1,6 @@
 //! Tests replacements while a node is in its grace.
 
+use super::cut_off::published;
 use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
@@ -7,17 +8,6 @@ use super::*;
 use crate::absent::is_likely_dependency;
 use alloc::sync::Arc;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
-
-fn published(spec: StoredSpec) -> StoredSpec {
-    let port = ServicePort {
-        protocol: Protocol::Tcp,
-        target: 80,
-        published: Some(8080),
-        mode: PublishMode::Ingress,
-        ip: None,
-    };
-    StoredSpec { ports: vec![port], ..spec }
-}
 
 fn on_network(spec: StoredSpec) -> StoredSpec {
     StoredSpec {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn published(spec: StoredSpec) -> StoredSpec {
+pub(super) fn published(spec: StoredSpec) -> StoredSpec {
     let port = ServicePort {
         protocol: Protocol::Tcp,
         target: 80,

@@ -10,7 +10,7 @@ struct Watcher {
     cluster: Cluster,
     watch: HostWatch,
     suspects: BTreeSet<swarm_model::NodeId>,
-    /// What the standby of h2 reports.
+    /// The standby of h2 sends this in response to each probe.
     exits: ExitReport,
 }
 
@@ -243,7 +243,7 @@ fn task_that_exits_in_the_grace_is_replaced_unless_it_may_have_finished() {
 }
 
 #[test]
-fn task_with_data_that_exits_in_the_grace_waits_without_counting_as_running() {
+fn exited_task_with_data_waits_and_does_not_count_as_running() {
     let template = r#"{"ContainerSpec":{"Mounts":[{"Type":"bind","Source":"/srv","Target":"/srv"}]}}"#.into();
     let with_bind_mount = StoredSpec { template, ..replicated(1) };
     for (spec, has_anonymous_volume) in
