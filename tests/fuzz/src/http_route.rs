@@ -36,8 +36,8 @@ pub fn http_request(bytes: &[u8]) {
             Action::Forward(how) => {
                 let route = &routes[decision.route.unwrap()].route;
                 assert_eq!(route.scheme, scheme);
-                assert!(body == BodyLength::Empty || !(how.is_repeatable || how.is_websocket));
-                assert_eq!(sent.headers.contains_key("upgrade"), how.is_websocket);
+                assert!(body == BodyLength::Empty || !(how.is_repeatable || how.is_upgrade));
+                assert_eq!(sent.headers.contains_key("upgrade"), how.is_upgrade);
                 check_target(route, &head, &sent);
                 check_fields(&sent, scheme);
             }

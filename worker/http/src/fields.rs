@@ -1,7 +1,7 @@
 //! Reads and edits header fields that hold lists, and removes the fields that concern only one connection.
 
-use http::header::{CONNECTION, TRANSFER_ENCODING, UPGRADE, VIA};
-use http::{HeaderMap, HeaderName, HeaderValue, Version};
+use http::header::{CONNECTION, TRANSFER_ENCODING, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// The members of a comma-separated list, which can span several lines.
 pub fn members<'h>(
@@ -29,13 +29,19 @@ pub fn has_unknown_coding(headers: &HeaderMap) -> bool {
     headers.contains_key(TRANSFER_ENCODING) && !is_only_member(headers, &TRANSFER_ENCODING, "chunked")
 }
 
-pub fn upgrades_to_websocket(headers: &HeaderMap) -> bool {
-    is_only_member(headers, &UPGRADE, "websocket")
+/// The one protocol that `Upgrade` names, unless it would carry HTTP requests past the routes.
+pub fn safe_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let value = headers.get(UPGRADE).filter(|_| !is_repeated(headers, &UPGRADE))?;
+    let name = value.to_str().ok()?.to_ascii_lowercase();
+    let is_one_name =
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._+/".contains(&byte));
+    let carries_http = ["h2", "http", "tls"].iter().any(|family| name.contains(family));
+    (is_one_name && !carries_http).then(|| value.clone())
 }
 
-pub fn set_websocket_upgrade(headers: &mut HeaderMap) {
-    headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+pub fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(UPGRADE, protocol);
 }
 
 /// Adds `value` and leaves a single line, because many servers read only one.
@@ -86,14 +92,4 @@ fn is_hop_by_hop(name: &str) -> bool {
             | "upgrade"
             | "http2-settings"
     )
-}
-
-/// `received` is the version in which the message reached the proxy.
-pub fn add_via(headers: &mut HeaderMap, received: Version) {
-    let hop = match received {
-        Version::HTTP_10 => const { HeaderValue::from_static("1.0 swarmd") },
-        Version::HTTP_2 => const { HeaderValue::from_static("2 swarmd") },
-        _ => const { HeaderValue::from_static("1.1 swarmd") },
-    };
-    extend(headers, VIA, ", ", hop);
 }

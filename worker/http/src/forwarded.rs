@@ -1,6 +1,7 @@
 //! Tells a task who the client is, in fields that only a trusted proxy can influence.
 
 use crate::fields::{extend, members, remove_where};
+use crate::target::Host;
 use http::header::FORWARDED;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ipnet::IpNet;
@@ -9,6 +10,7 @@ use swarm_model::Scheme;
 
 const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
@@ -50,11 +52,15 @@ impl Origin<'_> {
 
     /// The scheme that the user's own request had.
     pub fn scheme(&self, headers: &HeaderMap) -> Scheme {
-        if self.is_trusted() && reports_https(headers) { Scheme::Https } else { self.client.scheme }
+        self.is_trusted().then(|| reported_scheme(headers)).flatten().unwrap_or(self.client.scheme)
+    }
+
+    pub fn user_address(&self, headers: &HeaderMap) -> IpAddr {
+        self.is_trusted().then(|| self.reported_user(headers)).flatten().unwrap_or(self.client.address)
     }
 
     pub fn write_fields(&self, headers: &mut HeaderMap, authority: &HeaderValue) {
-        let proto = HeaderValue::from_static(self.scheme(headers).as_str());
+        let scheme = self.scheme(headers);
         let mut user = None;
         if self.is_trusted() {
             user = self.reported_user(headers).map(|address| to_value(address.to_string()));
@@ -64,8 +70,9 @@ impl Origin<'_> {
         }
         extend(headers, FOR, ", ", self.client.address_text.clone());
         headers.entry(REAL_IP).or_insert(user.unwrap_or_else(|| self.client.address_text.clone()));
-        headers.entry(PROTO).or_insert(proto);
-        headers.entry(HOST).or_insert_with(|| authority.clone());
+        headers.entry(PROTO).or_insert(HeaderValue::from_static(scheme.as_str()));
+        let port = port_of(headers.entry(HOST).or_insert_with(|| authority.clone()), scheme);
+        headers.entry(PORT).or_insert(port);
     }
 
     /// The last address that is not a trusted proxy. The user can have invented the earlier ones.
@@ -97,15 +104,28 @@ pub fn filter_request_trailers(trailers: &mut HeaderMap) {
     remove_where(trailers, is_forwarding_field);
 }
 
-fn reports_https(headers: &HeaderMap) -> bool {
-    if let Some(proto) = members(headers, &PROTO).next() {
-        return proto.eq_ignore_ascii_case(b"https");
+fn reported_scheme(headers: &HeaderMap) -> Option<Scheme> {
+    let proto =
+        members(headers, &PROTO).next().or_else(|| proto_of_hop(members(headers, &FORWARDED).next()?))?;
+    // Traefik reports the schemes of WebSockets.
+    let names =
+        [("https", Scheme::Https), ("http", Scheme::Http), ("wss", Scheme::Https), ("ws", Scheme::Http)];
+    names.into_iter().find(|(name, _)| proto.eq_ignore_ascii_case(name.as_bytes())).map(|(_, scheme)| scheme)
+}
+
+fn proto_of_hop(hop: &[u8]) -> Option<&[u8]> {
+    let mut pairs = str::from_utf8(hop).ok()?.split(';').filter_map(|pair| pair.trim().split_once('='));
+    let (_, value) = pairs.find(|(name, _)| name.eq_ignore_ascii_case("proto"))?;
+    Some(value.trim_matches('"').as_bytes())
+}
+
+/// The port in the user's URL.
+fn port_of(authority: &HeaderValue, scheme: Scheme) -> HeaderValue {
+    match (Host::parse(authority).and_then(|host| host.port), scheme) {
+        (Some(port), _) => port.into(),
+        (None, Scheme::Http) => const { HeaderValue::from_static("80") },
+        (None, Scheme::Https) => const { HeaderValue::from_static("443") },
     }
-    let first_hop = members(headers, &FORWARDED).next().unwrap_or_default();
-    let mut pairs = first_hop.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
-    pairs.any(|pair| {
-        pair.eq_ignore_ascii_case(b"proto=https") || pair.eq_ignore_ascii_case(b"proto=\"https\"")
-    })
 }
 
 /// CGI and its descendants do not distinguish `_` from `-`.

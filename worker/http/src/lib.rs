@@ -4,18 +4,25 @@
 //!
 //! - `router.rs`: finds a request's route
 //! - `rewrite.rs`, `forwarded.rs`: rewrite its headers
+//! - `wire/`: repairs input before it is parsed
 
+mod cause;
 mod fields;
 mod forwarded;
+mod lifetime;
 mod reply;
 mod rewrite;
 mod router;
 mod table;
 mod target;
+mod wire;
 
+pub use cause::Cause;
 pub use forwarded::{Client, filter_request_trailers};
+pub use lifetime::Lifetime;
 pub use reply::{Rejection, Reply};
 pub use rewrite::{BodyLength, Forward, rewrite_response};
 pub use router::{Action, Decision, Router};
 pub use table::{RouteEntry, RouteTable};
 pub use target::HostMap;
+pub use wire::{FrameFilter, MAX_FRAME_BYTES, RequestLineFilter};

@@ -1,8 +1,10 @@
 //! The responses that the proxy gives itself.
 
-use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
+use http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Response, StatusCode};
+use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
@@ -15,7 +17,7 @@ pub enum Reply {
 }
 
 /// The reason why no task responds to a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
     InvalidHost,
     InvalidTarget,
@@ -55,6 +57,15 @@ impl Rejection {
     }
 }
 
+/// The sentence in the form of an error message.
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sentence = self.status_and_sentence().1.trim_end_matches(".\n");
+        let (first, rest) = sentence.split_at_checked(1).unwrap_or_default();
+        write!(f, "{}{rest}", first.to_ascii_lowercase())
+    }
+}
+
 impl Reply {
     pub fn into_response(self) -> Response<Cow<'static, str>> {
         let mut response = Response::new(Cow::Borrowed(""));
@@ -76,6 +87,8 @@ impl Reply {
             Self::Challenge(text) => *response.body_mut() = text.into(),
             Self::Options => {}
         }
+        let length = response.body().len();
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
         response
     }
 }

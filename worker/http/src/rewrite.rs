@@ -1,5 +1,8 @@
 //! Rewrites the heads of requests and responses, as RFC 9110, 9112 and 9113 require of a gateway.
+//!
+//! The exception is `Via`, which is not added, because nginx and IIS do not compress for a request that has it.
 
+use crate::cause::Cause;
 use crate::fields::{self, has_member, has_unknown_coding, is_repeated};
 use crate::forwarded::{Origin, add_prefix};
 use crate::reply::{Rejection, Reply};
@@ -22,7 +25,7 @@ pub enum BodyLength {
 pub struct Forward {
     pub protocol: BackendProtocol,
     /// The task may respond with 101.
-    pub is_websocket: bool,
+    pub is_upgrade: bool,
     /// The request may be sent again although a task may have received it.
     pub is_repeatable: bool,
 }
@@ -62,9 +65,14 @@ pub struct RequestRewrite<'a> {
 }
 
 impl RequestRewrite<'_> {
-    pub fn apply(&self, head: &mut request::Parts) -> Result<Forward, Rejection> {
+    pub fn apply(mut self, head: &mut request::Parts) -> Result<Forward, Rejection> {
         let is_bodiless = self.body == BodyLength::Empty;
-        let is_websocket = is_bodiless && self.protocol == BackendProtocol::Http1 && asks_for_websocket(head);
+        let upgrade = requested_upgrade(head).filter(|_| is_bodiless);
+        let is_upgrade = upgrade.is_some();
+        if is_upgrade {
+            // HTTP/2 has no upgrades. A task that offers one also speaks HTTP/1.
+            self.protocol = BackendProtocol::Http1;
+        }
         let accepts_trailers = has_member(&head.headers, &TE, "trailers");
         head.uri = self.uri(head).ok_or(Rejection::InvalidTarget)?;
 
@@ -72,7 +80,6 @@ impl RequestRewrite<'_> {
         let headers = &mut head.headers;
         fields::remove_hop_by_hop(headers);
         fields::join_lines(headers, COOKIE, "; ");
-        fields::add_via(headers, head.version);
         self.origin.write_fields(headers, self.authority);
         if !self.stripped_prefix.is_empty() {
             add_prefix(headers, self.stripped_prefix);
@@ -80,12 +87,16 @@ impl RequestRewrite<'_> {
         if accepts_trailers {
             headers.insert(TE, HeaderValue::from_static("trailers"));
         }
-        if is_websocket {
-            fields::set_websocket_upgrade(headers);
+        if let Some(protocol) = upgrade {
+            fields::set_upgrade(headers, protocol);
+        }
+        if is_bodiless && matches!(head.method, Method::POST | Method::PUT | Method::PATCH) {
+            // HTTP/2 needs no length, but some servers respond with 411.
+            headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         head.version = self.write_protocol_fields(headers);
         let is_repeatable = is_bodiless && head.method.is_idempotent();
-        Ok(Forward { protocol: self.protocol, is_websocket, is_repeatable })
+        Ok(Forward { protocol: self.protocol, is_upgrade, is_repeatable })
     }
 
     fn uri(&self, head: &request::Parts) -> Option<Uri> {
@@ -124,30 +135,43 @@ impl RequestRewrite<'_> {
     }
 }
 
-fn asks_for_websocket(head: &request::Parts) -> bool {
-    head.version == Version::HTTP_11
-        && head.method == Method::GET
-        && fields::upgrades_to_websocket(&head.headers)
-        && has_member(&head.headers, &CONNECTION, "upgrade")
+fn requested_upgrade(head: &request::Parts) -> Option<HeaderValue> {
+    let protocol = fields::safe_upgrade(&head.headers)?;
+    (head.version == Version::HTTP_11 && has_member(&head.headers, &CONNECTION, "upgrade"))
+        .then_some(protocol)
 }
 
-/// Prepares a task's response for the client. If its status is 101 afterwards, a WebSocket tunnel follows.
-pub fn rewrite_response(head: &mut response::Parts, request: Forward) -> Result<(), Rejection> {
+/// Prepares a task's response for the client. If its status is 101 afterwards, a tunnel follows.
+pub fn rewrite_response(head: &mut response::Parts, request: Forward) -> Result<(), Cause> {
     let headers = &mut head.headers;
-    let is_tunnel = head.status == StatusCode::SWITCHING_PROTOCOLS
-        && request.is_websocket
-        && fields::upgrades_to_websocket(headers);
-    if (head.status.is_informational() && !is_tunnel) || has_unknown_coding(headers) {
-        return Err(Rejection::InvalidResponse);
+    let may_switch = head.status == StatusCode::SWITCHING_PROTOCOLS && request.is_upgrade;
+    let upgrade = if may_switch { fields::safe_upgrade(headers) } else { None };
+    if head.status.is_informational() && upgrade.is_none() {
+        return Err(Cause::UnwantedUpgrade);
     }
-    if headers.contains_key(TRANSFER_ENCODING) {
+    if has_unknown_coding(headers) {
+        return Err(Cause::UnknownCoding);
+    }
+    if headers.contains_key(TRANSFER_ENCODING)
+        || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+    {
         headers.remove(CONTENT_LENGTH);
     }
+    keep_first_length(headers);
     fields::remove_hop_by_hop(headers);
-    fields::add_via(headers, head.version);
-    if is_tunnel {
-        fields::set_websocket_upgrade(headers);
+    if let Some(protocol) = upgrade {
+        fields::set_upgrade(headers, protocol);
     }
     head.version = Version::HTTP_11;
     Ok(())
+}
+
+/// HTTP/2 clients reject a repeated length. The parser has already held the body to the first one.
+fn keep_first_length(headers: &mut HeaderMap) {
+    let mut lengths = fields::members(headers, &CONTENT_LENGTH);
+    let first = lengths.next().zip(lengths.next()).map(|(first, _)| HeaderValue::from_bytes(first));
+    drop(lengths);
+    if let Some(Ok(length)) = first {
+        headers.insert(CONTENT_LENGTH, length);
+    }
 }

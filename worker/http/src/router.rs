@@ -5,11 +5,12 @@ use crate::reply::{Rejection, Reply};
 use crate::rewrite::{BodyLength, Forward, RequestRewrite, check_method_and_framing, count_hop};
 use crate::table::RouteTable;
 use crate::target::{Host, HostMap, authority_of, below, check_target, path_and_query};
-use http::HeaderValue;
 use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use swarm_model::{HttpRoute, RouteAction, Scheme, SiteName};
 
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
@@ -87,6 +88,11 @@ impl Router {
         Origin { client, trusted_proxies: &self.trusted_proxies }.is_trusted()
     }
 
+    /// The client's address, or the one that a trusted proxy reports.
+    pub fn user_address(&self, client: &Client, headers: &HeaderMap) -> IpAddr {
+        Origin { client, trusted_proxies: &self.trusted_proxies }.user_address(headers)
+    }
+
     /// If the action is `Forward`, `head` has been rewritten for the task. Over TLS, `is_certified` says whether the connection has the
     /// certificate of a host.
     pub fn decide(
@@ -131,14 +137,19 @@ impl Router {
     }
 
     fn act(&self, route: &HttpRoute, inquiry: Inquiry<'_>) -> Result<Action, Rejection> {
+        let user_scheme = inquiry.origin.scheme(&inquiry.head.headers);
         let (protocol, strip_path) = match &route.action {
             RouteAction::Forward { backend, strip_path, .. } => (*backend, *strip_path),
+            // A proxy in front also serves `http` routes over HTTPS.
+            RouteAction::Redirect { to } if user_scheme == Scheme::Https && inquiry.origin.is_trusted() => {
+                return self.redirect(&inquiry, Scheme::Https, to.as_str());
+            }
             RouteAction::Redirect { to } => {
                 let scheme = self.sites.get(to.as_str()).map_or(route.scheme, Site::scheme);
                 return self.redirect(&inquiry, scheme, to.as_str());
             }
         };
-        if route.scheme == Scheme::Https && inquiry.origin.scheme(&inquiry.head.headers) == Scheme::Http {
+        if route.scheme == Scheme::Https && user_scheme == Scheme::Http {
             return self.redirect(&inquiry, Scheme::Https, &inquiry.host.name);
         }
         let Inquiry { head, body, origin, authority, .. } = inquiry;

@@ -7,7 +7,7 @@ use proptest::test_runner::RngSeed;
 use swarm_http::{Action, BodyLength, Client, Forward, RouteEntry, RouteTable, Router, rewrite_response};
 use swarm_model::{BackendProtocol, HttpChallenge, Scheme};
 
-const ROUTES: [&str; 9] = [
+const ROUTES: [&str; 10] = [
     "a.test:80/http",
     "host=a.test,path=/api,target=80,protocol=http,strip_path=true",
     "host=a.test,path=/api/v2,target=80,protocol=http",
@@ -17,6 +17,7 @@ const ROUTES: [&str; 9] = [
     "host=www.test,redirect_to=tls.test,protocol=http",
     "host=old.test,redirect_to=elsewhere.test",
     "host=grpc.test,target=80,protocol=http,backend=h2c",
+    "host=plain.test,redirect_to=a.test,protocol=http",
 ];
 const USER: &str = "::ffff:192.0.2.1";
 const TRUSTED: &str = "::ffff:10.0.0.1";
@@ -150,13 +151,18 @@ fn redirect_has_the_configured_port_unless_ports_are_translated() {
 }
 
 #[test]
-fn https_reported_by_a_trusted_proxy_is_not_redirected() {
+fn redirects_follow_the_scheme_that_a_trusted_proxy_reports() {
     let cases = [
         ("GET /|host: tls.test|x-forwarded-proto: https", "route 5"),
         ("GET /|host: tls.test|forwarded: for=192.0.2.1;proto=https", "route 5"),
         ("GET /|host: tls.test|x-forwarded-proto: http", "308 https://tls.test/"),
+        ("GET /|host: tls.test|x-forwarded-proto: wss", "route 5"),
     ];
     check(TRUSTED, Scheme::Http, &cases);
+    check(TRUSTED, Scheme::Https, &cases);
+    let request = "GET /|host: plain.test|x-forwarded-proto: https";
+    check(TRUSTED, Scheme::Http, &[(request, "308 https://a.test/")]);
+    check(USER, Scheme::Http, &[(request, "308 http://a.test/")]);
 }
 
 #[test]
@@ -183,7 +189,7 @@ fn untrusted_client_cannot_set_or_remove_forwarding_fields() {
     let request = "GET /api?q|host: A.test.|x-forwarded-for: 1.1.1.1|x_real_ip: 1.1.1.1|forwarded: for=1.1.1.1\
         |x-forwarded-prefix: /x|x-forwarded-ssl: on|connection: host, x-real-ip, secret|secret: 1|upgrade: h2c";
     let expected = "host: A.test.|x-forwarded-for: 192.0.2.1|x-real-ip: 192.0.2.1|x-forwarded-proto: http\
-        |x-forwarded-host: A.test.|x-forwarded-prefix: /api|via: 1.1 swarmd";
+        |x-forwarded-host: A.test.|x-forwarded-prefix: /api|x-forwarded-port: 80";
     let head = forwarded(USER, request);
     assert_eq!((head.uri.to_string(), head.headers), ("/?q".into(), fields(expected)));
 }
@@ -194,7 +200,7 @@ fn fields_of_a_trusted_proxy_are_extended() {
         |x-forwarded-host: b.test|forwarded: proto=https|x-forwarded-prefix: /x|via: 1.1 lb";
     let expected = "host: a.test|x-forwarded-for: 1.1.1.1, 192.0.2.1, 10.0.0.2, 10.0.0.1|x-real-ip: 192.0.2.1\
         |x-forwarded-host: b.test|forwarded: proto=https, for=10.0.0.1|x-forwarded-proto: https\
-        |x-forwarded-prefix: /x/api|via: 1.1 lb, 1.1 swarmd";
+        |x-forwarded-prefix: /x/api|via: 1.1 lb|x-forwarded-port: 443";
     assert_eq!(forwarded(TRUSTED, request).headers, fields(expected));
 }
 
@@ -214,10 +220,13 @@ fn http2_host_that_contradicts_the_authority_is_rejected() {
 }
 
 #[test]
-fn only_a_bodiless_websocket_request_keeps_its_upgrade() {
+fn only_a_bodiless_request_keeps_its_upgrade_and_none_to_http() {
     let client = Client::new(USER.parse().unwrap(), Scheme::Http);
     for (protocol, body, is_kept) in [
         ("WebSocket", BodyLength::Empty, true),
+        ("tailscale-control-protocol", BodyLength::Empty, true),
+        ("H2C", BodyLength::Empty, false),
+        ("TLS/1.2", BodyLength::Empty, false),
         ("websocket", BodyLength::Known, false),
         ("websocket, h2c", BodyLength::Empty, false),
     ] {
@@ -229,7 +238,7 @@ fn only_a_bodiless_websocket_request_keeps_its_upgrade() {
 
 #[test]
 fn response_with_another_upgrade_or_coding_is_invalid() {
-    let how = Forward { protocol: BackendProtocol::Http1, is_websocket: true, is_repeatable: true };
+    let how = Forward { protocol: BackendProtocol::Http1, is_upgrade: true, is_repeatable: true };
     for (status, text) in [(101, "upgrade: h2c"), (200, "transfer-encoding: gzip, chunked")] {
         let mut head = Response::builder().status(status).body(()).unwrap().into_parts().0;
         head.headers = fields(text);

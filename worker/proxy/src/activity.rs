@@ -11,6 +11,8 @@ pub struct Activity {
     blocked: AtomicU32,
     /// An upload can outlast its response.
     uploads: AtomicU32,
+    /// Also counts the uploads that were abandoned.
+    partial_bodies: AtomicU32,
     /// It grows with each request and each frame of a response, and wraps around.
     progress: AtomicU32,
     has_partial_head: AtomicBool,
@@ -50,6 +52,7 @@ impl Activity {
 
     pub fn begin_upload(self: &Arc<Self>) -> Busy {
         self.uploads.fetch_add(1, Relaxed);
+        self.partial_bodies.fetch_add(1, Relaxed);
         Busy { activity: self.clone(), is_upload: true, is_blocked: false }
     }
 
@@ -66,6 +69,11 @@ impl Activity {
 
     pub fn is_idle(&self) -> bool {
         self.requests.load(Relaxed) == 0 && self.uploads.load(Relaxed) == 0
+    }
+
+    /// True if the next input of an HTTP/1 connection belongs to a head.
+    pub fn is_between_messages(&self) -> bool {
+        self.requests.load(Relaxed) == 0 && self.partial_bodies.load(Relaxed) == 0
     }
 
     pub fn phase(&self) -> Phase {
@@ -87,10 +95,10 @@ impl Activity {
 
     pub fn set_quiet(&self, is_quiet: bool) {
         self.is_quiet.store(is_quiet, Relaxed);
-        self.is_probe_due.store(is_quiet && !self.is_idle(), Relaxed);
+        self.is_probe_due.store(is_quiet && self.phase() == Phase::Busy, Relaxed);
     }
 
-    /// True once after each tick that a request spent without progress.
+    /// True once after each tick that a request spent waiting for its task.
     pub fn take_probe(&self) -> bool {
         self.is_probe_due.load(Relaxed) && self.is_probe_due.swap(false, Relaxed)
     }
@@ -105,6 +113,10 @@ pub struct Busy {
 }
 
 impl Busy {
+    pub fn note_whole_body(&self) {
+        self.activity.partial_bodies.fetch_sub(1, Relaxed);
+    }
+
     /// The client has something new to read.
     pub fn wait_for_client(&mut self) {
         self.activity.progress.fetch_add(1, Relaxed);

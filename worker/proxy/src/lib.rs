@@ -3,14 +3,19 @@
 //! Entry points:
 //!
 //! - `client/`, `tls.rs`: connections from clients
-//! - `forward.rs`, `task/`: requests to tasks
+//! - `client/exchange.rs`, `task/`: requests to tasks
+//! - `options.rs`: the settings of hyper and h2
 //! - `control/`: both ends of the control socket
 
 mod activity;
 mod client;
 pub mod control;
-mod forward;
+mod filtered;
+mod http2;
+mod inbound;
 mod limits;
+mod options;
+mod outcome;
 mod proxy;
 mod routes;
 mod task;
@@ -19,5 +24,6 @@ mod tls;
 mod upload;
 
 pub use limits::Limits;
+pub use outcome::Outcome;
 pub use proxy::Proxy;
 pub use routes::ResponseCount;

@@ -3,14 +3,16 @@
 use crate::client::{self, Accepted, Admission, Shared};
 use crate::limits::Limits;
 use crate::routes::{ResponseCount, Routes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use swarm_http::RouteTable;
 use swarm_model::{KeyText, Scheme, SiteName};
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,9 +42,15 @@ impl Proxy {
     }
 
     pub fn with_limits(limits: Limits) -> Self {
-        let (routes, draining) = (Routes::new(limits), AtomicBool::new(false));
+        let shared = Shared {
+            limits,
+            routes: Routes::new(limits),
+            certificates: Arc::default(),
+            draining: AtomicBool::new(false),
+            wide_windows: Semaphore::new(limits.max_wide_connections),
+        };
         Self {
-            shared: Arc::new(Shared { limits, routes, certificates: Arc::default(), draining }),
+            shared: Arc::new(shared),
             admission: Arc::default(),
             stop_accepting: CancellationToken::new(),
             running: TaskTracker::new(),
@@ -61,6 +69,11 @@ impl Proxy {
 
     pub fn responses(&self) -> Vec<ResponseCount> {
         self.shared.routes.responses()
+    }
+
+    /// The targets and former targets with an open request that is expected to end.
+    pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
+        self.shared.routes.busy_tasks()
     }
 
     /// Accepts connections until `drain` is called.

@@ -1,11 +1,12 @@
 //! The current table, and the state of routes and tasks that outlives a table.
 
 use crate::limits::Limits;
+use crate::outcome::Outcome;
 use crate::task::Task;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -57,8 +58,8 @@ impl Route {
         self.tasks.load().iter().any(|task| !task.is_suspect())
     }
 
-    pub fn count(&self, status: http::StatusCode) {
-        *self.responses.lock().entry(status.as_u16()).or_default() += 1;
+    pub fn record(&self, outcome: &Outcome) {
+        *self.responses.lock().entry(outcome.status).or_default() += 1;
     }
 
     fn counts(&self) -> Vec<ResponseCount> {
@@ -114,7 +115,6 @@ impl Routes {
                 previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
             let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
             route.tasks.store(Arc::new(targets.collect()));
-            route.changed.notify_waiters();
             routes.push(route);
         }
         self.table.store(Arc::new(Table {
@@ -125,7 +125,20 @@ impl Routes {
         for removed in previous.values() {
             removed.tasks.store(Arc::default());
         }
+        for route in &old.routes {
+            route.changed.notify_waiters();
+        }
         close_lost(table, &mut tasks);
+    }
+
+    pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
+        let tasks = self.tasks.lock();
+        tasks
+            .values()
+            .filter_map(Weak::upgrade)
+            .filter(|task| task.requests.has_finite())
+            .map(|task| task.address)
+            .collect()
     }
 
     fn task_at(&self, address: SocketAddrV4, tasks: &mut Tasks) -> Arc<Task> {

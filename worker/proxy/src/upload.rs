@@ -1,15 +1,15 @@
 //! Passes the body of a request on to a task, and records how it ended.
 
-use crate::activity::Busy;
+use crate::activity::{Activity, Busy};
+use crate::inbound::Inbound;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use swarm_http::{Rejection, filter_request_trailers};
+use swarm_http::{BodyLength, Rejection, filter_request_trailers};
 use tokio::time::{Sleep, sleep};
 
 /// It is unset while the body is still arriving. An error is the client's fault.
@@ -20,36 +20,54 @@ pub type UploadEnd = Arc<OnceLock<Result<(), Rejection>>>;
 pub struct Upload(Option<Box<Stream>>);
 
 struct Stream {
-    body: Incoming,
-    is_http2: bool,
+    body: Inbound,
     end: UploadEnd,
     patience: Option<Duration>,
     /// It runs while the task waits for the client.
     stall: Option<Pin<Box<Sleep>>>,
-    _busy: Busy,
+    busy: Busy,
 }
 
 impl Upload {
+    pub fn new(body: Inbound, activity: &Arc<Activity>) -> Self {
+        if body.is_end_stream() {
+            return Self(None);
+        }
+        let busy = activity.begin_upload();
+        Self(Some(Box::new(Stream { body, end: UploadEnd::default(), patience: None, stall: None, busy })))
+    }
+
+    /// `None` for an empty body.
+    pub fn end(&self) -> Option<UploadEnd> {
+        self.0.as_ref().map(|stream| stream.end.clone())
+    }
+
+    pub fn length(&self) -> BodyLength {
+        match self.size_hint().exact() {
+            _ if self.is_end_stream() => BodyLength::Empty,
+            Some(_) => BodyLength::Known,
+            None => BodyLength::Unknown,
+        }
+    }
+
     /// The body fails if the client pauses for longer than `patience`.
-    pub fn new(
-        body: Incoming,
-        is_http2: bool,
-        end: UploadEnd,
-        patience: Option<Duration>,
-        busy: Busy,
-    ) -> Self {
-        Self(Some(Box::new(Stream { body, is_http2, end, patience, stall: None, _busy: busy })))
+    pub fn set_patience(&mut self, patience: Option<Duration>) {
+        if let Some(stream) = &mut self.0 {
+            stream.patience = patience;
+        }
     }
 }
 
 impl Stream {
+    fn finish(&self, result: Result<(), Rejection>) {
+        if self.end.set(result).is_ok() && result.is_ok() {
+            self.busy.note_whole_body();
+        }
+    }
+
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Rejection>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             self.stall = None;
-            // hyper reports a reset with NO_ERROR as the end of the body.
-            if frame.is_none() && self.is_http2 && !self.body.is_end_stream() {
-                return Poll::Ready(Some(Err(Rejection::InvalidBody)));
-            }
             return Poll::Ready(frame.map(|frame| frame.map_err(|_| Rejection::InvalidBody)));
         }
         let Some(patience) = self.patience else { return Poll::Pending };
@@ -70,11 +88,11 @@ impl Body for Upload {
         {
             filter_request_trailers(trailers);
         }
-        let _ = match &next {
-            Some(Ok(frame)) if frame.is_data() && !stream.body.is_end_stream() => Ok(()),
-            Some(Err(rejection)) => stream.end.set(Err(*rejection)),
-            _ => stream.end.set(Ok(())),
-        };
+        match &next {
+            Some(Ok(frame)) if frame.is_data() && !stream.body.is_end_stream() => {}
+            Some(Err(rejection)) => stream.finish(Err(*rejection)),
+            _ => stream.finish(Ok(())),
+        }
         Poll::Ready(next.map(|frame| frame.map_err(|_| io::ErrorKind::UnexpectedEof.into())))
     }
 

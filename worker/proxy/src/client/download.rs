@@ -1,17 +1,15 @@
 //! Passes the body of a response on to a client.
 
 use crate::activity::Busy;
+use crate::inbound::{BrokenBody, Inbound, NextFrame};
+use crate::outcome::Report;
 use crate::task::Lease;
 use bytes::Bytes;
-use http_body::{Body, Frame, SizeHint};
+use http_body::{Body, SizeHint};
 use http_body_util::Full;
-use hyper::body::Incoming;
-use std::error::Error;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-
-type Failure = Box<dyn Error + Send + Sync>;
-type NextFrame = Poll<Option<Result<Frame<Bytes>, Failure>>>;
+use swarm_http::Cause;
 
 pub enum Source {
     Proxy(Full<Bytes>),
@@ -19,74 +17,77 @@ pub enum Source {
 }
 
 pub struct Relay {
-    body: Incoming,
+    body: Inbound,
     lease: Option<Lease>,
-    is_http2: bool,
     has_ended: bool,
-    failure: Option<Failure>,
+    failure: Option<Cause>,
 }
 
 impl Relay {
-    pub fn new(body: Incoming, lease: Lease, is_http2: bool) -> Self {
-        Self { body, lease: Some(lease), is_http2, has_ended: false, failure: None }
+    pub fn new(body: Inbound, lease: Lease) -> Self {
+        Self { body, lease: Some(lease), has_ended: false, failure: None }
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> NextFrame {
-        if let Some(failure) = self.failure.take() {
-            return Poll::Ready(Some(Err(failure)));
+        if self.failure.is_some() {
+            return Poll::Ready(Some(Err(BrokenBody)));
         }
-        let next = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
-            // hyper reports a reset with NO_ERROR as the end of the body.
-            None if self.is_http2 && !self.body.is_end_stream() => {
-                Err("the task has reset the stream".into())
-            }
-            next => next.transpose().map_err(Failure::from),
+        let Ok(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose() else {
+            // hyper discards its buffer at an error. One more round lets it send the part that did arrive.
+            self.failure = self.lease.take().map(|lease| lease.request.task.explain(Cause::Truncated));
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
         };
-        match next {
-            Ok(frame) => {
-                self.has_ended = frame.as_ref().is_none_or(Frame::is_trailers);
-                Poll::Ready(frame.map(Ok))
-            }
-            Err(failure) => {
-                // hyper discards its buffer at an error. One more round lets it send the part that did arrive.
-                (self.failure, self.lease) = (Some(failure), None);
-                cx.waker().wake_by_ref();
-                Poll::Pending
-            }
-        }
+        self.has_ended = frame.as_ref().is_none_or(|frame| frame.is_trailers());
+        Poll::Ready(frame.map(Ok))
     }
-}
 
-impl Drop for Relay {
-    fn drop(&mut self) {
-        if let Some(lease) = self.lease.take().filter(|_| self.has_ended || self.body.is_end_stream()) {
-            lease.release();
-        }
+    /// Returns the cause if the response is incomplete.
+    fn finish(&mut self) -> Option<Cause> {
+        let is_complete =
+            self.has_ended || self.body.is_end_stream() || self.body.size_hint().exact() == Some(0);
+        let Some(lease) = self.lease.take().filter(|_| is_complete) else {
+            return self.failure.or(Some(Cause::ClientLeft));
+        };
+        lease.release();
+        None
     }
 }
 
 pub struct Download {
     source: Source,
+    report: Report,
     busy: Busy,
 }
 
 impl Download {
-    pub fn new(source: Source, mut busy: Busy) -> Self {
+    pub fn new(source: Source, report: Report, mut busy: Busy) -> Self {
         busy.wait_for_client();
-        Self { source, busy }
+        Self { source, report, busy }
+    }
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        if let Source::Task(relay) = &mut self.source {
+            self.report.outcome.cause = self.report.outcome.cause.or(relay.finish());
+        }
     }
 }
 
 impl Body for Download {
     type Data = Bytes;
-    type Error = Failure;
+    type Error = BrokenBody;
 
-    /// hyper asks for a frame only when the client has room for it.
+    /// The connection asks for a frame only when the client has room for it.
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {
         let next = match &mut self.source {
             Source::Proxy(text) => Pin::new(text).poll_frame(cx).map_err(|never| match never {}),
             Source::Task(relay) => relay.poll_next(cx),
         };
+        if let Poll::Ready(Some(Ok(frame))) = &next {
+            self.report.outcome.sent_bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+        }
         if next.is_ready() {
             self.busy.wait_for_client();
         } else {

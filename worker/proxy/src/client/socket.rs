@@ -1,16 +1,23 @@
 //! A client's TCP connection, below TLS.
 
 use crate::activity::Activity;
+use futures::FutureExt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 pub struct ClientSocket {
     pub stream: TcpStream,
     pub activity: Arc<Activity>,
+}
+
+impl ClientSocket {
+    fn is_closed_by_client(&self) -> bool {
+        matches!(self.stream.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
+    }
 }
 
 impl AsyncRead for ClientSocket {
@@ -47,10 +54,11 @@ impl AsyncWrite for ClientSocket {
         true
     }
 
-    /// To allow half-closing, hyper does not read while a response is due. It does flush, so this is where it learns of a dead client.
+    /// To allow half-closing, hyper does not read while a response is due. It does flush, so this is where it learns that the client has
+    /// left. A client that has only closed its side looks the same, and gets its response if that comes within a tick.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let failure = if self.activity.take_probe() { self.stream.take_error()? } else { None };
-        Poll::Ready(failure.map_or(Ok(()), Err))
+        let has_left = self.activity.take_probe() && self.is_closed_by_client();
+        Poll::Ready(if has_left { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) })
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

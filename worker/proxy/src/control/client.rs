@@ -2,8 +2,9 @@
 
 use super::message::{Listeners, ProxySetup, Request, Response};
 use crate::ResponseCount;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddrV4;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -93,6 +94,14 @@ impl ProxyClient {
 
     pub async fn ping(&mut self) -> Result<(), ControlError> {
         self.call(Request::Ping, Vec::new()).await.map(drop)
+    }
+
+    /// See [`crate::Proxy::busy_tasks`]. A proxy before feature level 12 rejects this.
+    pub async fn busy_tasks(&mut self) -> Result<BTreeSet<SocketAddrV4>, ControlError> {
+        match self.call(Request::ListBusyTasks, Vec::new()).await? {
+            (Response::BusyTasks(tasks), _) => Ok(tasks),
+            _ => Err(unexpected_response()),
+        }
     }
 
     /// Returns when the drain has begun.

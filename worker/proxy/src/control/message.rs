@@ -5,9 +5,9 @@
 
 use crate::ResponseCount;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
 use swarm_http::RouteTable;
 use swarm_model::{KeyText, SiteName};
@@ -24,6 +24,7 @@ pub(super) enum Request {
     GetListeners,
     CountResponses,
     Ping,
+    ListBusyTasks,
     /// The proxy closes its listeners, and exits when its connections have ended.
     Drain,
 }
@@ -37,6 +38,7 @@ pub(super) enum Response {
     /// Comes with the listeners. `None` before the start and during the drain.
     Listeners(Option<ProxySetup>),
     Counts(Vec<ResponseCount>),
+    BusyTasks(BTreeSet<SocketAddrV4>),
     Failed(String),
 }
 

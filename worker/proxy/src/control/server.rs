@@ -91,6 +91,7 @@ impl Server {
             Request::Start(setup) => self.start(setup, Listeners::from_descriptors(frame.descriptors)?)?,
             Request::GetListeners => return self.listeners(),
             Request::CountResponses => Response::Counts(self.proxy.responses()),
+            Request::ListBusyTasks => Response::BusyTasks(self.proxy.busy_tasks()),
             Request::Ping => Response::Done,
             Request::Drain => {
                 let mut serving = self.serving.lock();

@@ -1,15 +1,19 @@
 //! Sends requests to one task, over pooled connections.
 
-mod connect;
+mod failure;
+mod http1;
+mod http2;
+mod open_requests;
 mod pool;
 mod socket;
 
+use crate::inbound::Inbound;
 use crate::limits::Limits;
 use crate::tcp;
 use crate::upload::Upload;
-use futures::future::Either;
 use http::{Request, Response};
-use hyper::body::Incoming;
+use http2::Multiplexed;
+use open_requests::{OpenRequest, OpenRequests};
 use parking_lot::Mutex;
 use pool::{Pool, Sender};
 use socket::TaskSocket;
@@ -17,6 +21,7 @@ use std::io;
 use std::net::SocketAddrV4;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use swarm_http::{Cause, Lifetime};
 use swarm_model::BackendProtocol;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -35,6 +40,7 @@ pub struct Task {
     pub address: SocketAddrV4,
     /// Cancelling it closes all connections and tunnels.
     pub lost: CancellationToken,
+    pub requests: OpenRequests,
     limits: Limits,
     pool: Mutex<Pool>,
     slots: Arc<Semaphore>,
@@ -44,22 +50,29 @@ pub struct Task {
 
 pub enum SendError {
     /// The task has received nothing.
-    Unsent(Box<Request<Upload>>),
+    Unsent(Upload, Cause),
     /// The task may have received the request.
-    Broken,
+    Broken(Cause),
 }
 
 /// The connection on which a response is arriving.
 pub struct Lease {
-    pub task: Arc<Task>,
-    sender: Option<Sender>,
+    pub request: OpenRequest,
+    carrier: Carrier,
+}
+
+enum Carrier {
+    Http1(Option<http1::Sender>),
+    Http2(http2::Stream),
 }
 
 impl Lease {
     /// Offers the connection to other requests, after the whole response has been read.
     pub fn release(self) {
-        if let Some(sender @ Sender::Http1(_)) = self.sender {
-            self.task.put(sender);
+        match self.carrier {
+            Carrier::Http1(Some(sender)) => self.request.task.put(Sender::Http1(sender)),
+            Carrier::Http1(None) => {}
+            Carrier::Http2(stream) => stream.detach(),
         }
     }
 }
@@ -69,6 +82,7 @@ impl Task {
         Self {
             address,
             lost: CancellationToken::new(),
+            requests: OpenRequests::default(),
             limits,
             pool: Mutex::default(),
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
@@ -80,33 +94,43 @@ impl Task {
         self.failed_at.lock().is_some_and(|at| at.elapsed() < SUSPICION)
     }
 
+    /// The connections to a lost task fail because the proxy closes them.
+    pub fn explain(&self, cause: Cause) -> Cause {
+        if self.lost.is_cancelled() { Cause::TaskLost } else { cause }
+    }
+
     pub async fn send(
         self: Arc<Self>,
         request: Request<Upload>,
         protocol: BackendProtocol,
-    ) -> Result<(Response<Incoming>, Lease), SendError> {
-        let mut sender = self.pool.lock().take(protocol, self.limits.reuse);
-        if sender.is_none() {
-            // Few requests connect, so the box keeps the future of the others small.
-            sender = Box::pin(self.connect(protocol)).await;
-        }
-        let Some(mut sender) = sender else { return Err(SendError::Unsent(Box::new(request))) };
-        let sent = match &mut sender {
-            Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
-            Sender::Http2(shared) => Either::Right(shared.sender.try_send_request(request)),
+    ) -> Result<(Response<Inbound>, Lease), SendError> {
+        let open = OpenRequest::new(self, Lifetime::of_request(protocol));
+        let task = &open.task;
+        let pooled = task.pool.lock().take(protocol, task.limits.reuse);
+        // The boxes keep the future of the usual request small.
+        let sender = match pooled {
+            Some(sender) => Ok(sender),
+            None => Box::pin(task.connect(protocol)).await,
         };
-        // If the connection closed at this very moment, the request stays in hyper's queue until the sender is dropped.
-        let sender = (!sender.is_closed()).then_some(sender);
-        match sent.await {
-            Ok(response) => Ok((response, Lease { task: self, sender })),
-            Err(mut error) => {
-                Err(error.take_message().map(Box::new).map_or(SendError::Broken, SendError::Unsent))
-            }
+        let sent = match sender {
+            Ok(Sender::Http1(sender)) => http1::send(sender, request)
+                .await
+                .map(|(response, sender)| (response, Carrier::Http1(sender))),
+            Ok(Sender::Http2(shared)) => Box::pin(shared.send(request))
+                .await
+                .map(|(response, stream)| (response, Carrier::Http2(stream))),
+            Err(cause) => Err(SendError::Unsent(request.into_body(), cause)),
+        };
+        match sent {
+            Ok((response, carrier)) => Ok((response, Lease { request: open, carrier })),
+            Err(SendError::Broken(cause)) => Err(SendError::Broken(task.explain(cause))),
+            Err(unsent) => Err(unsent),
         }
     }
 
-    async fn connect(self: &Arc<Self>, protocol: BackendProtocol) -> Option<Sender> {
-        let opened = self.lost.run_until_cancelled(self.open(protocol)).await?;
+    async fn connect(self: &Arc<Self>, protocol: BackendProtocol) -> Result<Sender, Cause> {
+        let attempt = self.lost.run_until_cancelled(timeout(self.limits.connect, self.open(protocol)));
+        let opened = attempt.await.ok_or(Cause::TaskLost)?.unwrap_or(Err(Cause::ConnectTimeout));
         let failed_before =
             std::mem::replace(&mut *self.failed_at.lock(), opened.is_err().then(Instant::now));
         match &opened {
@@ -116,17 +140,24 @@ impl Task {
             }
             _ => {}
         }
-        opened.ok()
+        opened
     }
 
-    async fn open(&self, protocol: BackendProtocol) -> io::Result<Sender> {
-        let slot =
-            self.slots.clone().try_acquire_owned().map_err(|_| io::Error::other("too many connections"))?;
-        let stream = timeout(self.limits.connect, TcpStream::connect(self.address)).await??;
-        tcp::configure(&stream, MAX_SILENCE)?;
-        connect::handshake(TaskSocket::new(stream, slot), protocol, &self.lost)
-            .await
-            .map_err(io::Error::other)
+    async fn open(&self, protocol: BackendProtocol) -> Result<Sender, Cause> {
+        let cause_of = |error: io::Error| failure::of_connect(&error);
+        let slot = self.slots.clone().try_acquire_owned().map_err(|_| Cause::NoSockets)?;
+        let stream = TcpStream::connect(self.address).await.map_err(cause_of)?;
+        tcp::configure(&stream, MAX_SILENCE).map_err(cause_of)?;
+        let socket = TaskSocket::new(stream, slot);
+        match protocol {
+            BackendProtocol::Http1 => http1::handshake(socket, self).await.map(Sender::Http1),
+            BackendProtocol::H2c => Multiplexed::handshake(socket, self).await.map(Sender::Http2),
+        }
+    }
+
+    fn spawn_until_lost(&self, connection: impl Future<Output: Send> + Send + 'static) {
+        // Each poll locks the token, so connections do not share one.
+        tokio::spawn(self.lost.child_token().run_until_cancelled_owned(connection));
     }
 
     fn put(self: &Arc<Self>, sender: Sender) {

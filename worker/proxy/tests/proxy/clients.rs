@@ -51,13 +51,15 @@ async fn client_that_stops_reading_is_closed() {
 }
 
 #[tokio::test]
-async fn request_of_a_dead_client_is_cancelled() {
+async fn request_ends_when_its_client_closes_or_resets() {
     let edge = Edge::new().await;
-    let client = edge.send(GET).await;
-    let (mut task, _) = edge.task.request().await;
-    socket2::SockRef::from(client.0.get_ref()).set_linger(Some(Default::default())).unwrap();
-    drop(client);
-    assert_eq!(task.rest().await, "");
+    for linger in [None, Some(Default::default())] {
+        let client = edge.send(GET).await;
+        let (mut task, _) = edge.task.request().await;
+        socket2::SockRef::from(client.0.get_ref()).set_linger(linger).unwrap();
+        drop(client);
+        assert_eq!(task.rest().await, "");
+    }
 }
 
 #[tokio::test]
@@ -89,7 +91,7 @@ async fn drain_serves_one_more_request_and_waits_for_tunnels() {
         client.send(POST).await;
         edge.task.respond(OK).await.until("body").await;
         let response = client.rest().await;
-        assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"), "{response}");
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains("Connection: close"), "{response}");
     }
     drop((keep_alive, silent));
     stays_pending(edge.proxy.drain()).await;

@@ -72,7 +72,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Reads a whole response that has no chunks.
     pub async fn status(&mut self) -> u16 {
-        let head = self.head().await;
+        let head = self.head().await.to_lowercase();
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap_or("0");
         soon(self.0.read_exact(&mut vec![0; length.parse().unwrap()])).await.unwrap();
         head.split(' ').nth(1).unwrap().parse().unwrap()

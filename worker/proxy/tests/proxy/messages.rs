@@ -13,6 +13,8 @@ async fn invalid_requests_get_their_status_and_reach_no_task() {
         ("GET / HTTP/1.1\r\nhost: b.test", 404),
         ("CONNECT a.test:80 HTTP/1.1\r\nhost: a.test", 405),
         ("POST / HTTP/1.1\r\nhost: a.test\r\ntransfer-encoding: gzip, chunked", 501),
+        ("POST / HTTP/1.1\r\nhost: a.test\r\ncontent-length : 1", 400),
+        ("POST / HTTP/1.1\r\nhost: a.test\r\ntransfer-encoding:\r\n chunked", 400),
         ("OPTIONS / HTTP/1.1\r\nhost: a.test\r\nmax-forwards: 0", 200),
         (&format!("GET / HTTP/1.1\r\nhost: a.test\r\nbig: {}", "x".repeat(70_000)), 431),
     ] {
@@ -29,10 +31,10 @@ async fn absolute_target_wins_and_hop_fields_go_both_ways() {
         edge.send(&format!("GET http://A.test.:80//a%2F?b HTTP/1.1\r\nhost: b.test\r\n{fields}")).await;
     let (mut task, request) = edge.task.request().await;
     assert!(request.starts_with("GET //a%2F?b HTTP/1.1\r\n") && request.contains("\nhost: A.test.:80\r\n"));
-    assert!(request.contains("x-forwarded-for: 127.0.0.1\r\n"));
+    assert!(request.contains("X-Forwarded-For: 127.0.0.1\r\n"));
     task.send(&format!("HTTP/1.1 204 No Content\r\n{fields}")).await;
     for head in [request, client.head().await] {
-        assert!(!head.contains("secret") && head.contains("via: 1.1 swarmd\r\n") && head.contains(&big));
+        assert!(!head.contains("secret") && !head.contains("Via") && head.contains(&big));
     }
 }
 
@@ -65,8 +67,8 @@ async fn http10_response_is_sent_as_http11() {
 }
 
 #[tokio::test]
-async fn client_that_half_closes_gets_its_response() {
-    let edge = Edge::new().await;
+async fn client_that_half_closes_gets_a_prompt_response() {
+    let edge = Edge::with(swarm_proxy::Limits { tick: 600 * SHORT, ..limits() }, &[PLAIN]).await;
     let mut client = edge.send(GET).await;
     client.0.shutdown().await.unwrap();
     edge.task.respond(OK).await;
@@ -96,7 +98,7 @@ async fn early_413_reaches_a_client_that_is_still_uploading() {
             async { drop(edge.task.respond("HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n").await) };
         tokio::join!(soon(client.send(&body)), reject);
         let head = client.head().await;
-        assert!(head.starts_with("HTTP/1.1 413") && head.contains("connection: close"), "{head}");
+        assert!(head.starts_with("HTTP/1.1 413") && head.contains("Connection: close"), "{head}");
     }
 }
 
@@ -111,7 +113,7 @@ async fn bodies_stream_both_ways_past_all_deadlines_with_trailers() {
     client.until("down\r\n").await;
     stays_pending(client.rest()).await;
     task.send("0\r\nsum: 1\r\n\r\n").await;
-    assert_eq!(client.head().await, "0\r\nsum: 1\r\n\r\n");
+    assert_eq!(client.head().await, "0\r\nSum: 1\r\n\r\n");
 }
 
 #[tokio::test]
@@ -122,7 +124,7 @@ async fn upgrade_without_both_sides_agreeing_opens_no_tunnel() {
     let mut task = edge.task.respond(OK).await;
     assert_eq!(client.status().await, 200);
     client.send(GET).await;
-    assert!(task.head().await.contains("via: "));
+    assert!(task.head().await.contains("X-Real-Ip: "));
     task.send(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}")).await;
     assert_eq!(client.status().await, 502);
 }
@@ -148,5 +150,39 @@ async fn forwarding_field_in_a_trailer_does_not_reach_the_task() {
         "POST / HTTP/1.1\r\nhost: a.test\r\ntrailer: x-forwarded-for, sum\r\ntransfer-encoding: chunked";
     let _client =
         edge.send(&format!("{head}\r\n\r\n0\r\nx-forwarded-for: 192.0.2.1\r\nsum: 1\r\n\r\n")).await;
-    assert_eq!(edge.task.request().await.0.head().await, "0\r\nsum: 1\r\n\r\n");
+    assert_eq!(edge.task.request().await.0.head().await, "0\r\nSum: 1\r\n\r\n");
+}
+
+#[tokio::test]
+async fn names_keep_their_case_also_in_a_repeated_request() {
+    let edge = Edge::new().await;
+    let mut client = edge.send("GET / HTTP/1.1\r\nhost: a.test\r\nSOAPAction: a\r\n\r\n").await;
+    edge.task.request().await;
+    let (mut task, head) = edge.task.request().await;
+    assert!(head.contains("\nSOAPAction: a\r\n"), "{head}");
+    task.send(&OK.replace("OK", "OK\r\nETag: b")).await;
+    assert!(client.head().await.contains("\nETag: b\r\n"));
+}
+
+#[tokio::test]
+async fn target_of_each_request_is_escaped_but_no_body() {
+    let edge = Edge::new().await;
+    let mut client = edge.send("").await;
+    for _ in 0..3 {
+        client.send("POST /?a=\"b\" HTTP/1.1\r\nhost: a.test\r\ncontent-length: 7\r\n\r\n").await;
+        let (mut task, head) = edge.task.request().await;
+        assert!(head.starts_with("POST /?a=%22b%22 HTTP/1.1\r\n"), "{head}");
+        task.send(&OK.replace("OK", "OK\r\nconnection: close")).await;
+        assert_eq!(client.status().await, 200);
+        client.send("GET /<.").await;
+        assert_eq!(task.until(".").await, "GET /<.");
+    }
+}
+
+#[tokio::test]
+async fn response_with_two_different_lengths_gets_502() {
+    let edge = Edge::new().await;
+    let mut client = edge.send(POST).await;
+    let _task = edge.task.respond(&OK.replace("OK", "OK\r\ncontent-length : 1")).await;
+    assert_eq!(client.status().await, 502);
 }

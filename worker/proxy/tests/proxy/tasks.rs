@@ -102,3 +102,37 @@ async fn websocket_survives_new_tables_certificates_and_idling() {
     drop(client);
     assert_eq!(task.rest().await, "ping");
 }
+
+#[tokio::test]
+async fn held_request_follows_its_route_to_another_service() {
+    let edge = Edge::new().await;
+    edge.proxy.set_table(table(&[PLAIN], &[]));
+    let mut client = edge.send(&POST.replacen('/', "/api/a", 1)).await;
+    stays_pending(client.head()).await;
+    edge.proxy.set_table(table(&[], &[]));
+    stays_pending(client.head()).await;
+    let moved = "host=a.test,path=/api,target=80,protocol=http,strip_path=true";
+    edge.proxy.set_table(table(&[moved], &[edge.task.address()]));
+    let (mut task, head) = edge.task.request().await;
+    assert!(head.starts_with("POST /a "), "{head}");
+    task.until("body").await;
+}
+
+#[tokio::test]
+async fn former_target_is_busy_until_only_endless_streams_are_left() {
+    let edge = Edge::new().await;
+    let events = CHUNKED.replace("OK", "OK\r\ncontent-type: text/event-stream");
+    let _websocket = edge.websocket().await;
+    let mut subscriber = edge.send(GET).await;
+    let _feed = edge.task.respond(&events).await;
+    subscriber.head().await;
+    let mut client = edge.send(POST).await;
+    let (mut task, _) = edge.task.request().await;
+    edge.proxy.set_table(table(&[], &[]));
+    for part in [events.as_str(), "0\r\n\r\n"] {
+        assert_eq!(edge.proxy.busy_tasks(), [edge.task.address()].into());
+        task.send(part).await;
+        client.head().await;
+    }
+    assert_eq!(edge.proxy.busy_tasks(), [].into());
+}

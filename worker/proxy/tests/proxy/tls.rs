@@ -14,7 +14,7 @@ async fn both_versions_serve_requests_and_resume_sessions() {
         let mut client = Wire::new(edge.tls("a.test", &config).await.unwrap());
         client.send(GET).await;
         let (mut task, request) = edge.task.request().await;
-        assert!(request.contains("x-forwarded-proto: https\r\n"));
+        assert!(request.contains("X-Forwarded-Proto: https\r\n"));
         task.send(&OK.replace("OK", "OK\r\nconnection: close")).await;
         assert_eq!(client.status().await, 200);
         let resumed = edge.tls("a.test", &config).await.unwrap();

@@ -1,0 +1,174 @@
+//! Finds the response to one request: it tries other tasks after a failure, and holds the request while there is none.
+//!
+//! Each try starts from the head that the client has sent, so a held request follows its route to another service or protocol.
+
+use super::download::{Download, Relay, Source};
+use super::hold::Hold;
+use super::session::{Session, Tunnel};
+use crate::activity::Busy;
+use crate::inbound::Inbound;
+use crate::outcome::{Outcome, Report};
+use crate::task::{Lease, SendError};
+use crate::upload::{Upload, UploadEnd};
+use bytes::Bytes;
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
+use std::sync::Arc;
+use swarm_http::{Action, Cause, Forward, Lifetime, Rejection, Reply, rewrite_response};
+use swarm_model::BackendProtocol;
+
+/// A request that crashes its task must not reach all of them.
+const MAX_REPEATS: u32 = 2;
+
+pub struct Exchange {
+    session: Arc<Session>,
+    head: request::Parts,
+    upload: Upload,
+    /// `None` for a request without a body.
+    upload_end: Option<UploadEnd>,
+    /// The client's address had too many requests when this one arrived.
+    is_excessive: bool,
+    hold: Hold,
+    repeats: u32,
+    report: Report,
+    busy: Busy,
+}
+
+enum Failure {
+    Final(Cause),
+    /// No task has received the request.
+    Unsent(Cause),
+    Repeatable,
+}
+
+impl Exchange {
+    pub fn new(session: Arc<Session>, head: request::Parts, body: Inbound) -> Box<Self> {
+        let Session { shared, activity, client, .. } = &*session;
+        let table = shared.routes.table();
+        let outcome = Outcome::new(table.router.user_address(client, &head.headers), &head);
+        let upload = Upload::new(body, activity);
+        Box::new(Self {
+            head,
+            upload_end: upload.end(),
+            upload,
+            is_excessive: activity.group_requests() >= shared.limits.max_client_requests
+                && !table.router.is_trusted_proxy(client),
+            hold: Hold::new(shared.limits.hold),
+            repeats: 0,
+            report: Report::new(outcome, table.route(None)),
+            busy: activity.begin(),
+            session,
+        })
+    }
+
+    pub async fn respond(mut self: Box<Self>) -> Response<Download> {
+        let cause = loop {
+            match self.try_once().await {
+                Ok(response) => return self.finish(response),
+                Err(Failure::Final(cause)) => break cause,
+                Err(Failure::Repeatable) => self.repeats += 1,
+                Err(Failure::Unsent(cause)) => {
+                    // Few requests wait, so the box keeps the future of the others small.
+                    if let Err(cause) = Box::pin(self.hold.until_next_try(&self.report.route, cause)).await {
+                        break cause;
+                    }
+                }
+            }
+        };
+        let cause = self.upload_result().and_then(Result::err).map_or(cause, Cause::Rejected);
+        let response = self.reply(Reply::Rejected(cause.rejection()));
+        self.report.outcome.cause = Some(cause);
+        self.finish(response)
+    }
+
+    async fn try_once(&mut self) -> Result<Response<Source>, Failure> {
+        const NO_TASK: Failure = Failure::Unsent(Cause::Rejected(Rejection::NoTask));
+        let mut head = self.head.clone();
+        let how = match self.decide(&mut head) {
+            // The route is missing for a moment while it moves to another service.
+            Action::Reply(Reply::Rejected(Rejection::NoRoute))
+                if self.hold.has_begun() || self.repeats > 0 =>
+            {
+                return Err(NO_TASK);
+            }
+            Action::Reply(reply) => return Ok(self.reply(reply)),
+            Action::Forward(_) if self.is_excessive => {
+                return Ok(self.reply(Reply::Rejected(Rejection::TooManyRequests)));
+            }
+            Action::Forward(how) => how,
+        };
+        let task = self.report.route.pick(self.report.outcome.task).ok_or(NO_TASK)?;
+        self.report.outcome.task = Some(task.address);
+        // A gRPC stream can be idle for any time.
+        self.upload
+            .set_patience((how.protocol != BackendProtocol::H2c).then_some(self.session.shared.limits.stall));
+        let request = Request::from_parts(head, std::mem::take(&mut self.upload));
+        match task.send(request, how.protocol).await {
+            Ok((response, lease)) => self.relay(response, lease, how).map_err(Failure::Final),
+            Err(SendError::Unsent(upload, cause)) => {
+                self.upload = upload;
+                Err(Failure::Unsent(cause))
+            }
+            Err(SendError::Broken(_)) if how.is_repeatable && self.repeats < MAX_REPEATS => {
+                Err(Failure::Repeatable)
+            }
+            Err(SendError::Broken(cause)) => Err(Failure::Final(cause)),
+        }
+    }
+
+    fn decide(&mut self, head: &mut request::Parts) -> Action {
+        let session = &self.session;
+        let table = session.shared.routes.table();
+        let decision = table
+            .router
+            .decide(head, self.upload.length(), &session.client, |host| session.is_certified(host));
+        if decision.route.is_some() {
+            self.report.route = table.route(decision.route);
+        }
+        decision.action
+    }
+
+    fn reply(&mut self, reply: Reply) -> Response<Source> {
+        self.report.outcome.cause = match reply {
+            Reply::Rejected(rejection) => Some(Cause::Rejected(rejection)),
+            _ => None,
+        };
+        let (head, text) = reply.into_response().into_parts();
+        let body = if self.head.method == Method::HEAD { Bytes::new() } else { text.into_owned().into() };
+        Response::from_parts(head, Source::Proxy(body.into()))
+    }
+
+    fn relay(
+        &mut self,
+        response: Response<Inbound>,
+        mut lease: Lease,
+        how: Forward,
+    ) -> Result<Response<Source>, Cause> {
+        let (mut head, body) = response.into_parts();
+        rewrite_response(&mut head, how)?;
+        lease.request.set_lifetime(Lifetime::of_response(&self.head.method, &head));
+        self.report.outcome.cause = matches!(head.status.as_u16(), 502..=504).then_some(Cause::TaskStatus);
+        if head.status != StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(Response::from_parts(head, Source::Task(Relay::new(body, lease))));
+        }
+        let task = head.extensions.remove().ok_or(Cause::UnwantedUpgrade)?;
+        *self.session.tunnel.lock() = Some(Tunnel::new(task, lease, self.session.activity.begin()));
+        Ok(Response::from_parts(head, Source::Proxy(Default::default())))
+    }
+
+    /// `None` while the body is still arriving.
+    fn upload_result(&self) -> Option<Result<(), Rejection>> {
+        self.upload_end.as_ref().map_or(Some(Ok(())), |end| end.get().copied())
+    }
+
+    fn finish(mut self, mut response: Response<Source>) -> Response<Download> {
+        let status = response.status();
+        let is_upload_abandoned = !status.is_success() && self.upload_result() != Some(Ok(()));
+        let is_last = is_upload_abandoned || self.session.shared.is_draining();
+        if is_last && self.head.version != Version::HTTP_2 && !status.is_informational() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        self.report.outcome.status = status.as_u16();
+        response.map(|source| Download::new(source, self.report, self.busy))
+    }
+}

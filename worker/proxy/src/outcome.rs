@@ -1,0 +1,85 @@
+//! Gathers what happens to a request, and reports it once, however the request ends.
+
+use crate::routes::Route;
+use http::header::HOST;
+use http::{Method, request};
+use std::net::{IpAddr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use swarm_http::Cause;
+
+/// The client has left before the response. The number is nginx's.
+const NO_RESPONSE: u16 = 499;
+const MAX_HOST_BYTES: usize = 260;
+const MAX_PATH_BYTES: usize = 256;
+
+#[derive(Debug)]
+pub struct Outcome {
+    /// Behind a trusted proxy, the address that it reports.
+    pub client: IpAddr,
+    pub method: Method,
+    /// A copy, because the head would keep the connection's buffer in use.
+    host_and_path: String,
+    host_bytes: usize,
+    pub status: u16,
+    pub duration: Duration,
+    /// Of the response's body.
+    pub sent_bytes: u64,
+    /// The last one that was tried.
+    pub task: Option<SocketAddrV4>,
+    pub cause: Option<Cause>,
+}
+
+impl Outcome {
+    pub fn new(client: IpAddr, head: &request::Parts) -> Self {
+        let field = || head.headers.get(HOST)?.to_str().ok();
+        let authority = head.uri.authority().map(|authority| authority.as_str()).or_else(field);
+        // A password can precede the `@`.
+        let host = cut(authority.and_then(|text| text.rsplit('@').next()).unwrap_or(""), MAX_HOST_BYTES);
+        Self {
+            client,
+            method: head.method.clone(),
+            host_and_path: [host, cut(head.uri.path(), MAX_PATH_BYTES)].concat(),
+            host_bytes: host.len(),
+            status: NO_RESPONSE,
+            duration: Duration::ZERO,
+            sent_bytes: 0,
+            task: None,
+            cause: Some(Cause::ClientLeft),
+        }
+    }
+
+    /// As the client wrote it, with any port.
+    pub fn host(&self) -> &str {
+        self.host_and_path.get(..self.host_bytes).unwrap_or_default()
+    }
+
+    /// As the client wrote it, without the query.
+    pub fn path(&self) -> &str {
+        self.host_and_path.get(self.host_bytes..).unwrap_or_default()
+    }
+}
+
+fn cut(text: &str, max_bytes: usize) -> &str {
+    (0..=text.len().min(max_bytes)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
+/// Gives the outcome to the route when it is dropped.
+pub struct Report {
+    pub outcome: Outcome,
+    pub route: Arc<Route>,
+    began: Instant,
+}
+
+impl Report {
+    pub fn new(outcome: Outcome, route: Arc<Route>) -> Self {
+        Self { outcome, route, began: Instant::now() }
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        self.outcome.duration = self.began.elapsed();
+        self.route.record(&self.outcome);
+    }
+}
