@@ -9,7 +9,7 @@ PROGRAMS := -p swarmd -p swarmctl -p swarm-cni
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
 PACKAGES += $(if $(shell command -v npm),,npm)
-FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev postgresql testssl.sh
+FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev postgresql testssl.sh nginx
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd

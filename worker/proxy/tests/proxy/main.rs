@@ -5,5 +5,6 @@ mod clients;
 mod fixture;
 mod http2;
 mod messages;
+mod slow;
 mod tasks;
 mod tls;
