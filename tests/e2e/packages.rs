@@ -185,7 +185,7 @@ fn check_rpm_in_an_image_build(host: &Host, rpm: &Path) -> Result<()> {
     without_systemd(&format!("--nodeps -i {}", rpm.display()))?;
     is_enabled()?.ok().context("the service is not enabled")?;
     let needed = without_systemd("-q --requires swarmd")?;
-    ensure!(needed.contains("nftables >= 1:1.0.4"), "{needed}");
+    ensure!(needed.contains("nftables >= 1:1.0.4") && needed.contains("ca-certificates"), "{needed}");
     without_systemd("-e swarmd")?;
     is_enabled()?.fails()
 }

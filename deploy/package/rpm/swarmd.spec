@@ -15,6 +15,7 @@ License: Apache-2.0
 # Fedora and RHEL give nftables the epoch 1. Without it, every version of theirs would count as new enough.
 Requires: nftables >= 1:1.0.4
 Requires: systemd
+Requires: ca-certificates
 # An image build installs all packages in one transaction, and the scripts below need these first.
 Requires(pre): shadow-utils
 Requires(post): systemd
