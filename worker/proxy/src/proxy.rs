@@ -59,6 +59,7 @@ impl Proxy {
 
     /// New requests follow the table when this returns.
     pub fn set_table(&self, table: RouteTable) {
+        self.shared.certificates.note_ordered_hosts(&table);
         self.shared.routes.replace(&table);
     }
 

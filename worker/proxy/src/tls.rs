@@ -1,4 +1,7 @@
 //! Keeps the certificates, and picks one for each TLS handshake.
+//!
+//! A host that waits for its first certificate gets a self-signed placeholder, because a CDN may pass the CA's request on over TLS. The
+//! placeholder exists only here, so no check of the cluster can take it for the host's certificate.
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -8,22 +11,32 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use swarm_http::HostMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
+use swarm_http::{HostMap, RouteTable};
 use swarm_model::pem::{ChainError, chain_and_key};
-use swarm_model::{KeyText, SiteName};
+use swarm_model::{KeyText, Scheme, SiteName};
 use tokio_rustls::TlsAcceptor;
 
 pub const ALPN_HTTP2: &[u8] = b"h2";
+
+static PLACEHOLDER: LazyLock<Option<Arc<CertifiedKey>>> = LazyLock::new(placeholder);
 
 #[derive(Debug, Default)]
 pub struct Certificates {
     by_host: ArcSwap<HostMap<Arc<CertifiedKey>>>,
     parsed: Mutex<BTreeMap<SiteName, (KeyText, Arc<CertifiedKey>)>>,
+    /// The hosts whose certificate the cluster orders.
+    ordered: ArcSwap<BTreeSet<String>>,
 }
 
 impl Certificates {
+    pub fn note_ordered_hosts(&self, table: &RouteTable) {
+        let routes = table.routes.iter().map(|entry| &entry.route);
+        let ordered = routes.filter(|route| route.scheme == Scheme::Https && route.certificate.is_none());
+        self.ordered.store(Arc::new(ordered.map(|route| route.host.to_string()).collect()));
+    }
+
     /// Returns the hosts whose certificate is unusable, with the reason.
     pub fn replace(&self, texts: &BTreeMap<SiteName, KeyText>) -> Vec<(SiteName, String)> {
         let mut parsed = self.parsed.lock();
@@ -65,8 +78,27 @@ impl Certificates {
 impl ResolvesServerCert for Certificates {
     /// Without a certificate, rustls sends an alert.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.by_host.load().get(hello.server_name()?.trim_end_matches('.')).cloned()
+        let name = hello.server_name()?.trim_end_matches('.');
+        match self.by_host.load().get(name) {
+            None if self.ordered.load().contains(name) => PLACEHOLDER.clone(),
+            found => found.cloned(),
+        }
     }
+}
+
+fn placeholder() -> Option<Arc<CertifiedKey>> {
+    let made = placeholder_pem().map_err(|error| error.to_string()).and_then(|pem| parse(&pem));
+    if let Err(reason) = &made {
+        tracing::error!(reason, "cannot create the placeholder certificate");
+    }
+    made.ok()
+}
+
+fn placeholder_pem() -> Result<String, rcgen::Error> {
+    let key = rcgen::KeyPair::generate()?;
+    let mut params = rcgen::CertificateParams::new(["placeholder.invalid".to_owned()])?;
+    params.distinguished_name.push(rcgen::DnType::CommonName, "swarmd placeholder");
+    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
 }
 
 /// The reasons leave out the PEM parser's messages, which can quote a line of the key.

@@ -33,6 +33,20 @@ async fn unknown_or_missing_server_name_gets_an_alert() {
 }
 
 #[tokio::test]
+async fn only_a_host_that_waits_for_its_order_gets_the_placeholder() {
+    let edge =
+        Edge::with(limits(), &["a.test:80", "b.test:80/http", "host=c.test,target=80,certificate=own"]).await;
+    let identity = Identity::new("a.test");
+    let config = identity.client(&TLS13);
+    for name in ["a.test", "b.test", "c.test", "d.test"] {
+        let error = edge.tls(name, &config).await.unwrap_err();
+        assert_eq!(matches!(error.downcast(), Ok(Error::InvalidCertificate(_))), name == "a.test", "{name}");
+    }
+    edge.certify(&[("a.test", &identity)]);
+    edge.tls("a.test", &config).await.unwrap();
+}
+
+#[tokio::test]
 async fn host_with_another_certificate_gets_421() {
     let edge = Edge::with(limits(), &["host=*.a.test,redirect_to=b.test", "own.a.test:80", PLAIN]).await;
     let wildcard = Identity::new("*.a.test");
