@@ -113,6 +113,23 @@ impl Client {
         within(DEADLINE, Stream::open(self.channel(), open)).await
     }
 
+    /// Like [`Self::open_stream`], for an image or a volume. It gets a connection with a large window, if the manager has room for one.
+    pub async fn open_transfer(&self, open: StreamOpen) -> Result<(StreamOpened, Stream), CliError> {
+        let Some(channel) = self.transfer_channel().await else { return self.open_stream(open).await };
+        match tokio::time::timeout(DEADLINE, Stream::open(channel, open.clone())).await {
+            Ok(Err(status)) if status.code() == Code::ResourceExhausted => self.open_stream(open).await,
+            Ok(opened) => Ok(opened?),
+            Err(_) => Err(timed_out(DEADLINE)),
+        }
+    }
+
+    /// `None` for the local socket, and if the manager accepts no further connection.
+    async fn transfer_channel(&self) -> Option<Channel> {
+        let manager = self.manager()?;
+        let identity = self.target.identity.as_ref()?.load().ok()?;
+        identity.transfer_channel(&manager).await.ok()
+    }
+
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match self.manager() {

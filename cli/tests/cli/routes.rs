@@ -54,6 +54,7 @@ fn check(url: &str, state: RouteState, reason: &str) -> v1::RouteCheck {
         help: "fix the DNS record".into(),
         warnings: vec!["the last hop is not encrypted".into()],
         is_probed: true,
+        is_ordering: false,
     }
 }
 

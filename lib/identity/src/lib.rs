@@ -47,9 +47,9 @@ pub use key::{KeyError, NodeKey, new_key_and_csr};
 pub use listen::{
     BULK_WINDOW, Cap, Conn, ConnectedPeer, ConnectionDeadline, Connections, Limits, ListenError, Listener,
     MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, OpenCounts, PendingConnection,
-    PendingConnections, ReceiveRate, STREAM_WINDOW, ServeError, Served, UNAUTHENTICATED_BYTES,
-    UNAUTHENTICATED_STREAMS, bind_port, bind_port_when_possible, client_endpoint, counted_address,
-    local_server, pause_after, serve,
+    PendingConnections, ReceiveRate, STREAM_WINDOW, ServeError, Served, TRANSFER_WINDOW,
+    UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS, bind_port, bind_port_when_possible, client_endpoint,
+    counted_address, local_server, pause_after, serve,
 };
 pub use lock::{UnlockKey, UnlockKeyError};
 pub use names::{MANAGER_NAME, node_name};

@@ -1,8 +1,8 @@
 //! Keeps one channel to each of the other managers.
 
 use crate::peers::addresses::AddressBook;
-use futures::FutureExt;
 use futures::future::{BoxFuture, select_ok};
+use futures::{FutureExt, TryFutureExt};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -81,11 +81,24 @@ impl Links {
     /// Opens a new channel to a manager. Tries the address on record and the one it advertises at once, and takes the
     /// first that responds.
     pub async fn connect(&self, node: NodeId, recorded: SocketAddr) -> Result<Channel, String> {
+        self.first_to_respond(node, recorded, |addr| self.dial(addr, node).boxed()).await
+    }
+
+    /// Like [`Self::connect`], with the large window of a transfer.
+    pub async fn connect_for_transfer(&self, node: NodeId, recorded: SocketAddr) -> Result<Channel, String> {
+        let dial = |addr: SocketAddr| self.dialler.for_transfer(addr.into(), Some(node));
+        self.first_to_respond(node, recorded, |addr| dial(addr).map_err(|e| e.to_string()).boxed()).await
+    }
+
+    async fn first_to_respond<'a>(
+        &self,
+        node: NodeId,
+        recorded: SocketAddr,
+        dial: impl Fn(SocketAddr) -> BoxFuture<'a, Result<Channel, String>> + Send + Sync,
+    ) -> Result<Channel, String> {
         let candidates = self.book().candidates(node, recorded);
-        let dials = candidates.into_iter().map(|addr| {
-            let dial = async move { self.dial(addr, node).await.map(|channel| (addr, channel)) };
-            dial.boxed()
-        });
+        let dials =
+            candidates.into_iter().map(|addr| dial(addr).map_ok(move |channel| (addr, channel)).boxed());
         // Noted before the attempt, because the caller may give up before the last address has failed.
         self.book().note_dial(node, Instant::now());
         let ((addr, channel), _) = select_ok(dials).await?;

@@ -4,7 +4,8 @@ use crate::access::user;
 use crate::harness::Host;
 use serde_json::json;
 use std::io::Write;
-use swarm_identity::Dialler;
+use std::time::Duration;
+use swarm_identity::{Dialler, TRANSFER_WINDOW};
 use swarm_images::{compress, sha256};
 use swarm_model::ImageRef;
 use swarm_proto::stream::{Operation, Stream};
@@ -17,11 +18,15 @@ fn config(layers: &[&str]) -> Vec<u8> {
     json!({ "os": "linux", "architecture": "amd64", "rootfs": { "diff_ids": diff_ids } }).to_string().into()
 }
 
-/// Sends `data` for the wanted layers, in order, and returns their number.
-async fn push(channel: &Channel, stack: &str, layers: &[&str], data: &[&str]) -> Result<usize, Status> {
+async fn open_upload(channel: Channel, stack: &str) -> Result<Stream, Status> {
     let push = v1::PushImage { stack: stack.into(), name: "web".into(), is_kept: false };
     let open = v1::StreamOpen { operation: Some(Operation::PushImage(push)), ..Default::default() };
-    let (_, Stream { tx, mut rx }) = Stream::open(channel.clone(), open).await?;
+    Ok(Stream::open(channel, open).await?.1)
+}
+
+/// Sends `data` for the wanted layers, in order, and returns their number.
+async fn push(channel: &Channel, stack: &str, layers: &[&str], data: &[&str]) -> Result<usize, Status> {
+    let Stream { tx, mut rx } = open_upload(channel.clone(), stack).await?;
     let _ = tx.message(&v1::PushedConfig { json: config(layers) }).await;
     let wanted = loop {
         let wanted: v1::WantedLayers = rx.message().await?.unwrap();
@@ -93,4 +98,21 @@ async fn upload_beyond_the_quota_is_rejected() {
     let layers = [layer.as_str()];
     assert_eq!(push(&deployer, "shop", &layers, &layers).await.unwrap_err().code(), Code::ResourceExhausted);
     push(&admin, "shop", &layers, &layers).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transfers_get_large_windows_until_their_share_is_used_up() {
+    let host = Host::first().await;
+    let addr = host.addr.to_string();
+    let deployer = user(&mut host.control().await, "ci", v1::UserRole::Deployer).await;
+    let transfer = async || open_upload(deployer.transfer_channel(&addr).await.unwrap(), "shop").await;
+    let mut uploads = Vec::new();
+    for _ in 0..6 {
+        uploads.push(transfer().await.unwrap());
+    }
+    // The last upload waits for its turn, so the manager reads none of this.
+    let unread = uploads[5].tx.data(vec![0; TRANSFER_WINDOW as usize / 2].into());
+    tokio::time::timeout(Duration::from_secs(60), unread).await.unwrap().unwrap();
+    assert_eq!(transfer().await.err().map(|status| status.code()), Some(Code::ResourceExhausted));
+    open_upload(deployer.channel(&addr).await.unwrap(), "shop").await.unwrap();
 }

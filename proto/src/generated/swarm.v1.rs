@@ -841,6 +841,9 @@ pub struct RouteCheck {
     /// the service's ready tasks have all responded to HTTP, and none refuses connections
     #[prost(bool, tag = "7")]
     pub is_probed: bool,
+    /// the host has no valid certificate, and the result of an order is expected soon
+    #[prost(bool, tag = "9")]
+    pub is_ordering: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCertificatesRequest {}
@@ -1742,6 +1745,9 @@ pub struct DialBack {
     /// whose share of the node's streams this takes; empty for admins and managers
     #[prost(string, tag = "5")]
     pub user: ::prost::alloc::string::String,
+    /// the manager has reserved the window of a transfer connection, which the node dials for this stream
+    #[prost(bool, tag = "6")]
+    pub is_transfer: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DialedBack {}

@@ -18,6 +18,15 @@ pub trait Dial: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Channel, String>> {
         self.manager(addr)
     }
+
+    /// Like [`Self::manager`], for one image or volume.
+    fn transfer<'a>(
+        &'a self,
+        addr: &'a str,
+        _manager: Option<NodeId>,
+    ) -> BoxFuture<'a, Result<Channel, String>> {
+        self.manager(addr)
+    }
 }
 
 impl Dial for swarm_identity::Dialler {
@@ -39,6 +48,17 @@ impl Dial for swarm_identity::Dialler {
                 None => self.to_manager_for_streams(addr).await,
             };
             dialed.map_err(|e| e.to_string())
+        })
+    }
+
+    fn transfer<'a>(
+        &'a self,
+        addr: &'a str,
+        manager: Option<NodeId>,
+    ) -> BoxFuture<'a, Result<Channel, String>> {
+        Box::pin(async move {
+            let addr = addr.parse::<Address>().map_err(|e| e.to_string())?;
+            self.for_transfer(addr, manager).await.map_err(|e| e.to_string())
         })
     }
 }

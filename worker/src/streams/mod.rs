@@ -65,8 +65,15 @@ impl StreamServer {
             let hostname = &self.host.config.hostname;
             Status::unavailable(format!("{hostname} cannot open a stream to the manager at {addr}: {why}"))
         };
-        let (channel, lease) =
-            self.connections.to(&self.host, &addr, bulk_to).await.map_err(|why| unreachable(&why))?;
+        let connected = if request.is_transfer {
+            self.host.cluster.managers.dialer().transfer(&addr, bulk_to).await.map(|channel| (channel, None))
+        } else {
+            self.connections
+                .to(&self.host, &addr, bulk_to)
+                .await
+                .map(|(channel, lease)| (channel, Some(lease)))
+        };
+        let (channel, lease) = connected.map_err(|why| unreachable(&why))?;
         let mut manager = StreamsClient::new(channel);
         let attached =
             Stream::call(Frame::Ticket(ticket.clone()), |frames| manager.attach_stream(frames)).await;

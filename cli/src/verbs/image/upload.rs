@@ -20,6 +20,8 @@ use tonic::{Code, Status};
 /// The limit of each wait to send or receive one frame. The upload as a whole has no deadline.
 const MAX_IDLE: Duration = Duration::from_secs(120);
 const QUEUED_CHUNKS: usize = 4;
+/// A smaller image arrives in about the round trips that a new connection takes.
+const MIN_TRANSFER_BYTES: u64 = 1 << 20;
 
 /// A piece of a layer in gzip.
 struct Chunk {
@@ -35,7 +37,13 @@ pub async fn upload(
     progress: &mut Progress,
 ) -> Result<(), CliError> {
     let open = v1::StreamOpen { operation: Some(Operation::PushImage(request)), ..Default::default() };
-    let (_, Stream { tx, mut rx }) = client.open_stream(open).await?;
+    let bytes: u64 = archive.image.layers.values().map(|layer| layer.extent.size).sum();
+    let opened = if bytes < MIN_TRANSFER_BYTES {
+        client.open_stream(open).await
+    } else {
+        client.open_transfer(open).await
+    };
+    let (_, Stream { tx, mut rx }) = opened?;
     let config = v1::PushedConfig { json: archive.image.config_json.clone() };
     // If the stream has closed, its receiving half has the reason.
     is_sent(tx.message(&config)).await?;

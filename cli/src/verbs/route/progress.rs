@@ -23,8 +23,10 @@ pub enum Line {
 
 #[derive(Default)]
 pub struct Progress {
-    /// True if the first response ends the wait, and no route is an error.
+    /// True if only the order of a certificate is awaited, and no route is an error.
     only_reports: bool,
+    /// The URLs whose certificate was being ordered during this wait.
+    ordered: BTreeSet<String>,
     /// The last line of each route, by URL.
     last_lines: BTreeMap<String, String>,
     messages: BTreeSet<String>,
@@ -49,7 +51,8 @@ impl Progress {
             }
         }
         for route in &response.routes {
-            let Some(text) = describe(route, !self.only_reports) else { continue };
+            self.ordered.extend(route.is_ordering.then(|| route.url.clone()));
+            let Some(text) = describe(route, self.is_awaited(route)) else { continue };
             if self.last_lines.get(&route.url) != Some(&text) {
                 self.last_lines.insert(route.url.clone(), text.clone());
                 lines.push(Line::Result(text));
@@ -66,8 +69,13 @@ impl Progress {
         waited >= PENDING_TIMEOUT || routes.iter().all(|route| self.is_settled(route, waited))
     }
 
+    /// A deploy retries failed orders, also those of services that it leaves unchanged.
+    fn is_awaited(&self, route: &v1::RouteCheck) -> bool {
+        !self.only_reports || self.ordered.contains(&route.url)
+    }
+
     fn is_settled(&self, route: &v1::RouteCheck, waited: Duration) -> bool {
-        self.only_reports
+        !self.is_awaited(route)
             || matches!(route.state(), RouteState::Works | RouteState::Failed)
             || self
                 .unreachable_since
@@ -118,6 +126,19 @@ mod tests {
 
     fn route(state: RouteState) -> v1::RouteCheck {
         v1::RouteCheck { url: "https://a.test".into(), state: state.into(), ..Default::default() }
+    }
+
+    #[test]
+    fn unchanged_route_is_awaited_from_its_order_until_it_works() {
+        let mut progress = Progress::without_wait();
+        let ordering = v1::RouteCheck { is_ordering: true, ..route(Pending) };
+        for (check, is_over) in
+            [(route(Pending), true), (ordering, false), (route(Pending), false), (route(Works), true)]
+        {
+            let response = v1::CheckRoutesResponse { routes: vec![check], ..Default::default() };
+            progress.new_lines(&response);
+            assert_eq!(progress.is_over(&response.routes, Duration::ZERO), is_over);
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ async fn until_declared_routes_work(client: &Client, names: Vec<String>) -> Resu
     wait(client, names.clone(), &names, Progress::default()).await
 }
 
-/// Waits for the routes of the services that the plan has changed, and only reports on the others.
+/// Waits for the routes of the services that the plan has changed, and for certificates that are being ordered. Only reports on the rest.
 pub async fn until_planned_routes_work(client: &Client, stack: &Stack, plan: &Plan) -> Result<(), CliError> {
     let writes = |action: &Action| matches!(action, Action::CreateService(_) | Action::UpdateService { .. });
     let is_changed = |name: &String| {

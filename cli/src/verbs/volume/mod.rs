@@ -30,10 +30,13 @@ pub async fn dispatch(target: &Target, command: VolumeCommand) -> Result<(), Cli
 }
 
 async fn open(target: &Target, name: &str, node: Option<&str>, action: Action) -> Result<Stream, CliError> {
+    let has_archive = matches!(action, Action::Export(_) | Action::Import(_));
     let request =
         v1::VolumeRequest { name: name.into(), node: node.unwrap_or_default().into(), action: Some(action) };
     let open = v1::StreamOpen { operation: Some(Operation::Volume(request)), ..v1::StreamOpen::default() };
-    Ok(Client::connect(target).await?.open_stream(open).await?.1)
+    let client = Client::connect(target).await?;
+    let opened = if has_archive { client.open_transfer(open).await } else { client.open_stream(open).await };
+    Ok(opened?.1)
 }
 
 fn failure(status: Status) -> CliError {

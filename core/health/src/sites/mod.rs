@@ -45,6 +45,8 @@ pub struct RouteStatus {
     pub warnings: Vec<String>,
     /// A ready task does not listen on the target port.
     pub is_refused: bool,
+    /// The host has no valid certificate, and the result of an order is expected soon.
+    pub is_ordering: bool,
 }
 
 impl SiteFacts {
@@ -54,7 +56,9 @@ impl SiteFacts {
         for (service, route) in self.routes() {
             let (of_host, of_target) = (self.host_problems(&route.host), service.problems(route));
             let problems: Vec<&Problem> = of_edges.iter().chain(&of_host).chain(&of_target).collect();
-            statuses.push(status(self.settings.url_of(route), service, &problems));
+            let is_ordering = of_host.iter().any(|problem| problem.state == RouteState::Pending);
+            statuses
+                .push(RouteStatus { is_ordering, ..status(self.settings.url_of(route), service, &problems) });
         }
         statuses
     }
@@ -108,6 +112,7 @@ fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteS
         help,
         warnings,
         is_refused,
+        is_ordering: false,
     }
 }
 

@@ -44,6 +44,15 @@ pub(super) enum ExpectedPeer {
     Node(NodeId),
 }
 
+/// What a connection carries. HTTP/2's windows are fixed when it opens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Traffic {
+    Requests,
+    ManyStreams,
+    /// One image or volume.
+    Transfer,
+}
+
 /// The result of a TLS handshake that did not fail.
 enum Handshake<S> {
     Accepted(S),
@@ -59,16 +68,20 @@ pub(super) async fn open(
     address: &Address,
     mode: &ClientMode,
     expected_peer: &ExpectedPeer,
+    traffic: Traffic,
 ) -> Result<TlsStream<TcpStream>, DialError> {
     let deadline = Instant::now() + CONNECT_DEADLINE;
-    let config = client_config(mode)?;
+    let mut config = client_config(mode)?;
+    if traffic == Traffic::Transfer {
+        Arc::make_mut(&mut config).alpn_protocols.insert(0, tls::ALPN_TRANSFER.to_vec());
+    }
     let name = server_name(expected_peer)?;
     let tcp = connect_tcp(address, deadline).await?;
     let dial = DialContext { addr: address.to_string(), mode, expected_peer };
     let handshake = async {
         let mut stream = TlsConnector::from(config).connect(name, tcp).await?;
         let (_, session) = stream.get_ref();
-        if session.alpn_protocol() != Some(tls::ALPN) {
+        if !matches!(session.alpn_protocol(), Some(tls::ALPN | tls::ALPN_TRANSFER)) {
             return Ok(Handshake::NoHttp2);
         }
         // Only the server's first bytes show that it has accepted our certificate: see the documentation of `dial`.

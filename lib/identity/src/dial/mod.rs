@@ -17,10 +17,10 @@ pub use connect::{CONNECT_DEADLINE, probe};
 pub use error::{DialError, DialErrorKind};
 
 use crate::credentials::Credentials;
-use crate::listen::{BULK_WINDOW, STREAM_WINDOW, client_endpoint};
+use crate::listen::{BULK_WINDOW, STREAM_WINDOW, TRANSFER_PING_TIMEOUT, TRANSFER_WINDOW, client_endpoint};
 use crate::tls;
 use crate::user::UserIdentity;
-use connect::{ClientMode, ExpectedPeer, open};
+use connect::{ClientMode, ExpectedPeer, Traffic, open};
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,14 @@ impl Dialler {
     /// Like [`Self::to_manager`], with the small receive window that suits many streams.
     pub async fn to_manager_for_streams(&self, addr: &str) -> Result<Channel, DialError> {
         let mode = ClientMode::Member(self.credentials.clone());
-        channel_with_window(addr.parse()?, mode, ExpectedPeer::Manager, STREAM_WINDOW).await
+        channel_for(addr.parse()?, mode, ExpectedPeer::Manager, Traffic::ManyStreams).await
+    }
+
+    /// Opens a connection for one image or volume, to the manager `node` or else to any.
+    pub async fn for_transfer(&self, addr: Address, node: Option<NodeId>) -> Result<Channel, DialError> {
+        let mode = ClientMode::Member(self.credentials.clone());
+        channel_for(addr, mode, node.map_or(ExpectedPeer::Manager, ExpectedPeer::Node), Traffic::Transfer)
+            .await
     }
 
     /// Connects to the manager `node` and no other. Takes 5 s at most.
@@ -78,9 +85,17 @@ impl Dialler {
 impl UserIdentity {
     /// Connects to a manager of the user's cluster at `addr` (`HOST:PORT`). Takes 5 s at most.
     pub async fn channel(&self, addr: &str) -> Result<Channel, DialError> {
+        channel(addr.parse()?, self.client_mode()?, ExpectedPeer::Manager).await
+    }
+
+    /// Like [`Self::channel`], for one image or volume.
+    pub async fn transfer_channel(&self, addr: &str) -> Result<Channel, DialError> {
+        channel_for(addr.parse()?, self.client_mode()?, ExpectedPeer::Manager, Traffic::Transfer).await
+    }
+
+    fn client_mode(&self) -> Result<ClientMode, DialError> {
         let config = tls::user(self).map_err(|e| DialError::Tls { why: e.to_string() })?;
-        let mode = ClientMode::User { expires_ms: self.user().expires_ms, config: Arc::new(config) };
-        channel(addr.parse()?, mode, ExpectedPeer::Manager).await
+        Ok(ClientMode::User { expires_ms: self.user().expires_ms, config: Arc::new(config) })
     }
 }
 
@@ -89,14 +104,14 @@ async fn channel(
     mode: ClientMode,
     expected_peer: ExpectedPeer,
 ) -> Result<Channel, DialError> {
-    channel_with_window(address, mode, expected_peer, BULK_WINDOW).await
+    channel_for(address, mode, expected_peer, Traffic::Requests).await
 }
 
-async fn channel_with_window(
+async fn channel_for(
     address: Address,
     mode: ClientMode,
     expected_peer: ExpectedPeer,
-    window: u32,
+    traffic: Traffic,
 ) -> Result<Channel, DialError> {
     let target = Arc::new((address, mode, expected_peer));
     let connector = {
@@ -105,15 +120,20 @@ async fn channel_with_window(
             let target = target.clone();
             async move {
                 let (address, mode, expected_peer) = &*target;
-                open(address, mode, expected_peer).await.map(TokioIo::new)
+                open(address, mode, expected_peer, traffic).await.map(TokioIo::new)
             }
         })
+    };
+    let (window, ping_timeout) = match traffic {
+        Traffic::Requests => (BULK_WINDOW, KEEP_ALIVE_TIMEOUT),
+        Traffic::ManyStreams => (STREAM_WINDOW, KEEP_ALIVE_TIMEOUT),
+        Traffic::Transfer => (TRANSFER_WINDOW, TRANSFER_PING_TIMEOUT),
     };
     // The connector knows the real address and the expected server.
     let endpoint = client_endpoint("http://manager.swarm")
         .initial_stream_window_size(window)
         .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true);
     let (address, ..) = &*target;
     endpoint.connect_with_connector(connector).await.map_err(|error| match DialError::find(&error) {

@@ -9,6 +9,7 @@ use super::registry::Connections;
 use super::turns::Turns;
 use crate::credentials::Credentials;
 use crate::peer::{CertificateHolder, PeerError};
+use crate::tls::ALPN_TRANSFER;
 use nix::errno::Errno;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -41,6 +42,7 @@ pub(super) struct Handshaker {
 pub(super) struct Queues {
     pub(super) members: mpsc::Sender<Conn>,
     pub(super) bulk: mpsc::Sender<Conn>,
+    pub(super) transfers: mpsc::Sender<Conn>,
     pub(super) unauthenticated: mpsc::Sender<Conn>,
 }
 
@@ -103,6 +105,7 @@ impl Handshaker {
         let remaining_lifetime = self.remaining_lifetime(holder.as_ref());
         let receive_limiter =
             holder.is_none().then(|| ReceiveLimiter::new(self.unauthenticated_rate, Instant::now()));
+        let is_transfer = holder.is_some() && io.get_ref().1.alpn_protocol() == Some(ALPN_TRANSFER);
         let (peer, user) = match holder {
             None => (None, None),
             Some(CertificateHolder::Node(peer)) => (Some(peer), None),
@@ -118,7 +121,7 @@ impl Handshaker {
             deadline: ConnectionDeadline::new(self.deadline, Some(remaining_lifetime)),
             receive_limiter,
         };
-        Ok(Conn::new(io, ConnectedPeer { addr, peer, user }, state))
+        Ok(Conn::new(io, ConnectedPeer { addr, peer, user, is_transfer }, state))
     }
 
     /// How long a connection may stay open: until the client's certificate expires, or a fixed time if it has none.
@@ -157,6 +160,8 @@ impl Handshaker {
         let conn = self.handshake(accepted, is_spared).await?;
         let queue = if conn.caller().is_unauthenticated() {
             &queues.unauthenticated
+        } else if conn.caller().is_transfer {
+            &queues.transfers
         } else if conn.is_bulk() {
             &queues.bulk
         } else {

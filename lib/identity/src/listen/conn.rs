@@ -25,6 +25,8 @@ pub struct ConnectedPeer {
     pub peer: Option<Peer>,
     /// The calling user.
     pub user: Option<UserPeer>,
+    /// A node or user has asked for a transfer connection, whose streams have the [`super::TRANSFER_WINDOW`].
+    pub is_transfer: bool,
 }
 
 impl ConnectedPeer {

@@ -28,9 +28,10 @@ pub use port::{bind_port, bind_port_when_possible};
 pub use receive_limiter::ReceiveRate;
 pub use registry::{Connections, OpenCounts};
 pub use serve::{ServeError, Served, serve};
+pub(crate) use server::TRANSFER_PING_TIMEOUT;
 pub use server::{
     BULK_WINDOW, MAX_BROKEN_STREAMS, MAX_HEADER_BYTES, MAX_RESETS, MAX_STREAMS, STREAM_WINDOW,
-    UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS, client_endpoint, local_server,
+    TRANSFER_WINDOW, UNAUTHENTICATED_BYTES, UNAUTHENTICATED_STREAMS, client_endpoint, local_server,
 };
 
 use crate::credentials::Credentials;
@@ -118,7 +119,13 @@ impl Listener {
         let (to_members, members) = mpsc::channel(WAITING_CONNECTIONS);
         let (to_unauthenticated, unauthenticated) = mpsc::channel(WAITING_CONNECTIONS);
         let (to_bulk, bulk) = mpsc::channel(WAITING_CONNECTIONS);
-        let queues = Queues { members: to_members, bulk: to_bulk, unauthenticated: to_unauthenticated };
+        let (to_transfers, transfers) = mpsc::channel(WAITING_CONNECTIONS);
+        let queues = Queues {
+            members: to_members,
+            bulk: to_bulk,
+            transfers: to_transfers,
+            unauthenticated: to_unauthenticated,
+        };
         let (bound, addr) = (self.tcp, self.local);
         let accepting = async move {
             let tcp = match bound {
@@ -131,6 +138,7 @@ impl Listener {
         Incoming {
             members: ConnectionQueue { received: members, _accepting: Some(task) },
             bulk: ConnectionQueue { received: bulk, _accepting: None },
+            transfers: ConnectionQueue { received: transfers, _accepting: None },
             unauthenticated: ConnectionQueue { received: unauthenticated, _accepting: None },
         }
     }
@@ -140,6 +148,7 @@ impl Listener {
 pub(super) struct Incoming {
     pub(super) members: ConnectionQueue,
     pub(super) bulk: ConnectionQueue,
+    pub(super) transfers: ConnectionQueue,
     pub(super) unauthenticated: ConnectionQueue,
 }
 

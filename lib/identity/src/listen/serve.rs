@@ -3,7 +3,7 @@
 //! Unauthenticated clients can send any number of HTTP/2 frames, and reading them takes time. Their connections are
 //! therefore served by a separate thread, so that members' sessions and Raft never wait for them.
 
-use super::server::{UNAUTHENTICATED_BYTES, bulk_server, server, unauthenticated_server};
+use super::server::{UNAUTHENTICATED_BYTES, bulk_server, server, transfer_server, unauthenticated_server};
 use super::unauthenticated_service::{RequestBounds, UnauthenticatedService};
 use super::{ConnectionQueue, Listener};
 use std::io;
@@ -40,10 +40,12 @@ pub async fn serve(listener: Listener, served: Served, stop: CancellationToken) 
     let service = UnauthenticatedService::new(served.unauthenticated.prepare(), Handle::current(), bounds);
     serve_unauthenticated(service, incoming.unauthenticated, ended)?;
     let bulk = bulk_server().add_routes(served.members.clone());
+    let transfers = transfer_server().add_routes(served.members.clone());
     let members = server().add_routes(served.members);
     tokio::try_join!(
         members.serve_with_incoming_shutdown(incoming.members, stop.cancelled()),
         bulk.serve_with_incoming_shutdown(incoming.bulk, stop.cancelled()),
+        transfers.serve_with_incoming_shutdown(incoming.transfers, stop.cancelled()),
     )?;
     drop(guard);
     Ok(())

@@ -17,6 +17,13 @@ pub const MAX_HEADER_BYTES: u32 = 16 * 1_024;
 pub const STREAM_WINDOW: u32 = 256 * 1_024;
 /// The same for responses, and for requests on a bulk connection.
 pub const BULK_WINDOW: u32 = 1 << 20;
+/// The same in both directions of a transfer connection, which carries one image or volume. It exceeds the 4 MiB that Linux lets a TCP
+/// sender have in flight by default, so TCP sets the pace.
+pub const TRANSFER_WINDOW: u32 = 16 << 20;
+/// Together, their windows are smaller than those of an ordinary connection.
+const TRANSFER_STREAMS: u32 = 4;
+/// On a slow link, a ping waits behind the data in flight.
+pub(crate) const TRANSFER_PING_TIMEOUT: Duration = Duration::from_secs(35);
 /// Holds the windows of all streams, so that those that nobody reads cannot stall the others.
 const CONNECTION_WINDOW: u32 = BULK_WINDOW * MAX_STREAMS;
 /// Large frames save system calls on bulk data.
@@ -65,6 +72,15 @@ pub fn server() -> Server {
 /// A server for the connections that [`super::Conn::is_bulk`] selects.
 pub fn bulk_server() -> Server {
     server().initial_stream_window_size(BULK_WINDOW)
+}
+
+/// A server for the connections that [`super::ConnectedPeer::is_transfer`] selects.
+pub fn transfer_server() -> Server {
+    server()
+        .max_concurrent_streams(TRANSFER_STREAMS)
+        .initial_stream_window_size(TRANSFER_WINDOW)
+        .initial_connection_window_size(TRANSFER_WINDOW * TRANSFER_STREAMS)
+        .http2_keepalive_timeout(Some(TRANSFER_PING_TIMEOUT))
 }
 
 /// A server for unauthenticated clients.

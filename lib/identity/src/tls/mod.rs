@@ -19,6 +19,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 
 pub(crate) const ALPN: &[u8] = b"h2";
+/// HTTP/2 with the limits of a transfer connection. Clients also offer [`ALPN`], which an older manager selects.
+pub(crate) const ALPN_TRANSFER: &[u8] = b"swarm-transfer";
 
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
@@ -31,7 +33,7 @@ pub(crate) fn server(identity: &NodeIdentity) -> Result<ServerConfig, rustls::Er
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(client_verifier(identity)?)
         .with_single_cert(identity.chain.clone(), identity.key.for_tls())?;
-    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.alpn_protocols = vec![ALPN_TRANSFER.to_vec(), ALPN.to_vec()];
     // A resumed session would skip the client's certificate: see the crate's documentation.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});

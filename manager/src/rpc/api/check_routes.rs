@@ -66,7 +66,7 @@ fn is_probed(state: &State, service: &Service) -> bool {
 }
 
 fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck {
-    let RouteStatus { url, service, state, reasons, help, warnings, is_refused } = status;
+    let RouteStatus { url, service, state, reasons, help, warnings, is_refused, is_ordering } = status;
     let state = match state {
         RouteState::Works => v1::RouteState::Works,
         RouteState::Pending => v1::RouteState::Pending,
@@ -75,5 +75,14 @@ fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck
     };
     // A health check may have stood in for the probe.
     let is_probed = probed.contains(&service) && !is_refused;
-    v1::RouteCheck { url, is_probed, service_name: service, state: state.into(), reasons, help, warnings }
+    v1::RouteCheck {
+        url,
+        is_probed,
+        is_ordering,
+        service_name: service,
+        state: state.into(),
+        reasons,
+        help,
+        warnings,
+    }
 }

@@ -4,6 +4,7 @@ use super::transfers::{reasons, stopping, unless_idle};
 use crate::blobs::{Lease, ReceiveError};
 use crate::peers::all_managers;
 use crate::rpc::ManagerContext;
+use crate::rpc::streams::Charge;
 use futures::stream::try_unfold;
 use prost::bytes::Bytes;
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub struct Fetcher {
 struct Source {
     peer: ManagerPeer,
     client: Option<Result<BlobsClient<Channel>, Status>>,
+    /// Pays for the window of `client`, if that is a transfer connection.
+    window: Option<Charge>,
 }
 
 impl Fetcher {
@@ -33,7 +36,7 @@ impl Fetcher {
         peers.sort_by_key(|peer| Some(peer.node) != first);
         Self {
             ctx: ctx.clone(),
-            sources: peers.into_iter().map(|peer| Source { peer, client: None }).collect(),
+            sources: peers.into_iter().map(|peer| Source { peer, client: None, window: None }).collect(),
         }
     }
 
@@ -93,12 +96,22 @@ impl Source {
     ) -> Result<Streaming<v1::BlobChunk>, Status> {
         let client = match self.client.take() {
             Some(client) => client,
-            None => connect(ctx, &self.peer).await,
+            None => self.connect(ctx).await,
         };
         let mut client = self.client.insert(client).clone()?;
         let response =
             unless_idle(client.fetch_blob(v1::FetchBlobRequest { digest: digest.to_string() })).await?;
         Ok(response.into_inner())
+    }
+
+    async fn connect(&mut self, ctx: &ManagerContext) -> Result<BlobsClient<Channel>, Status> {
+        let Some(window) = ctx.streams.reserve_transfer_window() else {
+            return connect(ctx, &self.peer).await;
+        };
+        let dialed = ctx.peers.links.connect_for_transfer(self.peer.node, self.peer.addr).await;
+        let channel = dialed.map_err(Status::unavailable)?;
+        self.window = Some(window);
+        Ok(BlobsClient::new(channel))
     }
 }
 

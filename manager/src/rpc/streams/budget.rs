@@ -3,11 +3,14 @@
 //! A stream pays for memory that it occupies, so an idle stream costs little. A frame is charged until its last byte is freed. HTTP/2 does
 //! not reveal how full a receive window is, so the whole window is charged while nobody reads from it. A peer can fill that window
 //! without asking, so waiting would free nothing: a stream that cannot pay ends with an error.
+//!
+//! The large window of a transfer is paid in advance instead, so that a transfer without room can still begin with a small one.
 
 use crate::access::{Caller, CallerRole, permits_details, permits_host_access};
 use futures::StreamExt;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+use swarm_identity::TRANSFER_WINDOW;
 use swarm_model::{NodeId, UserId};
 use swarm_proto::shares::{Exceeded, Portion, Share, Shares};
 use swarm_proto::stream::{Bytes, ResponseFrames};
@@ -16,6 +19,8 @@ use tonic::Status;
 const MIB: usize = 1 << 20;
 /// A holder's first bytes have a higher ceiling, so that the stalled streams of others do not end its `exec`.
 const FIRST_BYTES: usize = 4 * MIB;
+/// No transfer gets a large window beyond this total.
+const TRANSFER_CEILING: usize = 200 * MIB;
 
 /// The caller to which a stream is charged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +122,12 @@ impl Account {
                 Exceeded::Ceiling => "this manager's stream buffers are full; try again, or use another manager".to_owned(),
             })
         })
+    }
+
+    /// Pays for the window of a transfer connection. `None` unless most of the budget stays free for streams that have no alternative.
+    pub fn reserve_transfer_window(&self) -> Option<Charge> {
+        let share = Share { own: self.holder.bytes().own / 3, ceiling: TRANSFER_CEILING };
+        self.budget.bytes.take((), self.holder, share, TRANSFER_WINDOW as usize).ok()
     }
 
     /// Counts one stream to `node`, whose hostname is `host`.
@@ -256,6 +267,19 @@ mod tests {
         assert_eq!([user(1), user(2), Holder::Admin(None), user(3)].map(&mut fill), [300, 400, 450, 454]);
         assert_eq!((4..=255).map(user).map(&mut fill).max(), Some(470));
         assert_eq!(fill(Holder::Admin(Some(UserId::from_random([0; 16])))), 474);
+    }
+
+    #[test]
+    fn transfer_windows_are_charged_and_leave_room_for_other_streams() {
+        let budget = Budget::default();
+        let accounts = [Holder::Other, user(1), user(2), user(3)].map(|holder| budget.account(holder));
+        let held = accounts
+            .each_ref()
+            .map(|account| Vec::from_iter(std::iter::from_fn(|| account.reserve_transfer_window())));
+        assert_eq!(held.each_ref().map(Vec::len), [0, 6, 6, 0]);
+        assert_eq!([204, 205].map(|mib| accounts[1].charge(mib * MIB).is_ok()), [true, false]);
+        drop(held);
+        assert!(accounts[3].reserve_transfer_window().is_some());
     }
 
     /// I18

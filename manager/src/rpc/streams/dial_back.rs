@@ -1,6 +1,6 @@
 //! Opens a stream to a node: inside the process to this manager's own host, and with a ticket to any other.
 
-use super::budget::{Account, Budget, Holder, Meter, charged};
+use super::budget::{Account, Budget, Charge, Holder, Meter, charged};
 use super::one_off_cleanup::LiveOneOffs;
 use super::posted::PostedDialBacks;
 use super::tickets::Tickets;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{BULK_WINDOW, STREAM_WINDOW};
 use swarm_model::{NodeId, STREAMS_LEVEL, UserId};
-use swarm_proto::stream::{CHUNK_BYTES, Frame, QUEUED_FRAMES, SMALL_CHUNK_BYTES, Stream, broken};
+use swarm_proto::stream::{CHUNK_BYTES, Frame, Operation, QUEUED_FRAMES, SMALL_CHUNK_BYTES, Stream, broken};
 use swarm_proto::v1::{self, question};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -53,6 +53,11 @@ pub struct NodeStreams {
 impl NodeStreams {
     pub fn set_own_host(&self, serve: ServeStream) {
         *self.own_host.write() = Some(serve);
+    }
+
+    /// Pays for a transfer connection on which this manager downloads.
+    pub fn reserve_transfer_window(&self) -> Option<Charge> {
+        self.budget.account(Holder::Manager).reserve_transfer_window()
     }
 }
 
@@ -148,11 +153,14 @@ async fn request_dial_back(
     let _place = ctx.streams.queued.of((node, opener.account.holder)).acquire_owned().await;
     let _turn = ctx.streams.dialing.of(node).acquire_owned().await;
     let (lease, attached) = ctx.streams.tickets.issue(node);
+    let carries_volume = opener.is_bulk && matches!(open.operation, Some(Operation::NodeVolume(_)));
+    let reserved = carries_volume.then(|| opener.account.reserve_transfer_window()).flatten();
     let request = v1::DialBack {
         ticket: Some(lease.ticket()),
         manager: ctx.me().node.to_string(),
         addr: ctx.peers.addresses.own().addr.to_string(),
         is_bulk: opener.is_bulk,
+        is_transfer: reserved.is_some(),
         user: opener.account.holder.name_on_node(),
     };
     let question = v1::Question {
@@ -172,7 +180,7 @@ async fn request_dial_back(
     let starting = async {
         let (stream, meter) = attached.await.map_err(|_| broken())?;
         let window = if opener.is_bulk { BULK_WINDOW } else { STREAM_WINDOW };
-        meter.start(opener.account.clone(), window as usize);
+        meter.start(opener.account.clone(), if request.is_transfer { 0 } else { window as usize });
         stream.tx.send(Frame::Open(open)).await?;
         Ok::<_, Status>(stream)
     };
@@ -187,5 +195,6 @@ async fn request_dial_back(
         tokio::try_join!(asking, starting)?.1
     };
     stream.hold(lease);
+    stream.hold(reserved);
     Ok(stream)
 }

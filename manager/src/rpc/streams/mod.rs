@@ -19,6 +19,7 @@ mod tickets;
 mod upload;
 mod volumes;
 
+pub use budget::Charge;
 pub use dial_back::{NodeStreams, ServeStream};
 pub use one_off_cleanup::remove_abandoned_one_offs;
 pub use server::MeteredStreams;
@@ -32,7 +33,7 @@ use prost::Message;
 use server::{OPEN_GROWTH, take_stream};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_identity::STREAM_WINDOW;
+use swarm_identity::{ConnectedPeer, STREAM_WINDOW};
 use swarm_proto::stream::{Frame, ResponseFrames, Stream, unexpected_frame};
 use swarm_proto::v1::{self, streams_server::Streams};
 use tokio_util::sync::CancellationToken;
@@ -59,7 +60,12 @@ impl Streams for StreamsService {
         let request = request.map(drop);
         let (mut client, meter) = take_stream(request.extensions())?;
         let account = self.ctx.streams.budget.account(admission::holder(&self.ctx, self.listener, &request));
-        meter.start(account.clone(), STREAM_WINDOW as usize);
+        if request.extensions().get::<ConnectedPeer>().is_some_and(|peer| peer.is_transfer) {
+            client.hold(account.reserve_transfer_window().ok_or_else(no_transfer_window)?);
+            meter.start(account.clone(), 0);
+        } else {
+            meter.start(account.clone(), STREAM_WINDOW as usize);
+        }
         // Admission rejects a missing operation, but checks the caller first.
         let open = match first_frame(&mut client).await {
             Some(Ok(Frame::Open(open))) => open,
@@ -104,6 +110,10 @@ impl Streams for StreamsService {
         self.ctx.streams.tickets.released(calling_node(&permit)?, permit.request()).await;
         Ok(Response::new(v1::AwaitStreamEndResponse {}))
     }
+}
+
+fn no_transfer_window() -> Status {
+    Status::resource_exhausted("this manager has no room for a transfer's window; use an ordinary connection")
 }
 
 /// [`MeteredStreams`] replaces this response with the stream's frames.

@@ -10,7 +10,7 @@ use swarm_images::{BlobError, Inflater};
 use swarm_model::{Blob, ClusterImage, Digest, ImageRef};
 use swarm_proto::v1::blobs_client::BlobsClient;
 use swarm_proto::v1::{BlobChunk, DescribeImageRequest, FetchBlobRequest};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
@@ -19,6 +19,10 @@ use tonic::{Code, Status, Streaming};
 const MANAGER_SILENCE: Duration = Duration::from_secs(20);
 /// The chunks between the network and the thread that inflates them.
 const QUEUED_CHUNKS: usize = 4;
+/// Further sources get ordinary connections, because a slow engine lets each window fill up.
+const MAX_TRANSFER_WINDOWS: usize = 4;
+
+static TRANSFER_WINDOWS: Semaphore = Semaphore::const_new(MAX_TRANSFER_WINDOWS);
 
 /// Why one manager, or each of them, has not delivered something.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +61,8 @@ pub(crate) struct BlobSource {
     /// In the order to try them. A manager that fails moves to the end.
     addresses: VecDeque<String>,
     connections: BTreeMap<String, Channel>,
+    /// One is enough for all connections, because blobs are fetched one at a time.
+    transfer_window: Option<SemaphorePermit<'static>>,
     /// Why a manager has not delivered a blob, or the record (`None`).
     failures: BTreeMap<Option<Digest>, BTreeMap<String, Undelivered>>,
     pub(super) silence: Duration,
@@ -69,6 +75,7 @@ impl BlobSource {
             dial,
             addresses,
             connections: BTreeMap::new(),
+            transfer_window: TRANSFER_WINDOWS.try_acquire().ok(),
             failures: BTreeMap::new(),
             silence: MANAGER_SILENCE,
         }
@@ -156,6 +163,9 @@ impl BlobSource {
     async fn connect(&mut self, addr: &str) -> Result<BlobsClient<Channel>, Undelivered> {
         let channel = match self.connections.get(addr).cloned() {
             Some(channel) => channel,
+            None if self.transfer_window.is_some() => {
+                self.dial.transfer(addr, None).await.map_err(Temporary)?
+            }
             None => self.dial.manager(addr).await.map_err(Temporary)?,
         };
         self.connections.insert(addr.to_owned(), channel.clone());
