@@ -56,7 +56,7 @@ pub struct OrderAttempts {
     pub settings: u64,
     /// Attempts in a row that have no result, as after a crash of the leader.
     pub unfinished: u32,
-    /// The times of the last few failed validations, oldest first.
+    /// The times of the latest failed validations, oldest first.
     pub failed_validations_ms: Vec<u64>,
 }
 
@@ -124,16 +124,22 @@ pub struct OrderFailure {
     pub reason: String,
     /// Why the leader itself could not fetch the challenge, one sentence for each address. Empty if it could.
     pub own_check: Vec<String>,
-    /// Failures since the last success.
+    /// Failures in a row at this stage, since the last deploy that has asked again.
     pub count: u32,
     /// The CA is asked again at this time, or once the leader's own check passes.
     pub retry_at_ms: u64,
+    /// The end of the CA's `Retry-After`. Managers below level 12 drop this field and the next, so `apply` must not read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_wait_until_ms: Option<u64>,
+    /// The name's CAA records forbid the CA to issue a certificate.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_caa: bool,
 }
 
 /// Where an order has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderStage {
-    /// The CA did not respond, or had an internal error.
+    /// The CA did not respond, was busy, or had an internal error.
     Connection,
     /// The CA rejected the account or the order, as for a rate limit.
     Request,

@@ -65,7 +65,7 @@ mod waiting;
 
 pub use certificates::{
     AcmeSettings, CertificateStep, HostPlan, OrderError, SiteWatch, begin_attempt, plan_certificates,
-    record_failure, record_issue, renewal_time,
+    record_failure, record_issue, renewal_time, retry_for_deploy,
 };
 pub use commands::Plan;
 pub use counts::{count_running, count_wanted, finished_slots};

@@ -16,6 +16,8 @@ pub struct Ca {
 pub struct CaSession {
     pub(crate) directory: String,
     pub(crate) account: Account,
+    /// The contact that the CA had at the sign-in.
+    email: String,
 }
 
 impl Ca {
@@ -58,8 +60,9 @@ impl Ca {
         let credentials = serde_json::from_str(&account.credentials.0).map_err(|_| {
             CaError::new(CaErrorKind::UnknownAccount, "the stored ACME account is unreadable")
         })?;
+        let email = account.email.clone();
         let account = self.builder().from_credentials(credentials).await?;
-        Ok(CaSession { directory: self.directory.clone(), account })
+        Ok(CaSession { directory: self.directory.clone(), account, email })
     }
 
     fn builder(&self) -> AccountBuilder {
@@ -72,7 +75,29 @@ impl CaSession {
     pub async fn set_email(&self, email: &str) -> Result<(), CaError> {
         let contact = contact(email);
         let contact = contact.as_deref();
-        Ok(self.account.update_contacts(contact.as_slice()).await?)
+        match self.account.update_contacts(contact.as_slice()).await.map_err(CaError::from) {
+            // Every valid account may update itself.
+            Err(e) if e.kind == CaErrorKind::Unauthorized => {
+                Err(CaError { kind: CaErrorKind::UnknownAccount, ..e })
+            }
+            result => result,
+        }
+    }
+
+    /// The CA rejects all later requests of the account.
+    pub async fn deactivate(self) -> Result<(), CaError> {
+        Ok(self.account.deactivate().await?)
+    }
+
+    /// A deactivated account has no error type of its own (RFC 8555, 7.3.6), so an update that changes nothing tests it.
+    pub(crate) async fn check_account_after<T>(&self, result: Result<T, CaError>) -> Result<T, CaError> {
+        if result.as_ref().is_err_and(|e| e.kind == CaErrorKind::Unauthorized)
+            && let Err(e) = self.set_email(&self.email).await
+            && e.kind == CaErrorKind::UnknownAccount
+        {
+            return Err(e);
+        }
+        result
     }
 }
 

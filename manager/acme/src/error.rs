@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_model::{OrderStage, is_control_character};
 
 const MAX_TEXT_CHARACTERS: usize = 600;
+const CAA_PROBLEM: &str = "urn:ietf:params:acme:error:caa";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
@@ -14,30 +15,36 @@ pub struct CaError {
     /// One line of bounded length.
     pub reason: String,
     pub retry_after: Option<Duration>,
+    /// The name's CAA records forbid the CA to issue. A CA checks them in the validation, and may do so again before it issues.
+    pub is_caa: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CaErrorKind {
-    /// The CA gave no usable response.
+    /// The CA gave no usable response, or is busy.
     Unavailable,
     RateLimited,
+    /// The CA has lost or deactivated the account.
     UnknownAccount,
+    /// The cause can be the account or the request.
+    Unauthorized,
     Rejected,
     ValidationFailed,
 }
 
 impl CaError {
     pub fn new(kind: CaErrorKind, reason: impl Display) -> Self {
-        Self { kind, reason: one_line(&reason.to_string()), retry_after: None }
+        Self { kind, reason: one_line(&reason.to_string()), retry_after: None, is_caa: false }
     }
 
     pub fn stage(&self) -> OrderStage {
         match self.kind {
             CaErrorKind::Unavailable => OrderStage::Connection,
             CaErrorKind::ValidationFailed => OrderStage::Validation,
-            CaErrorKind::RateLimited | CaErrorKind::UnknownAccount | CaErrorKind::Rejected => {
-                OrderStage::Request
-            }
+            CaErrorKind::RateLimited
+            | CaErrorKind::UnknownAccount
+            | CaErrorKind::Unauthorized
+            | CaErrorKind::Rejected => OrderStage::Request,
         }
     }
 
@@ -62,13 +69,16 @@ impl From<&Problem> for CaError {
         let kind = match name {
             "rateLimited" => CaErrorKind::RateLimited,
             "accountDoesNotExist" => CaErrorKind::UnknownAccount,
+            "unauthorized" => CaErrorKind::Unauthorized,
             // An order is no longer ready if the previous leader has just finalized it.
             "serverInternal" | "badNonce" | "orderNotReady" => CaErrorKind::Unavailable,
             _ => CaErrorKind::Rejected,
         };
         let subproblems = problem.subproblems.iter().filter_map(|part| part.detail.as_deref());
         let details: Vec<&str> = problem.detail.as_deref().into_iter().chain(subproblems).collect();
-        Self::new(kind, format!("{} ({name})", details.join("; ")))
+        let mut types = problem.subproblems.iter().map(|part| &part.r#type).chain([&problem.r#type]);
+        let is_caa = types.any(|name| name.as_deref() == Some(CAA_PROBLEM));
+        Self { is_caa, ..Self::new(kind, format!("{} ({name})", details.join("; "))) }
     }
 }
 
@@ -98,6 +108,15 @@ pub fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn caa_error_is_recognized_by_its_type_or_that_of_a_subproblem() {
+        let caa = serde_json::json!({"type": CAA_PROBLEM});
+        let problems =
+            [serde_json::json!({"subproblems": [caa]}), caa, serde_json::json!({"detail": "caa.test"})];
+        let problems = problems.map(|json| serde_json::from_value::<Problem>(json).unwrap());
+        assert_eq!(problems.map(|problem| CaError::from(&problem).is_caa), [true, true, false]);
+    }
 
     #[test]
     fn text_of_the_ca_is_bounded_and_has_no_control_characters() {

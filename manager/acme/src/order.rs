@@ -26,7 +26,8 @@ impl CaSession {
     ) -> Result<CertificateOrder, CaError> {
         let key = KeyPair::generate().map_err(CaError::rejected)?;
         let replaces = replaces.filter(|old| old.directory == self.directory).and_then(identifier);
-        let mut order = self.create_order(host, replaces).await?;
+        let created = self.create_order(host, replaces).await;
+        let mut order = self.check_account_after(created).await?;
         if order.url().len() > MAX_URL_BYTES {
             return Err(CaError::rejected("the CA's order URL is too long"));
         }
@@ -62,6 +63,15 @@ impl CaSession {
 
     /// Continues an order in any state, and downloads the certificate. The challenge must be served by now.
     pub async fn finish(
+        &self,
+        host: &SiteName,
+        stored: &CertificateOrder,
+    ) -> Result<IssuedCertificate, CaError> {
+        let result = self.continue_order(host, stored).await;
+        self.check_account_after(result).await
+    }
+
+    async fn continue_order(
         &self,
         host: &SiteName,
         stored: &CertificateOrder,
@@ -150,18 +160,21 @@ async fn request_validation(order: &mut Order) -> Result<(), CaError> {
 }
 
 async fn why_invalid(order: &mut Order) -> CaError {
-    let of_order = order.state().error.as_ref().map(|problem| CaError::from(problem).reason);
+    let of_order = order.state().error.as_ref().map(CaError::from);
+    let of_order = of_order.unwrap_or_else(|| CaError::rejected("the CA has canceled the order"));
     let mut authorizations = order.authorizations();
-    let of_challenge = match authorizations.next().await {
+    let of_validation = match authorizations.next().await {
         Some(Ok(authorization)) => {
-            authorization.challenges.iter().find_map(|c| c.error.as_ref()).map(CaError::from)
+            let of_challenge = authorization.challenges.iter().find_map(|c| c.error.as_ref());
+            let is_invalid = authorization.status == AuthorizationStatus::Invalid;
+            of_challenge.map(CaError::from).or_else(|| is_invalid.then(|| of_order.clone()))
         }
         Some(Err(e)) => return e.into(),
         None => None,
     };
-    match of_challenge {
+    match of_validation {
         Some(error) => CaError { kind: CaErrorKind::ValidationFailed, ..error },
-        None => CaError::rejected(of_order.as_deref().unwrap_or("the CA has canceled the order")),
+        None => CaError { kind: CaErrorKind::Rejected, ..of_order },
     }
 }
 

@@ -148,3 +148,17 @@ async fn account_that_the_ca_has_lost_is_recognized() {
     let session = pebble.ca.sign_in(&AcmeAccount { credentials, ..account }).await.unwrap();
     assert_eq!(session.order(&host(), None).await.unwrap_err().kind, CaErrorKind::UnknownAccount);
 }
+
+#[tokio::test]
+async fn deactivated_account_is_told_apart_from_an_unauthorized_request() {
+    let pebble = Pebble::start().await;
+    let account = pebble.ca.register("").await.unwrap();
+    let session = pebble.ca.sign_in(&account).await.unwrap();
+    let order = session.order(&host(), None).await.unwrap();
+    let other = pebble.ca.sign_in(&pebble.ca.register("").await.unwrap()).await.unwrap();
+    assert_eq!(pebble.finish(&other, &order).await.unwrap_err().kind, CaErrorKind::Unauthorized);
+
+    pebble.ca.sign_in(&account).await.unwrap().deactivate().await.unwrap();
+    assert_eq!(session.order(&host(), None).await.unwrap_err().kind, CaErrorKind::UnknownAccount);
+    assert_eq!(pebble.finish(&session, &order).await.unwrap_err().kind, CaErrorKind::UnknownAccount);
+}

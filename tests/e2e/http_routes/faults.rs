@@ -47,6 +47,13 @@ fn wrong_dns_is_named_and_orders_succeed_after_the_fix_and_behind_nat() {
         Fix { words: &[("HOST", "blog.example.test")], ..renew }.run(h1, h1)?;
         cluster.deploy(&both)?.ok()?;
         ensure!(cluster.ca.issued() == 2, "{}", cluster.ca.log());
+
+        // A deploy that changes nothing asks again too, and waits for the result.
+        let wiki = Echo { routes: "wiki.example.test:8000/https", ..WEB }.yaml();
+        ensure_warning(&cluster.deploy(&wiki)?, &["wiki.example.test"])?;
+        cluster.ca.set_addresses("wiki.example.test", &[PUBLIC_ADDRESS])?;
+        cluster.deploy(&wiki)?.ok()?;
+        ensure!(cluster.ca.issued() == 3, "{}", cluster.ca.log());
         Ok(())
     });
 }

@@ -18,6 +18,8 @@ const EXPIRY_WARNING_MS: u64 = 14 * DAY_MS;
 const RENEWAL_MS: u64 = HOUR_MS;
 /// A route fails once the CA was unavailable this many times. The first retries follow within seconds.
 const MAX_CONNECTION_FAILURES: u32 = 3;
+/// A deploy waits for a busy CA while the next attempt is at most this far away.
+const MAX_BUSY_WAIT_MS: u64 = MINUTE_MS;
 
 const REPLACE_SECRET: &str = "Put a valid certificate chain and its key into the secret.";
 const NAME_SECRET: &str = "Name a secret as the certificate of a route of the host.";
@@ -29,6 +31,9 @@ const FIX_VALIDATION: &str = "Point every A and AAAA record of the name at an ed
     cluster keeps trying, and the certificate arrives by itself once DNS is right.";
 const FIX_CONNECTION: &str = "Check that the managers can reach the CA, and the cluster's --acme-directory and --acme-root. \
     The cluster keeps trying.";
+const FIX_BUSY: &str = "The cluster keeps trying.";
+const FIX_CAA: &str = "Add a CAA record that allows this CA to the name or its parent domain, and deploy again. For Let's Encrypt, \
+    that is `0 issue \"letsencrypt.org\"`.";
 const FIX_REQUEST: &str =
     "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying.";
 
@@ -204,7 +209,11 @@ fn missing_secret(name: &SiteName) -> Problem {
 }
 
 fn is_brief_outage(failure: &OrderFailure) -> bool {
-    failure.stage == OrderStage::Connection && failure.count < MAX_CONNECTION_FAILURES
+    let is_brief = match failure.ca_wait_until_ms {
+        Some(_) => failure.retry_at_ms.saturating_sub(failure.at_ms) <= MAX_BUSY_WAIT_MS,
+        None => failure.count < MAX_CONNECTION_FAILURES,
+    };
+    failure.stage == OrderStage::Connection && is_brief
 }
 
 fn is_about_name(failure: &OrderFailure) -> bool {
@@ -213,6 +222,8 @@ fn is_about_name(failure: &OrderFailure) -> bool {
 
 fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState, http_port: u16) -> Problem {
     let (step, help) = match failure.stage {
+        _ if failure.is_caa => ("A CAA record in DNS forbids this CA to issue it", FIX_CAA),
+        OrderStage::Connection if failure.ca_wait_until_ms.is_some() => ("The CA is busy", FIX_BUSY),
         OrderStage::Connection => ("The request to the CA failed", FIX_CONNECTION),
         OrderStage::Request => ("The CA rejected the order", FIX_REQUEST),
         OrderStage::Validation => ("The CA could not validate the name", FIX_VALIDATION),
@@ -223,7 +234,7 @@ fn failed_order(summary: &str, failure: &OrderFailure, state: RouteState, http_p
     let reason = format!(
         "{summary}{own_check} {step}: {response} The CA was asked at {asked}, and is asked again by {next}."
     );
-    let forwarding = if failure.stage == OrderStage::Validation && http_port != 80 {
+    let forwarding = if failure.stage == OrderStage::Validation && !failure.is_caa && http_port != 80 {
         format!(" The cluster listens on port {http_port}, so port 80 must be forwarded to it.")
     } else {
         String::new()

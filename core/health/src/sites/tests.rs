@@ -81,6 +81,8 @@ fn failed_validation() -> SiteCertificate {
         own_check: vec!["[2001:db8::1]:80 does not respond".into()],
         count: 1,
         retry_at_ms: 1,
+        ca_wait_until_ms: None,
+        is_caa: false,
     };
     SiteCertificate { failure: Some(failure), ..SiteCertificate::new(host()) }
 }
@@ -209,6 +211,30 @@ fn unavailable_ca_fails_the_route_only_at_the_third_time() {
         let status = first(&ordered(record));
         assert!(status.state == state && status.reasons[0].contains("timeout"), "{status:?}");
     }
+}
+
+#[test]
+fn busy_ca_fails_the_route_only_if_the_wait_is_long() {
+    for (count, retry_at_ms, state) in [(5, 32_000, Pending), (1, 3_600_000, Failed)] {
+        let mut record = failed_validation();
+        let failure = record.failure.as_mut().unwrap();
+        failure.stage = OrderStage::Connection;
+        failure.count = count;
+        failure.retry_at_ms = retry_at_ms;
+        failure.ca_wait_until_ms = Some(retry_at_ms);
+        let status = first(&ordered(record));
+        assert_eq!((status.state, status.is_ordering), (state, state == Pending));
+        assert!(status.reasons[0].contains("is busy"), "{status:?}");
+    }
+}
+
+#[test]
+fn caa_error_asks_for_a_caa_record_instead_of_addresses() {
+    let mut record = failed_validation();
+    record.failure.as_mut().unwrap().is_caa = true;
+    let RouteStatus { reasons, help, .. } = first(&ordered(record));
+    assert!(reasons[0].contains("A CAA record"), "{reasons:?}");
+    assert!(help.contains("Add a CAA record") && !help.contains("AAAA"), "{help}");
 }
 
 #[test]

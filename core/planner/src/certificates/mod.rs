@@ -1,12 +1,13 @@
 //! Decides the next step for the certificate of each host. `record` holds the changes that an attempt makes to the host's record.
 
 mod record;
+mod validations;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;
-pub use record::{OrderError, begin_attempt, record_failure, record_issue, renewal_time};
+pub use record::{OrderError, begin_attempt, record_failure, record_issue, renewal_time, retry_for_deploy};
 use swarm_model::{IssuedCertificate, OrderFailure, OrderStage, SiteCertificate, SiteName, doubled};
 use swarm_state::{CertificateSource, State};
 
@@ -16,8 +17,6 @@ const MAX_ORDER_AGE_MS: u64 = 6 * HOUR_MS;
 const CHECK_INTERVAL_MS: u64 = 10_000;
 const MIN_POLL_INTERVAL_MS: u64 = 10_000;
 const MAX_POLL_INTERVAL_MS: u64 = 6 * HOUR_MS;
-/// Let's Encrypt blocks a name at five.
-const MAX_FAILED_VALIDATIONS_PER_HOUR: usize = 4;
 /// The wait after an attempt that has no result.
 const FIRST_CRASH_WAIT: Duration = Duration::from_secs(1);
 const MAX_CRASH_WAIT: Duration = Duration::from_secs(300);
@@ -119,8 +118,7 @@ fn next_for_unused(record: &SiteCertificate) -> (CertificateStep, u64) {
         return (CertificateStep::Put(Box::new(kept)), failure.retry_at_ms);
     }
     let expiry_ms = record.issued.as_ref().map_or(0, |issued| issued.not_after_ms);
-    let last_failed_ms = record.attempts.failed_validations_ms.last();
-    (CertificateStep::Remove, last_failed_ms.map_or(0, |at_ms| at_ms.saturating_add(HOUR_MS)).max(expiry_ms))
+    (CertificateStep::Remove, validations::forgiven_ms(record).max(expiry_ms))
 }
 
 fn next_for_used(
@@ -170,7 +168,7 @@ fn after_failure(record: &SiteCertificate, failure: &OrderFailure, watch: SiteWa
         return (failure.retry_at_ms, None);
     }
     let is_fixed = watch.last_check_passed && (watch.any_check_failed || !failure.own_check.is_empty());
-    let order_ms = if is_fixed { earliest_validation_ms(record) } else { failure.retry_at_ms };
+    let order_ms = if is_fixed { validations::earliest_after_fix_ms(record) } else { failure.retry_at_ms };
     let check_ms = watch.checked_ms.max(failure.at_ms).saturating_add(CHECK_INTERVAL_MS);
     (order_ms, Some((CertificateStep::CheckSite, check_ms)))
 }
@@ -182,11 +180,6 @@ fn before_renewal(record: &SiteCertificate, issued: &IssuedCertificate, watch: S
     let poll_ms =
         watch.polled_ms.saturating_add((lifetime_ms / 10).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS));
     (issued.renew_at_ms.max(earliest_ms), Some((CertificateStep::PollRenewal, poll_ms)))
-}
-
-fn earliest_validation_ms(record: &SiteCertificate) -> u64 {
-    let mut newest_first = record.attempts.failed_validations_ms.iter().rev();
-    newest_first.nth(MAX_FAILED_VALIDATIONS_PER_HOUR - 1).map_or(0, |at_ms| at_ms.saturating_add(HOUR_MS))
 }
 
 fn end_of_crash_wait(record: &SiteCertificate, settings: &AcmeSettings) -> u64 {

@@ -1,6 +1,6 @@
 //! Changes a host's record when an attempt begins, fails or succeeds.
 
-use super::{AcmeSettings, MAX_FAILED_VALIDATIONS_PER_HOUR, earliest_validation_ms, later, stable_hash};
+use super::{AcmeSettings, later, stable_hash, validations};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -11,7 +11,6 @@ const FIRST_CONNECTION_WAIT: Duration = Duration::from_secs(2);
 const MAX_CONNECTION_WAIT: Duration = Duration::from_secs(300);
 const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_WAIT: Duration = Duration::from_secs(3_600);
-const VALIDATION_WAIT: Duration = Duration::from_secs(20 * 60);
 
 /// Why an attempt has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +23,7 @@ pub struct OrderError {
     pub retry_after: Option<Duration>,
     /// The next attempt can continue the order.
     pub keeps_order: bool,
+    pub is_caa: bool,
 }
 
 /// A renewal request stays until the attempt has a result, so that a new leader sees it.
@@ -43,17 +43,14 @@ pub fn record_issue(record: &mut SiteCertificate, issued: IssuedCertificate) {
 }
 
 pub fn record_failure(record: &mut SiteCertificate, error: OrderError, now_ms: u64) {
-    let earlier = record.failure.as_ref().map_or(0, |failure| failure.count);
+    let at_same_stage = record.failure.as_ref().filter(|failure| failure.stage == error.stage);
+    let earlier = at_same_stage.map_or(0, |failure| failure.count);
     let backoff_ms = match error.stage {
         OrderStage::Connection => later(now_ms, doubled(FIRST_CONNECTION_WAIT, earlier, MAX_CONNECTION_WAIT)),
         OrderStage::Request => later(now_ms, doubled(FIRST_REQUEST_WAIT, earlier, MAX_REQUEST_WAIT)),
-        OrderStage::Validation => {
-            let times = &mut record.attempts.failed_validations_ms;
-            times.push(now_ms);
-            times.drain(..times.len().saturating_sub(MAX_FAILED_VALIDATIONS_PER_HOUR));
-            later(now_ms, VALIDATION_WAIT).max(earliest_validation_ms(record))
-        }
+        OrderStage::Validation => validations::note_failure(record, now_ms),
     };
+    let ca_wait_until_ms = error.retry_after.map(|wait| later(now_ms, wait));
     if !error.keeps_order {
         record.order = None;
     }
@@ -62,11 +59,26 @@ pub fn record_failure(record: &mut SiteCertificate, error: OrderError, now_ms: u
         directory: error.directory,
         stage: error.stage,
         reason: error.reason,
-        own_check: error.own_check,
+        // The name's addresses do not explain a CAA error.
+        own_check: if error.is_caa { Vec::new() } else { error.own_check },
         count: earlier.saturating_add(1),
-        retry_at_ms: backoff_ms.max(later(now_ms, error.retry_after.unwrap_or_default())),
+        retry_at_ms: backoff_ms.max(ca_wait_until_ms.unwrap_or_default()),
+        ca_wait_until_ms,
+        is_caa: error.is_caa,
     });
     end_attempt(record);
+}
+
+/// The record with its backoff ended, because the user may have fixed a cause that the cluster cannot see. `None` if no order has failed,
+/// one is under way, or the CA's limits forbid another.
+pub fn retry_for_deploy(record: &SiteCertificate, now_ms: u64) -> Option<SiteCertificate> {
+    let failure = record.failure.as_ref().filter(|_| !record.has_new_order())?;
+    if now_ms < validations::earliest_retry_ms(record).max(failure.ca_wait_until_ms.unwrap_or_default()) {
+        return None;
+    }
+    // The request alone would not do: it is dropped if the deploy has yet to restore the host's route.
+    let failure = Some(OrderFailure { count: 0, retry_at_ms: now_ms, ..failure.clone() });
+    Some(SiteCertificate { failure, is_renewal_requested: true, ..record.clone() })
 }
 
 fn end_attempt(record: &mut SiteCertificate) {

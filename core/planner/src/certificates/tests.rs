@@ -4,6 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use swarm_model::{CertificateOrder, KeyText};
 
+const DAY_MS: u64 = 24 * HOUR_MS;
 const NOW: u64 = 1_000 * HOUR_MS;
 
 fn settings() -> AcmeSettings {
@@ -53,6 +54,7 @@ fn error(stage: OrderStage) -> OrderError {
         own_check: Vec::new(),
         retry_after: None,
         keeps_order: false,
+        is_caa: false,
     }
 }
 
@@ -97,7 +99,7 @@ fn unused_record_stays_while_its_failures_limit_orders() {
     let mut record = new_record();
     fail(&mut record, error(OrderStage::Validation), NOW);
     let kept = SiteCertificate { failure: None, ..record.clone() };
-    assert_eq!(next_for_unused(&kept), (Remove, NOW + HOUR_MS));
+    assert_eq!(next_for_unused(&kept), (Remove, NOW + DAY_MS));
     assert_eq!(next_for_unused(&record), (Put(Box::new(kept)), NOW + 20 * MINUTE_MS));
 }
 
@@ -167,4 +169,107 @@ fn renewal_moves_into_the_window_but_stays_before_the_expiry() {
     assert!(early.contains(&renewal_time(&issued, &early)));
     assert_eq!(renewal_time(&issued, &(NOW..NOW + 90_000)), issued.renew_at_ms);
     assert_eq!(renewal_time(&issued, &(NOW + HOUR_MS..u64::MAX)), NOW + 108_000);
+}
+
+/// Fails every order for a year, with a new leader for each. `meddle` runs every 10 minutes. Returns the times of the orders.
+fn failures_in_a_year(meddle: fn(&mut SiteCertificate, u64) -> SiteWatch) -> Vec<u64> {
+    let mut record = new_record();
+    let mut times = Vec::new();
+    for now_ms in (NOW..NOW + 365 * DAY_MS).step_by(600_000) {
+        let watch = meddle(&mut record, now_ms);
+        if matches!(next_for_used(&record, &settings(), watch, now_ms), (Order, at_ms) if at_ms <= now_ms) {
+            fail(&mut record, error(OrderStage::Validation), now_ms);
+            times.push(now_ms);
+        }
+    }
+    times
+}
+
+fn deploy(record: &mut SiteCertificate, now_ms: u64) -> SiteWatch {
+    if let Some(retried) = retry_for_deploy(record, now_ms) {
+        *record = retried;
+    }
+    SiteWatch::default()
+}
+
+fn remove_and_deploy(record: &mut SiteCertificate, now_ms: u64) -> SiteWatch {
+    deploy(record, now_ms);
+    for _ in 0..3 {
+        match next_for_unused(record) {
+            (Put(kept), at_ms) if at_ms <= now_ms => *record = *kept,
+            (Remove, at_ms) if at_ms <= now_ms => *record = new_record(),
+            _ => {}
+        }
+    }
+    SiteWatch::default()
+}
+
+fn deploy_with_fixed_name(record: &mut SiteCertificate, now_ms: u64) -> SiteWatch {
+    deploy(record, now_ms).after_check(false, now_ms).after_check(true, now_ms)
+}
+
+#[test]
+fn name_that_keeps_failing_is_tried_once_a_day() {
+    let times = failures_in_a_year(|_, _| SiteWatch::default());
+    assert_eq!(times[3], NOW + HOUR_MS);
+    assert!(times[21..].windows(2).all(|two| two[1] - two[0] == DAY_MS));
+}
+
+#[test]
+fn year_of_deploys_does_not_get_a_failing_name_paused() {
+    for meddle in [deploy, remove_and_deploy, deploy_with_fixed_name] {
+        let times = failures_in_a_year(meddle);
+        // The CA forgives one failure each day.
+        assert!((365..1_152).contains(&(times.len() - 365)), "{}", times.len());
+        assert!(times.windows(5).all(|five| five[4] - five[0] >= HOUR_MS));
+    }
+}
+
+#[test]
+fn deploys_retry_at_once_but_leave_an_attempt_for_the_fixed_name() {
+    let mut record = new_record();
+    for is_retried in [true, true, false] {
+        fail(&mut record, error(OrderStage::Validation), NOW);
+        deploy(&mut record, NOW);
+        assert_eq!(next(&record, NOW) == (Order, 0), is_retried);
+    }
+    let fixed = deploy_with_fixed_name(&mut record, NOW);
+    assert_eq!(next_for_used(&record, &settings(), fixed, NOW), (Order, 0));
+}
+
+#[test]
+fn deploy_that_restores_a_route_retries_its_order() {
+    let mut record = new_record();
+    fail(&mut record, error(OrderStage::Validation), NOW);
+    remove_and_deploy(&mut record, NOW);
+    assert_eq!(next(&record, NOW), (Order, 0));
+}
+
+#[test]
+fn deploy_retries_only_a_failure_and_obeys_retry_after() {
+    let mut record = with_certificate();
+    assert_eq!(retry_for_deploy(&record, NOW), None);
+    let retry_after = Some(Duration::from_secs(9));
+    fail(&mut record, OrderError { retry_after, ..error(OrderStage::Request) }, NOW);
+    assert_eq!([8_999, 9_000].map(|ms| retry_for_deploy(&record, NOW + ms).is_some()), [false, true]);
+}
+
+#[test]
+fn wait_is_short_after_a_success_and_before_the_expiry() {
+    for (failed_ms, wait_ms) in [(NOW - DAY_MS, 20 * MINUTE_MS), (NOW + DAY_MS, 2 * HOUR_MS)] {
+        let now_ms = NOW + 9 * DAY_MS;
+        let mut record = with_certificate();
+        record.issued.as_mut().unwrap().not_after_ms = now_ms + 4 * HOUR_MS;
+        record.attempts.failed_validations_ms = vec![failed_ms; 32];
+        fail(&mut record, error(OrderStage::Validation), now_ms);
+        assert_eq!(record.failure.unwrap().retry_at_ms, now_ms + wait_ms);
+    }
+}
+
+#[test]
+fn failed_validations_do_not_lengthen_the_wait_for_a_busy_ca() {
+    let mut record = new_record();
+    fail(&mut record, error(OrderStage::Validation), NOW);
+    fail(&mut record, error(OrderStage::Connection), NOW);
+    assert_eq!(next(&record, NOW), (Order, NOW + 2_000));
 }

@@ -27,6 +27,8 @@ const MAX_ADDRESSES: u32 = 8;
 const MAX_BODY_BYTES: usize = 128 * 1024;
 /// Let's Encrypt's longest rate limits last a week.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// A rate limit that ends within this time only means that the CA is busy.
+const MAX_BUSY_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Https {
@@ -188,15 +190,15 @@ fn request_to_wait(response: &Response<Bytes>) -> Option<CaError> {
     let problem = serde_json::from_slice::<Problem>(response.body()).ok().filter(|p| p.r#type.is_some());
     let problem = problem.as_ref().map(CaError::from);
     let is_limit = problem.as_ref().is_some_and(|problem| problem.kind == CaErrorKind::RateLimited);
-    let kind = if is_limit || status == StatusCode::TOO_MANY_REQUESTS {
-        CaErrorKind::RateLimited
-    } else if status.is_server_error() {
-        CaErrorKind::Unavailable
-    } else {
+    if !is_limit && status != StatusCode::TOO_MANY_REQUESTS && !status.is_server_error() {
         return None;
-    };
+    }
+    let retry_after = retry_after(response.headers());
+    // A CA that sheds load calls that a rate limit too.
+    let is_busy = status.is_server_error() || retry_after.is_some_and(|wait| wait <= MAX_BUSY_WAIT);
+    let kind = if is_busy { CaErrorKind::Unavailable } else { CaErrorKind::RateLimited };
     let reason = problem.map_or_else(|| format!("the CA responded with status {status}"), |p| p.reason);
-    Some(CaError { kind, reason, retry_after: retry_after(response.headers()) })
+    Some(CaError { kind, reason, retry_after, is_caa: false })
 }
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {

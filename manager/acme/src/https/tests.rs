@@ -79,10 +79,18 @@ async fn retry_after_is_reported_and_bounded() {
     for (status, value, kind, wait) in [
         (429, "120", CaErrorKind::RateLimited, Duration::from_secs(120)),
         (503, "18446744073709551615", CaErrorKind::Unavailable, MAX_RETRY_AFTER),
-        (429, "Fri, 31 Dec 1999 23:59:59 GMT", CaErrorKind::RateLimited, Duration::ZERO),
+        (429, "Fri, 31 Dec 1999 23:59:59 GMT", CaErrorKind::Unavailable, Duration::ZERO),
     ] {
         let error =
             fetch(Setup::Direct, &format!("{status} No\r\nRetry-After: {value}\r\n\r\n")).await.unwrap_err();
         assert_eq!((error.kind, error.retry_after), (kind, Some(wait)));
+    }
+}
+
+#[tokio::test]
+async fn rate_limit_with_status_503_means_a_busy_ca() {
+    for (status, kind) in [(503, CaErrorKind::Unavailable), (403, CaErrorKind::RateLimited)] {
+        let response = format!("{status} No\r\n\r\n{{\"type\": \"urn:ietf:params:acme:error:rateLimited\"}}");
+        assert_eq!(fetch(Setup::Direct, &response).await.unwrap_err().kind, kind);
     }
 }

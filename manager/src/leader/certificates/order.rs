@@ -130,6 +130,7 @@ impl Attempt<'_> {
             directory: self.certifier.settings.directory.clone(),
             stage: error.stage(),
             keeps_order: error.is_temporary(),
+            is_caa: error.is_caa,
             retry_after: error.retry_after,
             reason: error.reason,
             own_check: self.own_check.clone(),

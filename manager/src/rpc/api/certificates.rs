@@ -5,11 +5,13 @@ use crate::access::Authorized;
 use crate::consensus::ProposeFailed;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
-use std::collections::BTreeMap;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_acme::CertificateInfo;
 use swarm_deployer::StackScope;
 use swarm_model::{SecretOrConfig, SiteCertificate, SiteName};
 use swarm_os::now_ms;
+use swarm_planner::retry_for_deploy;
 use swarm_proto::v1::{self, CertificateState};
 use swarm_state::{CertificateSource, Command, Refusal, Reply, State};
 use tonic::Status;
@@ -132,6 +134,22 @@ pub async fn renew(
     Ok(v1::RenewCertificateResponse {})
 }
 
+/// Ends the backoff of the stack's hosts, and of the `planned` ones, which a release may add. A failed write leaves the backoff as it is.
+pub(super) async fn retry_failed_orders(ctx: &ManagerContext, stack: &str, planned: BTreeSet<SiteName>) {
+    let retries = ctx.replica.read(|state| retry_commands(state, stack, planned));
+    let results = join_all(retries.into_iter().map(|command| ctx.write_own(command))).await;
+    for reason in results.into_iter().filter_map(Result::err) {
+        tracing::info!(stack, reason, "could not retry the order of a certificate");
+    }
+}
+
+fn retry_commands(state: &State, stack: &str, mut hosts: BTreeSet<SiteName>) -> Vec<Command> {
+    let sites = state.sites().into_values().filter(|site| site.stack.as_deref() == Some(stack));
+    hosts.extend(sites.map(|site| site.host.clone()));
+    let records = hosts.iter().filter_map(|host| retry_for_deploy(state.certificate(host)?, now_ms()));
+    records.map(|record| Command::PutCertificate(Box::new(record))).collect()
+}
+
 /// `apply` rejects a host with its own certificate as `Invalid`, but the API's code for that is another.
 fn renewal_failure(failed: ProposeFailed) -> Status {
     match failed {
@@ -170,6 +188,8 @@ mod tests {
             own_check: vec!["of the leader".into()],
             count: 1,
             retry_at_ms: 28,
+            ca_wait_until_ms: None,
+            is_caa: false,
         });
         let listed = ordered(&record, 25);
         assert_eq!((listed.state(), listed.next_order_ms), (CertificateState::Failed, 28));

@@ -1,5 +1,6 @@
 //! Receives a whole release, tries it on a copy of the state, and commits its commands for the leader to carry out.
 
+use super::certificates::retry_failed_orders;
 use super::releases::{required_stack, user_name};
 use super::state_copy::{DEADLINE, StateCopy, limit_for};
 use super::volume::{VolumeSearch, record_imports};
@@ -49,7 +50,11 @@ pub async fn commit(
     let (steps, imports) = timeout(DEADLINE, rehearsal).await.map_err(|_| too_slow())??;
     let warnings = record_imports(ctx, imports).await?;
     commit.release.removed = removed_services(&steps);
-    Ok(v1::CommitReleaseResponse { number: propose(ctx, &permit, stack, commit, steps).await?, warnings })
+    let routes = steps.iter().filter_map(StagedStep::spec).flat_map(|spec| &spec.routes);
+    let hosts = routes.map(|route| route.host.clone()).collect();
+    let number = propose(ctx, &permit, stack, commit, steps).await?;
+    retry_failed_orders(ctx, stack, hosts).await;
+    Ok(v1::CommitReleaseResponse { number, warnings })
 }
 
 fn too_slow() -> Status {
