@@ -104,6 +104,16 @@ impl Connection {
         self.exchange(&request)
     }
 
+    /// Sends a request without the end of its body, so that it stays open until [`Self::finish_post`].
+    pub fn begin_post(&mut self) -> Result<()> {
+        let start = format!("POST / HTTP/1.1\r\nHost: {}\r\nContent-Length: 5\r\n\r\nhel", self.name);
+        self.send(start.as_bytes())
+    }
+
+    pub fn finish_post(&mut self) -> Result<Response> {
+        self.exchange("lo")
+    }
+
     fn exchange(&mut self, request: &str) -> Result<Response> {
         self.send(request.as_bytes())?;
         let mut head = String::new();

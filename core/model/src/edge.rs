@@ -4,8 +4,12 @@ use crate::{ClusterId, Endpoint, HttpChallenge, HttpRoute, KeyText, ServiceId, S
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
+use core::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+
+/// The longest time for which open requests delay a task's stop signal.
+pub const OPEN_REQUESTS_WAIT: Duration = Duration::from_secs(30);
 
 /// The same for all edge nodes. A change replaces all of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

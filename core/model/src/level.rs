@@ -14,6 +14,8 @@ pub const CRASH_GRACE_LEVEL: u32 = 12;
 pub const ANONYMOUS_VOLUMES_LEVEL: u32 = 12;
 /// The first level at which nodes check the data path without a shared network, and new tasks avoid nodes that are cut off.
 pub const REACHABILITY_LEVEL: u32 = 12;
+/// The first level at which a task's stop signal waits for the requests of its routes.
+pub const OPEN_REQUESTS_LEVEL: u32 = 12;
 /// The first level at which a release knows which of its services were in the stack's files.
 pub const ORPHANS_LEVEL: u32 = 12;
 /// The first level at which tasks that have ended keep no image in the cluster.

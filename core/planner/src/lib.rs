@@ -16,6 +16,7 @@
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //! `grace` decides whether a node without a session keeps its tasks, and `absent` which replacements wait for it.
+//! `open_requests` decides when a stopping task has finished its requests.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -41,6 +42,7 @@ mod load;
 mod lost;
 mod move_result;
 mod obstacle;
+mod open_requests;
 mod pace;
 mod pass;
 mod place;
@@ -76,6 +78,7 @@ pub use image_cleanup::ImageCleanup;
 pub use lost::{is_node_lost, is_task_lost};
 pub use move_result::{MoveResult, move_result};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
+pub use open_requests::{BusyTasks, OpenRequests, RequestPoll};
 use pass::Pass;
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 pub use release::{Admit, plan_release, stack_facts, step_rejected};

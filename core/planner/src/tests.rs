@@ -13,6 +13,7 @@ mod image_cleanup;
 mod lost;
 mod missing_data;
 mod move_results;
+mod open_requests;
 mod paused;
 mod rebalancing;
 mod schedules;

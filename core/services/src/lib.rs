@@ -105,5 +105,6 @@ pub use swarm_spec::{
 };
 pub use unprivileged::describe_host_access;
 pub use work::{
-    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
+    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, awaits_requests,
+    refuse_task,
 };

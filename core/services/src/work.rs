@@ -9,8 +9,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
-    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort, RegistryLogin,
-    TaskState, TaskStatus,
+    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, NodeAssignment, OPEN_REQUESTS_LEVEL,
+    OPEN_REQUESTS_WAIT, PublishedPort, RegistryLogin, TaskState, TaskStatus,
 };
 use swarm_spec::RestartPolicy;
 
@@ -114,8 +114,10 @@ pub struct TaskHistory {
     result: Option<TaskState>,
     /// The final status of the task. The managers learn that a moment later, and until then nothing may start it again.
     end: Option<TaskStatus>,
-    /// The deadline for sending the task its stop signal.
-    stops_at: Option<Duration>,
+    /// When the task was first seen running after it was told to stop.
+    stopping_since: Option<Duration>,
+    /// The result of [`awaits_requests`].
+    pub awaits_requests: bool,
     is_signaled: bool,
     data: DataStatus,
     pub http_gate: HttpGate,
@@ -403,17 +405,21 @@ impl TaskHistory {
 
     fn stop(&mut self, task: &AssignedTask, is_running: bool, now: Duration) -> (Action, TaskState, String) {
         if !is_running {
-            // `stops_at` is set once the task has been seen running after it was told to stop.
-            let was_already_down = self.stops_at.is_none();
+            let was_already_down = self.stopping_since.is_none();
             let has_failed = self.last_attempt.as_ref().is_some_and(|attempt| attempt.failure.is_some());
             if was_already_down && has_failed {
                 return (Action::Wait, TaskState::Failed, self.reason.clone());
             }
             return (Action::Wait, TaskState::Shutdown, String::new());
         }
-        let stops_at = *self.stops_at.get_or_insert(now + HAND_OVER);
-        if task.hands_over && now < stops_at {
-            return (Action::WaitUntil(stops_at), task.status.state, "stopping".to_string());
+        // The leader normally ends the hand-over before these deadlines.
+        let since = *self.stopping_since.get_or_insert(now);
+        if task.hands_over && now < since + HAND_OVER {
+            return (Action::WaitUntil(since + HAND_OVER), task.status.state, "stopping".to_string());
+        }
+        if task.hands_over && self.awaits_requests && now < since + OPEN_REQUESTS_WAIT {
+            let message = "waiting for open requests to finish".to_string();
+            return (Action::WaitUntil(since + OPEN_REQUESTS_WAIT), task.status.state, message);
         }
         self.is_signaled = true;
         (Action::Stop, task.status.state, "stopping".to_string())
@@ -500,6 +506,13 @@ impl TaskHistory {
         }
         starting(Action::Start)
     }
+}
+
+/// True if the leader ends the task's hand-over only after the requests of its routes have finished.
+pub fn awaits_requests(assigned: &NodeAssignment, task: &AssignedTask) -> bool {
+    let mut endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
+    assigned.settings.feature_level >= OPEN_REQUESTS_LEVEL
+        && endpoints.any(|endpoint| endpoint.route_target.is_some())
 }
 
 /// The next action, and the status to report, on a node that accepts no tasks. The node stops its tasks regardless of their desired state.

@@ -201,6 +201,8 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         | question::Kind::MeasureUsage(_)
         | question::Kind::ReadPolicyCounts(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits_details(caller_role),
+        // Only the leader asks, before tasks stop.
+        question::Kind::ListBusyTasks(_) => false,
         // Only a manager itself issues tickets.
         question::Kind::DialBack(_) => false,
         // Clients use `CheckRoutes`, for which the manager sends this request.

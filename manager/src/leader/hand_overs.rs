@@ -1,9 +1,12 @@
-//! Lets tasks stop once no node sends them new connections, and expires their retired addresses a minute later.
+//! Lets tasks stop once no node sends them new connections and their requests have finished, and expires their retired addresses a
+//! minute later.
 
+use super::open_requests::RequestWatch;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use crate::rpc::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
 use futures::StreamExt;
+use futures::future::join3;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,15 +21,23 @@ use tokio_util::sync::CancellationToken;
 const MAX_BATCHES: usize = 8;
 /// The pause after a batch could not be written.
 const RETRY: Duration = Duration::from_secs(1);
+/// A new leader finds the hand-overs of its predecessor within this time, even if the state does not change.
+const RECHECK: Duration = Duration::from_secs(1);
 /// Addresses that expire within this time share one write.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until stopped.
 pub async fn run_hand_overs(ctx: Arc<ManagerContext>, stop: CancellationToken) {
-    stop.run_until_cancelled(async { tokio::join!(finish_hand_overs(&ctx), expire_addresses(&ctx)) }).await;
+    let requests = RequestWatch::new(&ctx);
+    let work = join3(
+        finish_hand_overs(&ctx, &requests),
+        finish_after_requests(&ctx, &requests),
+        expire_addresses(&ctx),
+    );
+    stop.run_until_cancelled(work).await;
 }
 
-async fn finish_hand_overs(ctx: &ManagerContext) {
+async fn finish_hand_overs(ctx: &ManagerContext, requests: &RequestWatch<'_>) {
     let mut changes = ctx.replica.watch_hand_overs();
     let mut batches = FuturesUnordered::new();
     let mut tasks_in_progress = BTreeSet::new();
@@ -39,24 +50,38 @@ async fn finish_hand_overs(ctx: &ManagerContext) {
                     tasks_in_progress.remove(task);
                 }
             }
-            else => return,
+            () = sleep(RECHECK) => {}
         }
         if batches.len() < MAX_BATCHES && leader_now(&ctx.raft) == Leader::Here {
-            let is_new = |task: &TaskId| !tasks_in_progress.contains(task);
+            let is_new = |task: &TaskId| !tasks_in_progress.contains(task) && !requests.contains(task);
             let tasks: Vec<TaskId> =
                 ctx.replica.read(|state| state.tasks_handing_over().filter(is_new).collect());
             if !tasks.is_empty() {
                 tasks_in_progress.extend(tasks.iter().copied());
-                batches.push(finish_batch(ctx, tasks));
+                batches.push(finish_batch(ctx, requests, tasks));
             }
         }
     }
 }
 
-/// Waits for the nodes and records the hand-overs. Returns `tasks`, also after a failure, so that the caller can put
-/// unfinished ones into a new batch.
-async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
+/// Waits for the nodes and records the hand-overs, or passes them on to `requests`. Returns `tasks`, also after a failure, so that
+/// the caller can put unfinished ones into a new batch.
+async fn finish_batch(ctx: &ManagerContext, requests: &RequestWatch<'_>, tasks: Vec<TaskId>) -> Vec<TaskId> {
+    let begun = Instant::now();
     wait_for_nodes(ctx, &tasks).await;
+    let without_requests = requests.add(&tasks, begun);
+    record(ctx, &without_requests).await;
+    tasks
+}
+
+async fn finish_after_requests(ctx: &ManagerContext, requests: &RequestWatch<'_>) {
+    loop {
+        let finished = requests.next_finished().await;
+        record(ctx, &finished).await;
+    }
+}
+
+async fn record(ctx: &ManagerContext, tasks: &[TaskId]) {
     for chunk in tasks.chunks(MAX_HAND_OVERS_PER_COMMAND) {
         if let Err(reason) = ctx.write_own(Command::FinishHandOvers(chunk.to_vec())).await {
             tracing::debug!(reason, "could not record the task handover yet");
@@ -64,7 +89,6 @@ async fn finish_batch(ctx: &ManagerContext, tasks: Vec<TaskId>) -> Vec<TaskId> {
             break;
         }
     }
-    tasks
 }
 
 /// Waits until the nodes acknowledge that their rules no longer send to `tasks`. If a node cannot acknowledge, this waits for all of

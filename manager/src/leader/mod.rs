@@ -14,6 +14,7 @@ mod host_probes;
 mod image_cleanup;
 mod leader_log;
 mod liveness;
+mod open_requests;
 mod releases;
 mod root_rotation;
 mod secret_rotation;

@@ -10,7 +10,7 @@ use swarm_model::{NodeId, Revision};
 use swarm_proto::v1;
 use tonic::Status;
 
-/// Maximum wait. After the same time, the node of a task that hands over sends the stop signal anyway.
+/// Maximum wait. After the same time, the node of a task without routes sends the stop signal anyway.
 pub const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
 
 /// `by_manager`: the nodes, by the manager that has their session. The caller sets the deadline.

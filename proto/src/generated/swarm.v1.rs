@@ -939,6 +939,18 @@ pub struct RouteTarget {
     #[prost(uint32, repeated, tag = "2")]
     pub ports: ::prost::alloc::vec::Vec<u32>,
 }
+/// Asks a node to which tasks its proxies have open requests, other than endless streams. Answered with `busy_tasks`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBusyTasks {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BusyTasks {
+    /// IPv4, on `ingress`
+    #[prost(fixed32, repeated, tag = "1")]
+    pub addresses: ::prost::alloc::vec::Vec<u32>,
+    /// false: a proxy has not responded in time
+    #[prost(bool, tag = "2")]
+    pub is_complete: bool,
+}
 /// Asks an edge node whether its proxy serves the routes. The node first waits until the proxy has its assignment, and then
 /// connects to the ready tasks of the services. Answered with `edge_status`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2753,7 +2765,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 60, 61, 62, 65, 70"
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -2799,6 +2811,9 @@ pub mod question {
         /// since feature level 12
         #[prost(message, tag = "65")]
         FindPaths(super::FindPaths),
+        /// since feature level 12
+        #[prost(message, tag = "66")]
+        ListBusyTasks(super::ListBusyTasks),
         /// since feature level 10
         #[prost(message, tag = "70")]
         DialBack(super::DialBack),
@@ -2822,7 +2837,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 60, 61, 62, 65, 70"
+        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -2858,6 +2873,8 @@ pub mod answer {
         ImageResolution(super::ImageResolution),
         #[prost(message, tag = "65")]
         FoundPaths(super::FoundPaths),
+        #[prost(message, tag = "66")]
+        BusyTasks(super::BusyTasks),
         #[prost(message, tag = "70")]
         DialedBack(super::DialedBack),
     }

@@ -4,6 +4,7 @@ mod certificates;
 mod edge_nodes;
 mod faults;
 mod main_path;
+mod open_requests;
 mod updates;
 
 use crate::events::METRICS;

@@ -3,6 +3,7 @@
 //! The proxy is a process of its own, so it keeps serving while the daemon restarts. It accepts connections on listeners that the daemon
 //! has opened in the host's network namespace, and connects to tasks from the router's namespace.
 
+mod busy_tasks;
 mod check;
 mod draining;
 mod keeper;
@@ -12,6 +13,7 @@ mod replacement;
 mod silent_targets;
 mod table;
 
+pub(crate) use busy_tasks::busy_tasks;
 pub(crate) use check::{check_edge, response_counts};
 pub(crate) use keeper::keep_proxy;
 pub use process::{PROXY_NAME, stop_proxies};

@@ -138,6 +138,21 @@ fn a_task_stops_once_others_have_taken_over_its_connections() {
 }
 
 #[test]
+fn task_with_routes_stops_when_the_leader_says_so_or_after_thirty_seconds() {
+    let running = container("a", ContainerState::Running(Health::Healthy));
+    let policy = RestartPolicy::default();
+    let waiting = AssignedTask { wanted: false, hands_over: true, ..task() };
+    let released = AssignedTask { hands_over: false, ..waiting.clone() };
+    for (task, second) in [(&released, 4), (&waiting, 31)] {
+        let mut history = TaskHistory { awaits_requests: true, ..TaskHistory::default() };
+        history.next(&waiting, &policy, Some(&running), SECOND);
+        let (action, _) = history.next(&waiting, &policy, Some(&running), SECOND * 3);
+        assert_eq!(action, Action::WaitUntil(SECOND * 31));
+        assert_eq!(history.next(task, &policy, Some(&running), SECOND * second).0, Action::Stop);
+    }
+}
+
+#[test]
 fn backoff_keeps_growing_after_a_task_moves() {
     let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
     let task = AssignedTask { earlier_failures: 5, ..task() };

@@ -244,7 +244,8 @@ pub fn stop_one(step: &mut Step<'_>, id: TaskId) {
     // Below `SLOTS_LEVEL`, tasks without connections hand over too.
     let may_hand_over = has_connections || !step.state.has_slots();
     // The proxies hold requests while a route has no task, so its last task hands over too.
-    let is_routed = step.state.indices.routed_services.contains(&task.service);
+    let is_routed = step.state.indices.routed_services.contains(&task.service)
+        || step.state.address_for_requests(task).is_some();
     let hands_over = may_hand_over && (is_routed || step.state.has_successor(task));
     let task = Task { wanted: false, hands_over, revision: step.index, ..task.clone() };
     let (service, slot) = (task.service, task.slot_id());

@@ -3,7 +3,8 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, Task, TaskId};
+use core::net::Ipv4Addr;
+use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, OPEN_REQUESTS_LEVEL, Task, TaskId};
 
 impl State {
     /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
@@ -11,6 +12,14 @@ impl State {
         let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
         let tasks = is_enabled.then_some(&self.indices.handing_over);
         tasks.into_iter().flatten().copied()
+    }
+
+    /// The address at which proxies may have open requests to the task, even after its routes or its service were removed. `None` below
+    /// `OPEN_REQUESTS_LEVEL`.
+    pub fn address_for_requests(&self, task: &Task) -> Option<Ipv4Addr> {
+        let mut endpoints = task.endpoints.iter().filter_map(|id| self.endpoint(id));
+        let target = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
+        target.ipv4().filter(|_| self.feature_level() >= OPEN_REQUESTS_LEVEL)
     }
 
     /// True if the node may send connections to the task: from a network that they share, a published port or a route.

@@ -138,7 +138,7 @@ impl State {
     }
 
     /// True if another task can serve in place of this one.
-    pub(crate) fn has_successor(&self, task: &Task) -> bool {
+    pub fn has_successor(&self, task: &Task) -> bool {
         let can_serve = |other: &Task| {
             let node = self.node(&other.node);
             let runs = other.is_live() && other.status.state == TaskState::Running;

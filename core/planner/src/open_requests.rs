@@ -1,0 +1,110 @@
+//! Decides when a stopping task has finished the requests that proxies have sent it.
+//!
+//! The wait begins once the proxies send the task no new requests, so a node that has reported none is not asked again. All nodes are
+//! asked, because a former edge node may still have a draining proxy. Times are from the leader's monotonic clock.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::net::Ipv4Addr;
+use core::time::Duration;
+use swarm_model::{Node, NodeId, NodeState, OPEN_REQUESTS_LEVEL, OPEN_REQUESTS_WAIT, TaskId};
+use swarm_state::State;
+
+/// How long a task waits for a node that has not reported on it. The wait for acknowledgments counts toward this.
+const FIRST_REPORT_WAIT: Duration = Duration::from_secs(2);
+
+/// A node's response.
+#[derive(Debug)]
+pub struct BusyTasks {
+    /// On `ingress`.
+    pub addresses: BTreeSet<Ipv4Addr>,
+    /// False if one of the node's proxies has not responded.
+    pub is_complete: bool,
+}
+
+/// One request to each of `nodes`.
+#[derive(Debug)]
+pub struct RequestPoll {
+    pub nodes: BTreeSet<NodeId>,
+    /// The responses say nothing about later tasks, which could still get requests when the poll began.
+    tasks: Vec<TaskId>,
+}
+
+#[derive(Debug, Default)]
+pub struct OpenRequests {
+    tasks: BTreeMap<TaskId, WaitingTask>,
+}
+
+#[derive(Debug)]
+struct WaitingTask {
+    address: Ipv4Addr,
+    /// When its hand-over began.
+    since: Duration,
+    /// The nodes that may have requests, and how long the task waits for each.
+    nodes: BTreeMap<NodeId, Duration>,
+}
+
+impl OpenRequests {
+    /// Begins the wait. False if the task has no requests to wait for.
+    pub fn add(&mut self, state: &State, task: TaskId, since: Duration) -> bool {
+        let Some(address) = awaited_address(state, task) else { return false };
+        let nodes = state.nodes().filter(|node| can_report(node));
+        let nodes = nodes.map(|node| (node.id, FIRST_REPORT_WAIT)).collect();
+        self.tasks.insert(task, WaitingTask { address, since, nodes });
+        true
+    }
+
+    pub fn contains(&self, task: &TaskId) -> bool {
+        self.tasks.contains_key(task)
+    }
+
+    /// Forgets the tasks whose hand-over has ended. `None` if no task is left.
+    pub fn next_poll(&mut self, state: &State) -> Option<RequestPoll> {
+        let handing_over: BTreeSet<TaskId> = state.tasks_handing_over().collect();
+        self.tasks.retain(|task, _| handing_over.contains(task));
+        let nodes = self.tasks.values().flat_map(|task| task.nodes.keys()).copied().collect();
+        (!self.tasks.is_empty()).then(|| RequestPoll { nodes, tasks: self.tasks.keys().copied().collect() })
+    }
+
+    /// A node's last report stands until its next one, because proxies keep serving while their daemon restarts.
+    pub fn note_report(&mut self, poll: &RequestPoll, node: NodeId, busy: &BusyTasks) {
+        for id in &poll.tasks {
+            let Some(task) = self.tasks.get_mut(id) else { continue };
+            if busy.addresses.contains(&task.address) {
+                task.nodes.insert(node, OPEN_REQUESTS_WAIT);
+            } else if busy.is_complete {
+                task.nodes.remove(&node);
+            }
+        }
+    }
+
+    /// Gives up on overdue nodes, and returns the tasks that may get their stop signal.
+    pub fn end_poll(&mut self, poll: &RequestPoll, state: &State, now: Duration) -> Vec<TaskId> {
+        let mut finished = Vec::new();
+        for id in &poll.tasks {
+            let Some(task) = self.tasks.get_mut(id) else { continue };
+            let waited = now.saturating_sub(task.since);
+            task.nodes.retain(|node, limit| waited < *limit && state.node(node).is_some_and(can_report));
+            if task.nodes.is_empty() {
+                finished.push(*id);
+            }
+        }
+        finished
+    }
+}
+
+fn awaited_address(state: &State, task: TaskId) -> Option<Ipv4Addr> {
+    let task = state.task(&task)?;
+    let address = state.address_for_requests(task)?;
+    // An older proxy would not hold new requests for as long as a route's last task waits.
+    let has_older_proxy = state.edge_nodes().any(|node| is_up(node) && !can_report(node));
+    (!has_older_proxy || state.has_successor(task)).then_some(address)
+}
+
+fn can_report(node: &Node) -> bool {
+    is_up(node) && node.features >= OPEN_REQUESTS_LEVEL
+}
+
+fn is_up(node: &Node) -> bool {
+    matches!(node.status.state, NodeState::Ready | NodeState::Unknown)
+}
