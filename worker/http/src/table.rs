@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use swarm_model::{HttpChallenge, HttpRoute};
 
@@ -15,6 +15,9 @@ pub struct RouteTable {
     pub trusted_proxies: Vec<IpNet>,
     pub challenges: Vec<HttpChallenge>,
     pub routes: Vec<RouteEntry>,
+    /// The stopping tasks of routes that have no target, by `HttpRoute::name`. A successor may start only after they have exited.
+    #[serde(default)]
+    pub stopping: BTreeMap<String, Vec<SocketAddrV4>>,
     /// The addresses of tasks on nodes that may be down, if other tasks can take their requests. The proxy closes its connections to
     /// them. Requests to any other task that is no longer a target can finish.
     pub lost: BTreeSet<Ipv4Addr>,

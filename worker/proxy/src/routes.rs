@@ -25,6 +25,8 @@ pub struct ResponseCount {
 pub struct Route {
     name: String,
     tasks: ArcSwap<Vec<Arc<Task>>>,
+    /// See `RouteTable::stopping`.
+    stopping: ArcSwap<Vec<Arc<Task>>>,
     turn: AtomicUsize,
     /// It wakes the held requests after each new table.
     pub changed: Notify,
@@ -37,6 +39,7 @@ impl Route {
         Arc::new(Self {
             name,
             tasks: ArcSwap::default(),
+            stopping: ArcSwap::default(),
             turn: AtomicUsize::new(0),
             changed: Notify::new(),
             hold_slots: Semaphore::new(limits.max_held_requests),
@@ -52,6 +55,16 @@ impl Route {
         let mut healthy = later.iter().chain(earlier).filter(|task| !task.is_suspect());
         let other = healthy.clone().find(|task| Some(task.address) != avoided);
         other.or_else(|| healthy.next()).or(later.first()).cloned()
+    }
+
+    /// A stopping task is better than a 503. Half of the hold slots are kept for the time in which its successor starts.
+    pub fn pick_for_overflow(&self, limits: &Limits) -> Option<Arc<Task>> {
+        let is_crowded = self.hold_slots.available_permits() <= limits.max_held_requests / 2;
+        self.stopping.load().iter().find(|task| is_crowded && !task.is_suspect()).cloned()
+    }
+
+    pub fn has_only_stopping_tasks(&self) -> bool {
+        !self.stopping.load().is_empty()
     }
 
     pub fn has_healthy_task(&self) -> bool {
@@ -115,6 +128,10 @@ impl Routes {
                 previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
             let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
             route.tasks.store(Arc::new(targets.collect()));
+            let stopping = table.stopping.get(&route.name).into_iter().flatten();
+            route
+                .stopping
+                .store(Arc::new(stopping.map(|address| self.task_at(*address, &mut tasks)).collect()));
             routes.push(route);
         }
         self.table.store(Arc::new(Table {
@@ -124,6 +141,7 @@ impl Routes {
         }));
         for removed in previous.values() {
             removed.tasks.store(Arc::default());
+            removed.stopping.store(Arc::default());
         }
         for route in &old.routes {
             route.changed.notify_waiters();

@@ -1,6 +1,6 @@
 //! Assembles the proxy's table from the assignment. `swarm_overlay::mesh::RouteChoice` chooses the targets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use swarm_http::{RouteEntry, RouteTable};
@@ -34,9 +34,13 @@ impl WantedRoutes {
         arrivals.update(&present, assigned.revision);
         let edge = assigned.edge.clone()?;
         let (mut routes, mut doubted) = (Vec::new(), BTreeSet::<SocketAddrV4>::new());
+        let mut stopping = BTreeMap::new();
         for (assigned_route, mut candidates) in all {
             candidates.retain(|one| arrivals.is_reachable(&one.endpoint, reachability.in_kernel));
             let choice = RouteChoice::of(&candidates, &reachability.avoided);
+            if !choice.stopping.is_empty() {
+                stopping.insert(assigned_route.route.name(), choice.stopping);
+            }
             doubted.extend(choice.doubted);
             routes.push(RouteEntry { route: assigned_route.route.clone(), targets: choice.targets });
         }
@@ -46,6 +50,7 @@ impl WantedRoutes {
             trusted_proxies: edge.trusted_proxies.clone(),
             challenges: edge.challenges.clone(),
             routes,
+            stopping,
             lost: doubted
                 .iter()
                 .map(|task| *task.ip())

@@ -5,7 +5,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::net::SocketAddrV4;
 use swarm_model::{
-    AssignedRoute, AvoidedNodes, Endpoint, EndpointId, NodeAssignment, Readiness, Revision, ServiceId,
+    AssignedRoute, Avoidance, AvoidedNodes, Endpoint, EndpointId, NodeAssignment, Readiness, Revision,
+    ServiceId,
 };
 
 /// An endpoint on `ingress` that serves a route.
@@ -49,10 +50,12 @@ pub struct RouteChoice {
     pub targets: Vec<SocketAddrV4>,
     /// The tasks on avoided nodes, if a task elsewhere can take their requests. They may still work, as during a restart of their daemon.
     pub doubted: Vec<SocketAddrV4>,
+    /// If there is no target: the tasks that are finishing their requests. New requests wait longer for their successors.
+    pub stopping: Vec<SocketAddrV4>,
 }
 
 impl RouteChoice {
-    /// Unlike a published port, a route never uses a starting, paused or stopping task, because the proxy can hold requests.
+    /// Unlike a published port, a route has no starting, paused or stopping target, because the proxy can hold requests.
     pub fn of(candidates: &[RouteCandidate], avoided: &AvoidedNodes) -> Self {
         let may_respond =
             |one: &&RouteCandidate| matches!(one.standing.readiness, Readiness::Ready | Readiness::Unhealthy);
@@ -62,7 +65,12 @@ impl RouteChoice {
         let is_replaceable = |one: &&RouteCandidate| {
             least_avoided.is_some_and(|least| one.standing.avoidance(avoided) > least)
         };
+        let stopping = candidates
+            .iter()
+            .filter(|one| chosen.is_empty() && one.standing.readiness == Readiness::Stopping)
+            .filter(|one| one.standing.avoidance(avoided) < Some(Avoidance::Silent));
         Self {
+            stopping: stopping.map(|one| one.address).collect(),
             targets: chosen.iter().map(|one| one.address).collect(),
             doubted: candidates.iter().filter(is_replaceable).map(|one| one.address).collect(),
         }
@@ -101,10 +109,10 @@ impl CandidateArrivals {
 mod tests {
     use super::*;
     use core::net::Ipv4Addr;
-    use swarm_model::{Avoidance, NodeId};
+    use swarm_model::NodeId;
 
-    /// Task N runs on node N and listens on port N. Returns the numbers of the targets and of the doubted tasks.
-    fn choice(tasks: &[Readiness], doubted: &[u8]) -> (Vec<u16>, Vec<u16>) {
+    /// Task N runs on node N and listens on port N.
+    fn choose_among(tasks: &[Readiness], avoided: &[u8], reason: Avoidance) -> RouteChoice {
         let node = |number: u8| NodeId::from_random([number; 16]);
         let task = |(readiness, number): (&Readiness, u8)| RouteCandidate {
             endpoint: EndpointId::from_random([number; 16]),
@@ -117,9 +125,13 @@ mod tests {
             address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),
         };
         let candidates: Vec<_> = tasks.iter().zip(1..).map(task).collect();
-        let avoided: AvoidedNodes =
-            doubted.iter().map(|number| (node(*number), [Avoidance::Doubted].into())).collect();
-        let choice = RouteChoice::of(&candidates, &avoided);
+        let avoided: AvoidedNodes = avoided.iter().map(|number| (node(*number), [reason].into())).collect();
+        RouteChoice::of(&candidates, &avoided)
+    }
+
+    /// Returns the numbers of the targets and of the doubted tasks.
+    fn choice(tasks: &[Readiness], doubted: &[u8]) -> (Vec<u16>, Vec<u16>) {
+        let choice = choose_among(tasks, doubted, Avoidance::Doubted);
         let ports = |all: &[SocketAddrV4]| -> Vec<u16> { all.iter().map(SocketAddrV4::port).collect() };
         (ports(&choice.targets), ports(&choice.doubted))
     }
@@ -129,6 +141,16 @@ mod tests {
         assert_eq!(choice(&[Readiness::Unhealthy, Readiness::Ready], &[]).0, [2]);
         assert_eq!(choice(&[Readiness::Starting, Readiness::Unhealthy], &[]).0, [2]);
         assert!(choice(&[Readiness::Starting, Readiness::Paused, Readiness::Stopping], &[]).0.is_empty());
+    }
+
+    #[test]
+    fn stopping_task_is_listed_only_without_a_target_and_while_its_host_responds() {
+        let stopping = |other, silent: &[u8]| {
+            choose_among(&[Readiness::Stopping, other], silent, Avoidance::Silent).stopping.len()
+        };
+        assert_eq!(stopping(Readiness::Starting, &[]), 1);
+        assert_eq!(stopping(Readiness::Ready, &[]), 0);
+        assert_eq!(stopping(Readiness::Starting, &[1]), 0);
     }
 
     #[test]

@@ -97,7 +97,9 @@ impl Exchange {
             }
             Action::Forward(how) => how,
         };
-        let task = self.report.route.pick(self.report.outcome.task).ok_or(NO_TASK)?;
+        let route = &self.report.route;
+        let target = route.pick(self.report.outcome.task);
+        let task = target.or_else(|| route.pick_for_overflow(&self.session.shared.limits)).ok_or(NO_TASK)?;
         self.report.outcome.task = Some(task.address);
         // A gRPC stream can be idle for any time.
         self.upload

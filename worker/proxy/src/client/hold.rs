@@ -3,6 +3,7 @@
 use crate::routes::Route;
 use std::time::Duration;
 use swarm_http::Cause;
+use swarm_model::OPEN_REQUESTS_WAIT;
 use tokio::time::{Instant, timeout_at};
 
 /// While all tasks refuse connections, a held request tries again at this interval.
@@ -12,24 +13,29 @@ const MAX_IMMEDIATE_TRIES: u32 = 8;
 
 pub struct Hold {
     limit: Duration,
-    /// It is set at the first failure.
-    deadline: Option<Instant>,
+    first_failure: Option<Instant>,
+    /// The time spent waiting for the route's last task to stop, which does not count toward `limit`.
+    extension: Duration,
     tries: u32,
 }
 
 impl Hold {
     pub fn new(limit: Duration) -> Self {
-        Self { limit, deadline: None, tries: 0 }
+        Self { limit, first_failure: None, extension: Duration::ZERO, tries: 0 }
     }
 
     pub fn has_begun(&self) -> bool {
-        self.deadline.is_some()
+        self.first_failure.is_some()
     }
 
     /// Fails with the `cause` of the last try if the request has waited long enough.
     pub async fn until_next_try(&mut self, route: &Route, cause: Cause) -> Result<(), Cause> {
         let now = Instant::now();
-        let deadline = *self.deadline.get_or_insert(now + self.limit);
+        let first_failure = *self.first_failure.get_or_insert(now);
+        if route.has_only_stopping_tasks() {
+            self.extension = OPEN_REQUESTS_WAIT.min(now - first_failure);
+        }
+        let deadline = first_failure + self.extension + self.limit;
         if now >= deadline {
             return Err(cause);
         }

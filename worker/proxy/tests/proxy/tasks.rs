@@ -17,6 +17,33 @@ async fn held_request_is_released_when_a_task_appears() {
     assert_eq!(client.status().await, 200);
 }
 
+fn stop_only_task(edge: &Edge) {
+    let mut table = table(&[PLAIN], &[]);
+    table.stopping.insert(table.routes[0].route.name(), vec![edge.task.address()]);
+    edge.proxy.set_table(table);
+}
+
+#[tokio::test]
+async fn hold_does_not_end_while_the_last_task_stops() {
+    let edge = Edge::with(Limits { hold: SHORT, ..limits() }, &[PLAIN]).await;
+    stop_only_task(&edge);
+    let mut client = edge.send(GET).await;
+    stays_pending(client.head()).await;
+    edge.proxy.set_table(table(&[PLAIN], &[]));
+    assert_eq!(client.status().await, 503);
+}
+
+#[tokio::test]
+async fn stopping_task_gets_requests_only_when_many_wait() {
+    let edge = Edge::with(Limits { max_held_requests: 2, ..limits() }, &[PLAIN]).await;
+    stop_only_task(&edge);
+    let _held = edge.send(GET).await;
+    stays_pending(edge.task.request()).await;
+    let mut further = edge.send(GET).await;
+    let _task = edge.task.respond(OK).await;
+    assert_eq!(further.status().await, 200);
+}
+
 #[tokio::test]
 async fn hold_ends_with_503_or_with_502_if_tasks_refuse() {
     let edge = Edge::with(Limits { hold: SHORT, ..limits() }, &[PLAIN]).await;
