@@ -1,7 +1,9 @@
 //! Reads bytes as the label of an HTTP route, and as a request to the proxy.
 
 use http::{HeaderName, HeaderValue, Request, Version, request};
-use swarm_http::{Action, BodyLength, Client, Reply, RouteEntry, RouteTable, Router};
+use swarm_http::{
+    Action, BodyLength, Client, FrameFilter, Reply, RequestLineFilter, RouteEntry, RouteTable, Router,
+};
 use swarm_model::{HttpRoute, Scheme};
 
 const ROUTES: [&str; 5] = [
@@ -45,6 +47,21 @@ pub fn http_request(bytes: &[u8]) {
             Action::Reply(_) => {}
         }
     }
+}
+
+/// The filters that see a connection's input before its parser does.
+pub fn http_wire(bytes: &[u8]) {
+    let after_line =
+        |input: &[u8]| input.iter().copied().skip_while(|byte| *byte != b'\n').collect::<Vec<_>>();
+    if let Some(filtered) = RequestLineFilter::default().filter(bytes) {
+        assert_eq!(after_line(&filtered), after_line(bytes), "more than the first line has changed");
+    }
+    assert_eq!(filter_frames(bytes, 7), filter_frames(bytes, usize::MAX), "the reads' sizes matter");
+}
+
+fn filter_frames(bytes: &[u8], read_size: usize) -> Vec<u8> {
+    let mut filter = FrameFilter::default();
+    bytes.chunks(read_size).flat_map(|piece| filter.filter(piece).unwrap_or(piece.into())).collect()
 }
 
 fn read_head(text: &str) -> Option<request::Parts> {
