@@ -11,17 +11,26 @@ pub struct Protocol {
 
 /// Both keep 32 requests in flight.
 pub const PROTOCOLS: [Protocol; 2] = [
-    Protocol { name: "HTTP/1.1", alpn: "http/1.1", flags: "--h1 -c 32 -m 1" },
+    Protocol { name: "HTTP/1.1", alpn: "http/1.1", flags: "-c 32 -m 1" },
     Protocol { name: "HTTP/2", alpn: "h2", flags: "-c 4 -m 8" },
 ];
 
 impl Protocol {
     /// Sends requests to a port on the loopback address. Fails unless each gets a 2xx response with the whole body.
     pub fn send(&self, from: &Place<'_>, port: u16, requests: usize) -> Result<()> {
+        self.run(from, port, self.flags, requests)
+    }
+
+    /// Opens 1,000 connections per second. Each lasts 20 seconds, and sends a request at its start, middle and end.
+    pub fn hold(&self, from: &Place<'_>, port: u16, connections: usize) -> Result<()> {
+        self.run(from, port, &format!("-c {connections} -r 50 --rate-period 50ms --rps 0.1"), 3 * connections)
+    }
+
+    fn run(&self, from: &Place<'_>, port: u16, flags: &str, requests: usize) -> Result<()> {
         let report = from.sh(&format!(
-            "h2load {} -n {requests} --tls13-ciphers=TLS_AES_128_GCM_SHA256 \
+            "prlimit --nofile=16384 h2load {} {flags} -n {requests} --tls13-ciphers=TLS_AES_128_GCM_SHA256 \
              --connect-to=127.0.0.1:{port} https://{SITE}/",
-            self.flags
+            if self.alpn == "h2" { "" } else { "--h1" }
         ))?;
         self.check(&report, requests)
     }

@@ -34,6 +34,8 @@ mod peers;
 mod planning;
 mod policies;
 mod proxy;
+mod proxy_connections;
+mod proxy_upload;
 mod published;
 mod report;
 mod rig;
@@ -112,7 +114,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         "requests through the routing mesh with and without the client's address",
         published::client_ip,
     ),
-    ("proxy", "CPU time and memory of the HTTP proxy against Traefik, Caddy and nginx", proxy::rows),
+    ("proxy", "CPU time, memory and uploads of the HTTP proxy against other proxies", proxy::rows),
     ("policy", "TCP under a network policy, and the time until a new caller is allowed", policies::rows),
     ("lost", "a host with a published port is cut off", host_failure::rows),
     ("tables", "100,000 forwarding and as many neighbor entries", kernel_tables::rows),

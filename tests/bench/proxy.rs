@@ -8,7 +8,7 @@ use crate::peers::proxies::{PEERS, Peer, Place, SITE, Server, TASK_PORT, start_b
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, short};
-use crate::{cpu, interrupt, memory};
+use crate::{cpu, interrupt, memory, proxy_connections, proxy_upload};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::Path;
@@ -52,7 +52,24 @@ fn compare(world: &World) -> Result<Vec<Row>> {
     }
     measure(&mut proxies)?;
     let (ours, others) = proxies.split_first().context("no proxies")?;
-    table(ours, others)
+    let mut rows = table(ours, others)?;
+    rows.push(compare_uploads(ours, &PEERS[0], &others[0])?);
+    rows.extend(proxy_connections::rows(&on_host, HTTPS_PORT, ours.pids[0])?);
+    Ok(rows)
+}
+
+fn compare_uploads(ours: &Measured<'_>, peer: &Peer, theirs: &Measured<'_>) -> Result<Row> {
+    let mut our = Sample::default();
+    let mut their = Sample::default();
+    for _ in 0..ROUNDS {
+        interrupt::check()?;
+        our.push(proxy_upload::rate(ours.place, ours.port)?);
+        their.push(proxy_upload::rate(theirs.place, theirs.port)?);
+    }
+    let row = Row::new("HTTPS proxy: HTTP/2 upload with a round trip of 100 ms", our.range("MB/s"));
+    Ok(row
+        .beside(&peer.name_and_version()?, their.range("MB/s"), our.median() / their.median())
+        .ratio_at_least(1.0))
 }
 
 /// Deploys a task that only sleeps. The web server joins its network namespace, and so needs no image.

@@ -47,7 +47,7 @@ pub const PEERS: [Peer; 3] = [
     Peer {
         name: "nginx",
         port: 8443,
-        max_cpu_ratio: Some(1.2),
+        max_cpu_ratio: Some(1.1),
         version_command: "nginx -v",
         command: "nginx -e stderr -c @CONFIG@",
         config_file: "nginx.conf",
