@@ -314,6 +314,11 @@ macro_rules! control_rpcs {
                 action: "view routes",
                 handler: |call| check_routes::check(call.ctx, &call.permit).await,
             }
+            ReadRouteLogs read_route_logs(ReadRouteLogsRequest) -> ReadRouteLogsResponse {
+                roles: Operators, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "read the logs of routes",
+                handler: |call| route_logs::read(call.ctx, &call.permit).await,
+            }
             ListCertificates list_certificates(ListCertificatesRequest) -> ListCertificatesResponse {
                 roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
                 action: "view certificates",

@@ -1,8 +1,8 @@
 //! Arguments of `route …` and `certificate …`.
 
 use super::filter;
-use super::output::ListOutput;
-use super::values::trimmed;
+use super::output::{Format, ListOutput, format};
+use super::values::{past_time_ns, trimmed, whole_number};
 use clap::{Args, Subcommand};
 use swarm_model::SiteName;
 
@@ -11,6 +11,34 @@ pub enum RouteCommand {
     /// List HTTP routes, which stack files declare under `x-ports`
     #[command(visible_alias = "list")]
     Ls(RouteLsArgs),
+    /// Show the recent HTTP requests of all edge nodes
+    Logs(RouteLogsArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each line has the time, edge node, client, method, host and path, status, duration, response size, task, and the \
+                  cause of an error.\n\nExample: swarmctl route logs --failed shop.example.com"
+)]
+pub struct RouteLogsArgs {
+    /// Follow log output
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Number of requests to show from the end of the log [default: all]
+    #[arg(short = 'n', long, value_name = "LINES", value_parser = whole_number::<u32>)]
+    pub tail: Option<u32>,
+    /// Show requests since a time (2026-01-02T13:23:37Z; UTC unless it has an offset) or for a duration (42m)
+    #[arg(long, value_name = "TIME", value_parser = past_time_ns)]
+    pub since: Option<u64>,
+    /// Only show requests with a 5xx status, and those whose response the task broke off
+    #[arg(long)]
+    pub failed: bool,
+    /// Output format: json (one object per line) or a template such as '{{.Client}}'
+    #[arg(long, value_name = "FORMAT", value_parser = format)]
+    pub format: Option<Format>,
+    /// Host name of a route [default: all hosts]
+    #[arg(value_name = "HOST", value_parser = trimmed::<SiteName>)]
+    pub site: Option<SiteName>,
 }
 
 #[derive(Debug, Args)]

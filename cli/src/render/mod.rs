@@ -21,6 +21,7 @@ mod pretty;
 mod reference;
 pub mod release;
 pub mod route;
+pub mod route_log;
 pub mod sandbox;
 pub mod service;
 pub mod sort;

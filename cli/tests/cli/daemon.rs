@@ -611,6 +611,7 @@ answers! {
     list_routes(ListRoutesRequest) -> ListRoutesResponse =
         |daemon, _| control_answer(daemon, v1::ListRoutesResponse { routes: routes::listed() });
     check_routes(CheckRoutesRequest) -> CheckRoutesResponse = |daemon, _| control_answer(daemon, daemon.next_route_check());
+    read_route_logs(ReadRouteLogsRequest) -> ReadRouteLogsResponse = |daemon, _| control_answer(daemon, routes::logged());
     list_certificates(ListCertificatesRequest) -> ListCertificatesResponse = |daemon, _| {
         let certificates = routes::certificates(daemon.count_asked("RenewCertificateRequest") as u64);
         control_answer(daemon, v1::ListCertificatesResponse { certificates })

@@ -25,6 +25,27 @@ pub fn listed() -> Vec<v1::ListedRoute> {
     ]
 }
 
+pub fn logged() -> v1::ReadRouteLogsResponse {
+    let request = v1::LoggedRequest {
+        ended_ns: ISSUED_MS * 1_000_000,
+        client: "192.0.2.7".into(),
+        method: "GET".into(),
+        host: "shop.example.com".into(),
+        path: "/cart".into(),
+        status: 503,
+        duration_us: 1_500,
+        cause: "no\ntask".into(),
+        ..Default::default()
+    };
+    let entry =
+        v1::RouteLogEntry { request: Some(request), edge_hostname: "h1".into(), ..Default::default() };
+    v1::ReadRouteLogsResponse {
+        entries: vec![entry],
+        warnings: vec!["h2 is old".into()],
+        ..Default::default()
+    }
+}
+
 /// Each renewal succeeds for the first host, and fails for the second.
 pub fn certificates(renewals: u64) -> Vec<v1::ListedCertificate> {
     let valid = v1::ListedCertificate {
@@ -124,6 +145,28 @@ async fn routes_and_certificates_are_listed_and_filtered() {
     assert_eq!(serde_json::from_str::<Value>(&redirect.out).unwrap(), expected);
     assert_eq!(daemon.run("certificate ls -q --filter state=failed").await.out, "www.example.com\n");
     assert!(daemon.run("certificate ls").await.out.contains("www.example.com has no address"));
+}
+
+#[tokio::test]
+async fn logged_request_is_one_line_and_warnings_go_to_stderr() {
+    let daemon = Daemon::manager();
+    let outcome = daemon.run("route logs --failed -n 5 Shop.example.com.").await;
+    assert_eq!(
+        outcome.out,
+        "2027-01-15T08:00:00.000Z h1 192.0.2.7 GET shop.example.com/cart 503 1.5ms 0B - no\\ntask\n"
+    );
+    assert_eq!((outcome.code, outcome.err.as_str()), (0, "warning: h2 is old\n"));
+    let asked = daemon.asked().pop().unwrap();
+    assert!(
+        asked.contains(r#""shop.example.com", only_failed: true, since_ns: 0, tail: Some(5)"#),
+        "{asked}"
+    );
+    let expected = json!({
+        "Time": "2027-01-15T08:00:00.000Z", "Node": "h1", "Client": "192.0.2.7", "Method": "GET", "Host": "shop.example.com",
+        "Path": "/cart", "Status": 503, "DurationMs": 1.5, "SentBytes": 0, "Service": "", "Task": "", "TaskID": "", "Cause": "no\ntask",
+    });
+    let printed = daemon.run("route logs --format json").await.out;
+    assert_eq!(serde_json::from_str::<Value>(&printed).unwrap(), expected);
 }
 
 #[tokio::test]

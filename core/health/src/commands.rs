@@ -332,6 +332,10 @@ pub fn show_service_logs(service: &str) -> String {
     format!("swarmctl service logs --tail 20 {service}")
 }
 
+pub fn show_failed_requests(host: &str) -> String {
+    format!("swarmctl route logs --failed --tail 20 {}", quote(host))
+}
+
 /// The new subnet comes from the default address pools.
 pub fn add_subnet(network: &str, prefix: u32) -> String {
     format!("swarmctl network update --subnet-add 0.0.0.0/{prefix} {}", quote(network))

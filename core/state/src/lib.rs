@@ -50,7 +50,7 @@ mod volume_conflict;
 mod wipe;
 
 pub use apply::capacity::check_service_size;
-pub use apply::{apply, rehearse};
+pub use apply::{apply, rehearse, slot_in_endpoint_name};
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
 pub use entry::gates::{AdvanceHook, HookChange, Promote};

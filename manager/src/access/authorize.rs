@@ -205,8 +205,8 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         question::Kind::ListBusyTasks(_) => false,
         // Only a manager itself issues tickets.
         question::Kind::DialBack(_) => false,
-        // Clients use `CheckRoutes`, for which the manager sends this request.
-        question::Kind::CheckEdge(_) => false,
+        // Clients use `CheckRoutes` and `ReadRouteLogs`, for which the manager sends these requests.
+        question::Kind::CheckEdge(_) | question::Kind::ReadEdgeLog(_) => false,
         question::Kind::FindVolumes(_) | question::Kind::FindPaths(_) => {
             permits(Method::AdoptVolumes, caller_role)
         }

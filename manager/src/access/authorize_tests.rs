@@ -160,7 +160,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (27, 34, 66));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (27, 35, 67));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
@@ -185,6 +185,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     let trace = asks(question::Kind::Trace(v1::Trace::default()));
     assert_eq!(trace, [true, true, false, false, false, true, true], "a trace sends packets");
     assert_eq!(asks(question::Kind::ReadLog(v1::ReadLog::default())), trace, "viewers read no logs");
+    assert_eq!(asks(question::Kind::ReadEdgeLog(v1::ReadEdgeLog::default())), [false; 7]);
     let roles = CallerRole::ALL.map(permits_role);
     assert_eq!(roles, [true, true, false, false, false, false, true]);
     let deployer = CallerRole::User(UserRole::Deployer);

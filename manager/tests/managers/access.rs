@@ -51,7 +51,7 @@ const VIEWER_METHODS: [&str; 26] = [
     "Control/GetRelease",
     "Control/GetReleaseProgress",
 ];
-const DEPLOYER_METHODS: [&str; 38] = [
+const DEPLOYER_METHODS: [&str; 39] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -77,6 +77,7 @@ const DEPLOYER_METHODS: [&str; 38] = [
     "Control/RunJob",
     "Control/StopJob",
     "Control/RebalanceService",
+    "Control/ReadRouteLogs",
     "Control/ListRoutes",
     "Control/CheckRoutes",
     "Control/ListCertificates",
@@ -91,13 +92,14 @@ const DEPLOYER_METHODS: [&str; 38] = [
     "Control/GetRelease",
     "Control/GetReleaseProgress",
 ];
-const OPERATOR_METHODS: [&str; 7] = [
+const OPERATOR_METHODS: [&str; 8] = [
     "Control/UpdateNode",
     "Control/CreateNetwork",
     "Control/RemoveNetwork",
     "Control/PruneNetworks",
     "Control/UpdateNetwork",
     "Control/RenewCertificate",
+    "Control/ReadRouteLogs",
     "Control/ListFiles",
 ];
 

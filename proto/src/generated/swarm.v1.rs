@@ -955,8 +955,12 @@ pub struct BusyTasks {
 /// connects to the ready tasks of the services. Answered with `edge_status`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckEdge {
+    /// ids; empty: all
     #[prost(string, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// since feature level 12
+    #[prost(bool, tag = "10")]
+    pub with_results: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EdgeStatus {
@@ -971,6 +975,20 @@ pub struct EdgeStatus {
     /// the proxy serves the other hosts
     #[prost(message, repeated, tag = "4")]
     pub unusable_certificates: ::prost::alloc::vec::Vec<UnusableCertificate>,
+    /// by the route's host and path; only for `with_results`
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub results: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        RecentResults,
+    >,
+}
+/// How long ago the last requests for a route's current tasks have ended: those with a 5xx status, and the others.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecentResults {
+    #[prost(uint64, repeated, tag = "1")]
+    pub error_ages_ms: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub other_ages_ms: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnusableCertificate {
@@ -1110,6 +1128,144 @@ pub struct DeniedCaller {
     /// since the last packet
     #[prost(uint64, tag = "5")]
     pub age_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRouteLogsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<RouteLogFilter>,
+    /// those of the previous response, to get only later requests
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub cursors: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        RouteLogCursor,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRouteLogsResponse {
+    /// oldest first
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<RouteLogEntry>,
+    /// by node id
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub cursors: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        RouteLogCursor,
+    >,
+    /// why requests are missing
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteLogFilter {
+    /// empty: all
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub only_failed: bool,
+    #[prost(uint64, tag = "3")]
+    pub since_ns: u64,
+    #[prost(uint32, optional, tag = "4")]
+    pub tail: ::core::option::Option<u32>,
+    /// The time since a follower sent its first request; absent in that one. It gets nothing older from a proxy that its cursors lack.
+    #[prost(uint64, optional, tag = "5")]
+    pub followed_ms: ::core::option::Option<u64>,
+}
+/// How far the log of each proxy of one node has been read, by the proxy's id.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteLogCursor {
+    #[prost(btree_map = "uint64, uint64", tag = "1")]
+    pub positions: ::prost::alloc::collections::BTreeMap<u64, u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteLogEntry {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<LoggedRequest>,
+    #[prost(string, tag = "2")]
+    pub edge_hostname: ::prost::alloc::string::String,
+    /// empty without a route, and for a removed service
+    #[prost(string, tag = "3")]
+    pub service_name: ::prost::alloc::string::String,
+    /// as in web.2 or agent@h1; empty without a task
+    #[prost(string, tag = "4")]
+    pub task_name: ::prost::alloc::string::String,
+}
+/// In method, host and path, all bytes except visible ASCII are percent-encoded.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoggedRequest {
+    /// by the edge node's clock
+    #[prost(uint64, tag = "1")]
+    pub ended_ns: u64,
+    /// its IP address
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub method: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub host: ::prost::alloc::string::String,
+    /// without the query
+    #[prost(string, tag = "5")]
+    pub path: ::prost::alloc::string::String,
+    /// 499: the client left before the response
+    #[prost(uint32, tag = "6")]
+    pub status: u32,
+    #[prost(uint64, tag = "7")]
+    pub duration_us: u64,
+    #[prost(uint64, tag = "8")]
+    pub sent_bytes: u64,
+    /// of an error; may be empty
+    #[prost(string, tag = "9")]
+    pub cause: ::prost::alloc::string::String,
+    /// its id; may be empty
+    #[prost(string, tag = "10")]
+    pub service: ::prost::alloc::string::String,
+    /// the last one that was tried; may be absent
+    #[prost(message, optional, tag = "11")]
+    pub task: ::core::option::Option<LoggedTask>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoggedTask {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub endpoint_name: ::prost::alloc::string::String,
+}
+/// Reads the logs of an edge node's proxies. Answered with `edge_log`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadEdgeLog {
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<RouteLogFilter>,
+    #[prost(message, optional, tag = "2")]
+    pub cursor: ::core::option::Option<RouteLogCursor>,
+    /// false: only the requests that went to `services`
+    #[prost(bool, tag = "3")]
+    pub is_unrestricted: bool,
+    /// ids
+    #[prost(string, repeated, tag = "4")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// for failed requests, and again for the others
+    #[prost(uint32, tag = "5")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EdgeLog {
+    /// oldest first
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<LoggedRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub cursor: ::core::option::Option<RouteLogCursor>,
+    /// requests exceeded the limit, or left the log before a follower read them
+    #[prost(bool, tag = "3")]
+    pub has_gap: bool,
+    /// a proxy of the cursor has exited
+    #[prost(bool, tag = "4")]
+    pub has_lost_proxy: bool,
+    /// a proxy is of a release without a log
+    #[prost(bool, tag = "5")]
+    pub has_old_proxy: bool,
+    #[prost(bool, tag = "6")]
+    pub has_silent_proxy: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadStatsRequest {
@@ -2754,7 +2910,7 @@ pub struct KeptVolume {
     pub resumed_by: ::prost::alloc::string::String,
 }
 /// A question to one node. Its manager sends it over the node's session, and the node answers there.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Question {
     /// chosen by the manager for this session; the answer repeats it
     #[prost(uint64, tag = "1")]
@@ -2765,14 +2921,14 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
 /// Nested message and enum types in `Question`.
 pub mod question {
     /// A node answers that it does not know a question if its release is too old for it.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         #[prost(message, tag = "10")]
         Examine(super::Examine),
@@ -2799,6 +2955,9 @@ pub mod question {
         /// since feature level 11
         #[prost(message, tag = "33")]
         CheckEdge(super::CheckEdge),
+        /// since feature level 12
+        #[prost(message, tag = "34")]
+        ReadEdgeLog(super::ReadEdgeLog),
         /// since feature level 9
         #[prost(message, tag = "60")]
         ReadLog(super::ReadLog),
@@ -2837,7 +2996,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -2865,6 +3024,8 @@ pub mod answer {
         PolicyCounts(super::PolicyCounts),
         #[prost(message, tag = "33")]
         EdgeStatus(super::EdgeStatus),
+        #[prost(message, tag = "34")]
+        EdgeLog(super::EdgeLog),
         #[prost(message, tag = "60")]
         LogPiece(super::LogPiece),
         #[prost(message, tag = "61")]
@@ -5789,7 +5950,7 @@ pub struct ExamineResponse {
     #[prost(string, repeated, tag = "3")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AskNodeRequest {
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
@@ -7977,6 +8138,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "CheckRoutes"));
             self.inner.unary(req, path, codec).await
         }
+        /// Collects the recent requests of all edge nodes. Since feature level 12.
+        pub async fn read_route_logs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRouteLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRouteLogsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ReadRouteLogs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ReadRouteLogs"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The certificates of the routes' hosts, without their keys.
         pub async fn list_certificates(
             &mut self,
@@ -8994,6 +9180,14 @@ pub mod control_server {
             request: tonic::Request<super::CheckRoutesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckRoutesResponse>,
+            tonic::Status,
+        >;
+        /// Collects the recent requests of all edge nodes. Since feature level 12.
+        async fn read_route_logs(
+            &self,
+            request: tonic::Request<super::ReadRouteLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRouteLogsResponse>,
             tonic::Status,
         >;
         /// The certificates of the routes' hosts, without their keys.
@@ -10728,6 +10922,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckRoutesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ReadRouteLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadRouteLogsSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ReadRouteLogsRequest>
+                    for ReadRouteLogsSvc<T> {
+                        type Response = super::ReadRouteLogsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRouteLogsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::read_route_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadRouteLogsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -12866,7 +13105,7 @@ pub struct OfferNetworksResponse {
     #[prost(message, repeated, tag = "3")]
     pub macvlans: ::prost::alloc::vec::Vec<Network>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowPacketsRequest {
     /// the endpoint whose host is asked
     #[prost(string, tag = "1")]
@@ -14506,7 +14745,7 @@ pub struct UnlockRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlockResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AskHostRequest {
     #[prost(message, optional, tag = "1")]
     pub question: ::core::option::Option<Question>,
@@ -16737,7 +16976,7 @@ pub struct AwaitProgrammedRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AwaitProgrammedResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassQuestionRequest {
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,

@@ -5,6 +5,7 @@ mod edge_nodes;
 mod faults;
 mod main_path;
 mod open_requests;
+mod request_log;
 mod updates;
 
 use crate::events::METRICS;

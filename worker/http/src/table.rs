@@ -1,5 +1,6 @@
 //! The table that a daemon sends to its proxy.
 
+use crate::Owners;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ pub struct RouteTable {
     /// The addresses of tasks on nodes that may be down, if other tasks can take their requests. The proxy closes its connections to
     /// them. Requests to any other task that is no longer a target can finish.
     pub lost: BTreeSet<Ipv4Addr>,
+    #[serde(default)]
+    pub owners: Owners,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

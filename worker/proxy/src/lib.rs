@@ -5,6 +5,7 @@
 //! - `client/`, `tls.rs`: connections from clients
 //! - `client/exchange.rs`, `task/`: requests to tasks
 //! - `options.rs`: the settings of hyper and h2
+//! - `request_log/`: the recent requests
 //! - `control/`: both ends of the control socket
 
 mod activity;
@@ -17,6 +18,7 @@ mod limits;
 mod options;
 mod outcome;
 mod proxy;
+pub mod request_log;
 mod routes;
 mod task;
 mod tcp;
@@ -24,6 +26,5 @@ mod tls;
 mod upload;
 
 pub use limits::Limits;
-pub use outcome::Outcome;
 pub use proxy::Proxy;
 pub use routes::ResponseCount;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use swarm_http::Cause;
 
 /// The client has left before the response. The number is nginx's.
-const NO_RESPONSE: u16 = 499;
+pub const NO_RESPONSE: u16 = 499;
 const MAX_HOST_BYTES: usize = 260;
 const MAX_PATH_BYTES: usize = 256;
 

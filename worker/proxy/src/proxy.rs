@@ -2,6 +2,7 @@
 
 use crate::client::{self, Accepted, Admission, Shared};
 use crate::limits::Limits;
+use crate::request_log::{LogPage, LogQuery, RecentResults};
 use crate::routes::{ResponseCount, Routes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -70,6 +71,15 @@ impl Proxy {
 
     pub fn responses(&self) -> Vec<ResponseCount> {
         self.shared.routes.responses()
+    }
+
+    pub fn read_log(&self, query: &LogQuery) -> LogPage {
+        self.shared.routes.read_log(query)
+    }
+
+    /// By `HttpRoute::name`.
+    pub fn recent_results(&self) -> BTreeMap<String, RecentResults> {
+        self.shared.routes.recent_results()
     }
 
     /// The targets and former targets with an open request that is expected to end.

@@ -2,6 +2,7 @@
 
 use crate::limits::Limits;
 use crate::outcome::Outcome;
+use crate::request_log::{LogPage, LogQuery, LogReader, LogSetup, RecentResults, RouteLog};
 use crate::task::Task;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ pub struct Route {
     /// It wakes the held requests after each new table.
     pub changed: Notify,
     pub hold_slots: Semaphore,
-    responses: Mutex<BTreeMap<u16, u64>>,
+    log: RouteLog,
 }
 
 impl Route {
@@ -43,7 +44,7 @@ impl Route {
             turn: AtomicUsize::new(0),
             changed: Notify::new(),
             hold_slots: Semaphore::new(limits.max_held_requests),
-            responses: Mutex::default(),
+            log: RouteLog::default(),
         })
     }
 
@@ -72,13 +73,12 @@ impl Route {
     }
 
     pub fn record(&self, outcome: &Outcome) {
-        *self.responses.lock().entry(outcome.status).or_default() += 1;
+        self.log.record(outcome);
     }
 
     fn counts(&self) -> Vec<ResponseCount> {
-        let count =
-            |(&status, &count): (&u16, &u64)| ResponseCount { route: self.name.clone(), status, count };
-        self.responses.lock().iter().map(count).collect()
+        let count = |(status, count)| ResponseCount { route: self.name.clone(), status, count };
+        self.log.counts().into_iter().map(count).collect()
     }
 }
 
@@ -101,6 +101,7 @@ pub struct Routes {
     /// The targets, and the former targets that still have requests. The lock also orders replacements.
     tasks: Mutex<Tasks>,
     limits: Limits,
+    log_reader: LogReader,
 }
 
 type Tasks = HashMap<SocketAddrV4, Weak<Task>>;
@@ -109,7 +110,12 @@ impl Routes {
     pub fn new(limits: Limits) -> Self {
         let unrouted = Route::new(String::new(), &limits);
         let table = Table { router: Router::default(), routes: Vec::new(), unrouted };
-        Self { table: ArcSwap::from_pointee(table), tasks: Mutex::default(), limits }
+        Self {
+            table: ArcSwap::from_pointee(table),
+            tasks: Mutex::default(),
+            limits,
+            log_reader: LogReader::new(),
+        }
     }
 
     pub fn table(&self) -> Guard<Arc<Table>> {
@@ -121,11 +127,13 @@ impl Routes {
         let old = self.table.load_full();
         let mut previous: HashMap<&str, &Arc<Route>> =
             old.routes.iter().map(|r| (r.name.as_str(), r)).collect();
+        let log_setup = LogSetup::new(table);
         let mut routes = Vec::new();
         for entry in &table.routes {
             let name = entry.route.name();
             let route =
                 previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
+            route.log.configure(entry, &log_setup);
             let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
             route.tasks.store(Arc::new(targets.collect()));
             let stopping = table.stopping.get(&route.name).into_iter().flatten();
@@ -169,6 +177,20 @@ impl Routes {
     pub fn responses(&self) -> Vec<ResponseCount> {
         let table = self.table.load();
         table.routes.iter().chain([&table.unrouted]).flat_map(|route| route.counts()).collect()
+    }
+
+    pub fn read_log(&self, query: &LogQuery) -> LogPage {
+        let table = self.table.load_full();
+        self.log_reader.read(table.routes.iter().chain([&table.unrouted]).map(|route| &route.log), query)
+    }
+
+    pub fn recent_results(&self) -> BTreeMap<String, RecentResults> {
+        self.table
+            .load()
+            .routes
+            .iter()
+            .map(|route| (route.name.clone(), route.log.recent_results()))
+            .collect()
     }
 }
 

@@ -94,6 +94,9 @@ impl Answerer {
             question::Kind::CheckEdge(request) => {
                 Ok(answer::Kind::EdgeStatus(edge::check_edge(worker, &request, within).await))
             }
+            question::Kind::ReadEdgeLog(request) => {
+                Ok(answer::Kind::EdgeLog(edge::read_request_log(worker, request, within).await?))
+            }
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))
             }

@@ -3,7 +3,7 @@
 use super::router_namespace;
 use crate::context::WorkerContext;
 use futures::future::join_all;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddrV4;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use swarm_overlay::mesh::route_candidates;
 use swarm_proto::v1;
 use swarm_proxy::ResponseCount;
 use swarm_proxy::control::ProxyClient;
+use swarm_proxy::request_log::RecentResults;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
@@ -34,12 +35,40 @@ pub(crate) async fn check_edge(
     let status = host.edge.proxy.borrow().clone();
     let is_current = has_revision && status.is_current;
     // Until then, the kernel may lack the path to a task.
-    let unreachable =
-        if is_current { unreachable_targets(host, &request.services, to_connect).await } else { Vec::new() };
+    let (unreachable, results) = match is_current {
+        true => tokio::join!(
+            unreachable_targets(host, &request.services, to_connect),
+            recent_results(host, request, to_connect)
+        ),
+        false => Default::default(),
+    };
     let unusable = status.unusable_certificates.into_iter();
     let unusable_certificates =
         unusable.map(|(site, reason)| v1::UnusableCertificate { host: site.to_string(), reason }).collect();
-    v1::EdgeStatus { is_current, error: status.error, unreachable, unusable_certificates }
+    v1::EdgeStatus { is_current, error: status.error, unreachable, unusable_certificates, results }
+}
+
+/// Empty unless the request asks for them, and the proxy responds.
+async fn recent_results(
+    host: &WorkerContext,
+    request: &v1::CheckEdge,
+    within: Duration,
+) -> BTreeMap<String, v1::RecentResults> {
+    let mut by_route = BTreeMap::new();
+    if request.with_results
+        && let Some(mut client) = connect_to_proxy(host).await
+        && let Ok(Ok(results)) = timeout(within, client.recent_results()).await
+    {
+        for (route, RecentResults { error_ages_ms, other_ages_ms }) in results {
+            by_route.insert(route, v1::RecentResults { error_ages_ms, other_ages_ms });
+        }
+    }
+    by_route
+}
+
+async fn connect_to_proxy(host: &WorkerContext) -> Option<ProxyClient> {
+    let socket = host.edge.proxy.borrow().socket.clone()?;
+    ProxyClient::connect(&socket).await.ok()
 }
 
 async fn unreachable_targets(
@@ -84,7 +113,6 @@ async fn try_to_connect(
 
 /// The counts since the current proxy started. Empty if there is none, or it does not respond.
 pub(crate) async fn response_counts(host: &WorkerContext) -> Vec<ResponseCount> {
-    let Some(socket) = host.edge.proxy.borrow().socket.clone() else { return Vec::new() };
-    let Ok(mut client) = ProxyClient::connect(&socket).await else { return Vec::new() };
+    let Some(mut client) = connect_to_proxy(host).await else { return Vec::new() };
     timeout(COUNTS_DEADLINE, client.responses()).await.ok().and_then(Result::ok).unwrap_or_default()
 }

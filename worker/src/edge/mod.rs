@@ -10,6 +10,7 @@ mod keeper;
 mod listeners;
 mod process;
 mod replacement;
+mod request_log;
 mod silent_targets;
 mod table;
 
@@ -17,6 +18,7 @@ pub(crate) use busy_tasks::busy_tasks;
 pub(crate) use check::{check_edge, response_counts};
 pub(crate) use keeper::keep_proxy;
 pub use process::{PROXY_NAME, stop_proxies};
+pub(crate) use request_log::read_request_log;
 
 use crate::context::WorkerContext;
 use swarm_netns::NetNs;

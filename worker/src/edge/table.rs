@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use swarm_http::{RouteEntry, RouteTable};
+use swarm_http::{Owners, RouteEntry, RouteTable};
 use swarm_model::{AvoidedNodes, EdgeAssignment, NodeAssignment, Revision, Scheme};
 use swarm_overlay::mesh::{CandidateArrivals, RouteChoice, route_candidates};
 
@@ -51,6 +51,7 @@ impl WantedRoutes {
             challenges: edge.challenges.clone(),
             routes,
             stopping,
+            owners: Owners::of(assigned),
             lost: doubted
                 .iter()
                 .map(|task| *task.ip())

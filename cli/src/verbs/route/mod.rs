@@ -1,5 +1,6 @@
 //! Commands about HTTP routes.
 
+mod logs;
 mod progress;
 pub mod wait;
 
@@ -14,6 +15,7 @@ use swarm_proto::v1;
 pub async fn dispatch(target: &Target, command: RouteCommand) -> Result<(), CliError> {
     match command {
         RouteCommand::Ls(args) => ls(target, args).await,
+        RouteCommand::Logs(args) => logs::run(target, args).await,
     }
 }
 

@@ -44,8 +44,12 @@ impl SiteFacts {
             groups.add(problems, "", Some(name.as_str()));
         }
         for (service, route) in self.routes() {
-            let problems = service.problems(route).into_iter();
-            let problems = problems.filter(|problem| !is_explained(problem, &service.name));
+            let mut problems = service.problems(route);
+            // Any other problem of the route explains its errors.
+            if problems.is_empty() {
+                problems.extend(self.server_errors(route));
+            }
+            let problems = problems.into_iter().filter(|problem| !is_explained(problem, &service.name));
             groups.add(problems, &service.name, Some(&route.name()));
         }
         let of_cluster = groups.findings().chain(clear_text_hop(&self.services)).collect();
@@ -104,6 +108,7 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             Severity::Broken => format!("HTTPS does not work for {sites}."),
             Severity::Risk => format!("None yet. HTTPS for {sites} stops working at the expiry."),
         },
+        Cause::ServerErrors => format!("Most requests for {sites} fail."),
         Cause::NoReadyTask | Cause::TargetRefuses | Cause::TargetSilent => {
             format!("Requests for {sites} fail while no task accepts them.")
         }

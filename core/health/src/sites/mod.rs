@@ -5,6 +5,7 @@ mod certificate;
 mod edge;
 mod findings;
 mod problem;
+mod server_errors;
 mod target;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
 use problem::Problem;
 pub use problem::RouteState;
+pub use server_errors::RequestResult;
 use swarm_model::{HttpRoute, HttpSettings, SiteName};
 pub use target::{ConnectFailure, ReadyTask, RoutedService};
 
@@ -30,6 +32,8 @@ pub struct SiteFacts {
     pub services: Vec<RoutedService>,
     /// The hosts of the routes of `services`.
     pub hosts: BTreeMap<SiteName, HostFacts>,
+    /// The last requests at all edge nodes, by `HttpRoute::name`. Only `doctor` gathers them.
+    pub results: BTreeMap<String, Vec<RequestResult>>,
 }
 
 /// Whether a route works, and why not.

@@ -28,6 +28,7 @@ pub(super) enum Cause {
     NoReadyTask,
     TargetRefuses,
     TargetSilent,
+    ServerErrors,
 }
 
 impl Cause {
@@ -43,6 +44,7 @@ impl Cause {
             Self::NoReadyTask => "route-no-task",
             Self::TargetRefuses => "route-target-refused",
             Self::TargetSilent => "route-target-silent",
+            Self::ServerErrors => "route-server-errors",
         }
     }
 }

@@ -163,6 +163,34 @@ fn problems_of_tasks_are_omitted_if_another_finding_explains_them() {
     assert!(facts.findings(&[fails.into()]).is_empty());
 }
 
+/// Each run has a number of requests, their age in seconds, and whether they got a 5xx status.
+fn with_results(runs: &[(usize, u64, bool)]) -> SiteFacts {
+    let mut results = Vec::new();
+    for &(count, age_s, is_server_error) in runs {
+        results.extend(vec![RequestResult { age_ms: age_s * 1_000, is_server_error }; count]);
+    }
+    SiteFacts { results: [("shop.test".into(), results)].into(), ..site(CertificateFacts::None) }
+}
+
+#[test]
+fn server_errors_are_a_finding_while_most_of_the_newest_requests_get_them() {
+    assert_eq!(codes(&with_results(&[(10, 1, true)])), ["route-server-errors"]);
+    assert_eq!(codes(&with_results(&[(60, 2, false), (11, 1, true)])), ["route-server-errors"]);
+    assert!(codes(&with_results(&[(9, 1, true)])).is_empty(), "too few");
+    assert!(codes(&with_results(&[(60, 301, true)])).is_empty(), "too old");
+    assert!(codes(&with_results(&[(60, 2, true), (10, 1, false)])).is_empty(), "fixed");
+}
+
+#[test]
+fn server_errors_fail_no_deploy_and_repeat_no_other_problem() {
+    let mut facts = with_results(&[(20, 1, true)]);
+    assert_eq!((first(&facts).state, first(&facts).warnings.len()), (Works, 0));
+    facts.services[0].ready.clear();
+    assert_eq!(codes(&facts), ["route-no-task"]);
+    facts.services[0].wanted = 0;
+    assert!(codes(&facts).is_empty());
+}
+
 #[test]
 fn service_without_tasks_is_pending_unless_scaled_to_zero() {
     let mut facts = site(CertificateFacts::None);

@@ -51,6 +51,8 @@ mod virtuals;
 mod volume;
 mod volume_move;
 
+pub use task_endpoints::slot_in_endpoint_name;
+
 use crate::{Applied, Command, Confined, Entry, Event, Refusal, Reply, State};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;

@@ -211,6 +211,15 @@ fn endpoint_name(service: &DnsName, new: &NewTask) -> DnsName {
     format!("{prefix}{suffix}").parse().unwrap_or_else(|_| service.clone())
 }
 
+/// The slot of the task whose endpoints have this name; 0 if the service has one task on each node.
+pub fn slot_in_endpoint_name(service: &DnsName, name: &str) -> Option<u32> {
+    let (without_id, _) = name.rsplit_once('-')?;
+    if service.as_str().starts_with(without_id) {
+        return Some(0);
+    }
+    without_id.rsplit_once('-')?.1.parse().ok()
+}
+
 /// The service's name and its aliases, then for each of them the name that always resolves to the tasks. `task_names` relies on this order.
 fn names_of_task(service: &DnsName, aliases: &[DnsName]) -> Vec<DnsName> {
     let mut names: Vec<DnsName> = Vec::new();
@@ -233,4 +242,12 @@ pub fn release_endpoint(step: &mut Step<'_>, id: EndpointId) {
         task.endpoints.retain(|endpoint| *endpoint != id);
         step.state.put_task(task, &mut step.events);
     }
+}
+
+#[cfg(test)]
+#[test]
+fn number_in_the_name_of_a_service_is_no_slot() {
+    let service = "web-2".parse().unwrap();
+    let names = ["web-2-0123456789ab", "web-2-13-0123456789ab"];
+    assert_eq!(names.map(|name| slot_in_endpoint_name(&service, name)), [Some(0), Some(13)]);
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
-use swarm_health::sites::{ConnectFailure, EdgeReport, ReadyTask, SiteFacts};
+use swarm_health::sites::{ConnectFailure, EdgeReport, ReadyTask, RequestResult, SiteFacts};
 use swarm_model::{HttpChallenge, NodeId, Revision, ServiceId, SiteName, is_control_character};
 use swarm_proto::v1::{self, answer, question};
 use tokio::net::TcpStream;
@@ -43,7 +43,9 @@ pub(super) async fn ask_edge_nodes(
     revision: Option<Revision>,
     facts: &mut SiteFacts,
 ) {
-    let check = v1::CheckEdge { services: services.iter().map(ToString::to_string).collect() };
+    let services = services.iter().map(ToString::to_string).collect();
+    // Only a deploy waits for a revision, and it does not judge the results of requests.
+    let check = v1::CheckEdge { services, with_results: revision.is_none() };
     let mut requests = Vec::new();
     for edge in &facts.edges {
         if edge.report != EdgeReport::Down {
@@ -93,6 +95,12 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
     for edge in &mut facts.edges {
         let Some(status) = statuses.get(&edge.node.id) else { continue };
         edge.report = report_of(status);
+        for (route, results) in &status.results {
+            let all = facts.results.entry(route.clone()).or_default();
+            for (ages, is_server_error) in [(&results.error_ages_ms, true), (&results.other_ages_ms, false)] {
+                all.extend(ages.iter().map(|&age_ms| RequestResult { age_ms, is_server_error }));
+            }
+        }
         // A node that is behind may report on a certificate that has been replaced.
         for unusable in status.unusable_certificates.iter().filter(|_| edge.report == EdgeReport::Serves) {
             let Ok(host) = unusable.host.parse::<SiteName>() else { continue };

@@ -29,6 +29,7 @@ pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -
             .filter_map(|id| Some(routed_service(state, state.service(id)?, now_ms)))
             .collect(),
         hosts: BTreeMap::new(),
+        results: BTreeMap::new(),
     });
     let routes = facts.services.iter().flat_map(|service| &service.routes);
     let hosts: BTreeSet<&SiteName> = routes.map(|route| &route.host).collect();

@@ -2,6 +2,7 @@
 
 use super::message::{Listeners, ProxySetup, Request, Response};
 use crate::ResponseCount;
+use crate::request_log::{LogPage, LogQuery, RecentResults};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddrV4;
@@ -88,6 +89,20 @@ impl ProxyClient {
     pub async fn responses(&mut self) -> Result<Vec<ResponseCount>, ControlError> {
         match self.call(Request::CountResponses, Vec::new()).await? {
             (Response::Counts(counts), _) => Ok(counts),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    pub async fn read_log(&mut self, query: LogQuery) -> Result<LogPage, ControlError> {
+        match self.call(Request::ReadLog(query), Vec::new()).await? {
+            (Response::Log(page), _) => Ok(page),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    pub async fn recent_results(&mut self) -> Result<BTreeMap<String, RecentResults>, ControlError> {
+        match self.call(Request::GetRecentResults, Vec::new()).await? {
+            (Response::RecentResults(results), _) => Ok(results),
             _ => Err(unexpected_response()),
         }
     }

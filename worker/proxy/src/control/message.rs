@@ -4,6 +4,7 @@
 //! field needs a default. An unknown request gets [`Response::Failed`].
 
 use crate::ResponseCount;
+use crate::request_log::{LogPage, LogQuery, RecentResults};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,6 +24,8 @@ pub(super) enum Request {
     Start(ProxySetup),
     GetListeners,
     CountResponses,
+    ReadLog(LogQuery),
+    GetRecentResults,
     Ping,
     ListBusyTasks,
     /// The proxy closes its listeners, and exits when its connections have ended.
@@ -38,6 +41,8 @@ pub(super) enum Response {
     /// Comes with the listeners. `None` before the start and during the drain.
     Listeners(Option<ProxySetup>),
     Counts(Vec<ResponseCount>),
+    Log(LogPage),
+    RecentResults(BTreeMap<String, RecentResults>),
     BusyTasks(BTreeSet<SocketAddrV4>),
     Failed(String),
 }

@@ -92,6 +92,8 @@ impl Server {
             Request::GetListeners => return self.listeners(),
             Request::CountResponses => Response::Counts(self.proxy.responses()),
             Request::ListBusyTasks => Response::BusyTasks(self.proxy.busy_tasks()),
+            Request::ReadLog(query) => Response::Log(self.proxy.read_log(&query)),
+            Request::GetRecentResults => Response::RecentResults(self.proxy.recent_results()),
             Request::Ping => Response::Done,
             Request::Drain => {
                 let mut serving = self.serving.lock();
