@@ -129,12 +129,16 @@ impl From<&model::EdgeAssignment> for v1::EdgeAssignment {
     fn from(edge: &model::EdgeAssignment) -> Self {
         let challenges = edge.challenges.iter().cloned();
         let certificates = edge.certificates.iter().flatten();
+        let user_files = edge.user_files.iter().flatten();
         Self {
             http_port: edge.http_port.into(),
             https_port: edge.https_port.into(),
             trusted_proxies: texts(&edge.trusted_proxies),
             routes: edge.routes.iter().map(Into::into).collect(),
             challenges: challenges.map(|challenge| (challenge.token, challenge.response)).collect(),
+            user_files: user_files
+                .map(|(name, text)| v1::UserFile { name: name.clone(), htpasswd: text.0.clone() })
+                .collect(),
             certificates: certificates
                 .map(|(host, pem)| v1::SiteKey { host: host.to_string(), pem: pem.0.clone() })
                 .collect(),
@@ -155,6 +159,7 @@ impl TryFrom<v1::EdgeAssignment> for model::EdgeAssignment {
 
     fn try_from(edge: v1::EdgeAssignment) -> Result<Self, ConvertError> {
         let challenges = edge.challenges.into_iter();
+        let user_files = edge.user_files.into_iter();
         Ok(Self {
             http_port: narrow("http_port", edge.http_port, PORT)?,
             https_port: narrow("https_port", edge.https_port, PORT)?,
@@ -163,6 +168,7 @@ impl TryFrom<v1::EdgeAssignment> for model::EdgeAssignment {
             challenges: challenges
                 .map(|(token, response)| model::HttpChallenge { token, response })
                 .collect(),
+            user_files: Some(user_files.map(|file| (file.name, model::KeyText(file.htpasswd))).collect()),
             certificates: Some(each::<_, (model::SiteName, model::KeyText), _>(
                 "certificates",
                 edge.certificates,

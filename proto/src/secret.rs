@@ -46,6 +46,7 @@ debug_without_secrets! {
     StreamTicket shows;
     Exec shows user, workdir, stdin, tty;
     SiteKey shows host;
+    UserFile shows name;
 }
 
 #[cfg(test)]
@@ -104,6 +105,7 @@ mod tests {
                 format!("{:?}", v1::IssueRequest { token: text(), csr_der: text().into(), ..Default::default() }),
                 format!("{:?}", v1::JoinTokenResponse { token: text() }),
                 format!("{:?}", v1::CreateJoinTokenResponse { token: text(), record: None }),
+                format!("{:?}", v1::UserFile { htpasswd: text(), ..Default::default() }),
                 format!("{:?}", v1::SiteKey { pem: text(), ..Default::default() }),
                 format!("{:?}", v1::BackupRequest { passphrase: text() }),
                 format!("{:?}", v1::UnlockKeyResponse { key: text() }),

@@ -114,6 +114,11 @@ impl Connection {
         self.exchange("lo")
     }
 
+    /// Each of the `fields` ends with CRLF.
+    pub fn get(&mut self, path: &str, fields: &str) -> Result<Response> {
+        self.exchange(&format!("GET {path} HTTP/1.1\r\nHost: {}\r\n{fields}\r\n", self.name))
+    }
+
     fn exchange(&mut self, request: &str) -> Result<Response> {
         self.send(request.as_bytes())?;
         let mut head = String::new();

@@ -21,6 +21,8 @@ pub struct RouteRow {
     /// Empty unless the route is a redirect.
     redirect_to: String,
     ready_tasks: u32,
+    /// The secret with the users; empty without a login.
+    basic_auth: String,
 }
 
 impl RouteRow {
@@ -28,12 +30,21 @@ impl RouteRow {
         let v1::ListedRoute { route, url, service_name, stack, ready_tasks, .. } = listed;
         let row = Self { url, service: service_name, stack, ready_tasks, ..Self::default() };
         // A newer manager may send keys that this release cannot read.
-        let Ok(HttpRoute { host, path, action, .. }) = route.parse::<HttpRoute>() else { return row };
+        let Ok(HttpRoute { host, path, action, basic_auth, .. }) = route.parse::<HttpRoute>() else {
+            return row;
+        };
         let (target, redirect_to) = match action {
             RouteAction::Forward { target, .. } => (target, String::new()),
             RouteAction::Redirect { to } => (0, to.to_string()),
         };
-        Self { host: host.to_string(), path, target, redirect_to, ..row }
+        Self {
+            host: host.to_string(),
+            path,
+            target,
+            redirect_to,
+            basic_auth: basic_auth.unwrap_or_default(),
+            ..row
+        }
     }
 }
 
@@ -44,14 +55,14 @@ impl View for RouteRow {
 }
 
 impl Row for RouteRow {
-    const HEADERS: &'static [&'static str] = &["URL", "SERVICE", "TARGET", "READY TASKS"];
+    const HEADERS: &'static [&'static str] = &["URL", "SERVICE", "TARGET", "READY TASKS", "LOGIN"];
 
     fn cells(&self, _: bool) -> Vec<String> {
         let (target, ready_tasks) = match self.redirect_to.as_str() {
             "" => (self.target.to_string(), self.ready_tasks.to_string()),
             host => (format!("redirect to {host}"), "-".to_owned()),
         };
-        vec![self.url.clone(), self.service.clone(), target, ready_tasks]
+        vec![self.url.clone(), self.service.clone(), target, ready_tasks, self.basic_auth.clone()]
     }
 
     fn id(&self, _: bool) -> &str {

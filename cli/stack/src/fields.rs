@@ -127,6 +127,11 @@ impl<'n> Fields<'n> {
         Some(&entry.node).filter(|node| node.value != Value::Null)
     }
 
+    /// True also if the value is null.
+    pub fn has_key(&self, key: &str) -> bool {
+        self.entries.iter().any(|entry| entry.key == key)
+    }
+
     /// Accepts a key that is applied elsewhere, so that `finish` does not report it.
     pub fn accept(&self, key: &'static str) {
         self.taken.borrow_mut().insert(key);

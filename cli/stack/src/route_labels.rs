@@ -14,6 +14,11 @@ pub fn of_labels(labels: &Labels) -> impl Iterator<Item = HttpRoute> {
     labels.iter().filter_map(|(label, value)| of_label(label, value))
 }
 
+/// The names of the certificates and htpasswd files of the routes.
+pub fn secrets(labels: &Labels) -> impl Iterator<Item = String> {
+    of_labels(labels).flat_map(|route| Vec::from_iter(route.secrets().cloned()))
+}
+
 /// Removes the labels of the routes, and returns the routes by name. The numbers of the labels mean nothing.
 pub fn take_from(labels: &mut Labels) -> BTreeMap<String, HttpRoute> {
     let routes = of_labels(labels).map(|route| (route.name(), route)).collect();

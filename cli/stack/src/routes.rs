@@ -77,9 +77,8 @@ fn read_route(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Htt
         _ => short_form(fields::text(item, findings)?.trim()),
     };
     let mut route = parsed.map_err(|text| findings.error(item.at, text)).ok()?;
-    if let Some(key) = route.certificate.take() {
-        route.certificate =
-            Some(file_uses::resolve(SecretOrConfigKind::Secret, &key, item.at, scope, findings)?);
+    for secret in route.secrets_mut() {
+        *secret = file_uses::resolve(SecretOrConfigKind::Secret, secret, item.at, scope, findings)?;
     }
     Some(route)
 }
@@ -87,6 +86,8 @@ fn read_route(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Htt
 fn long_form(fields: &Fields<'_>) -> Result<HttpRoute, String> {
     let value = |key: &'static str| match key {
         "strip_path" => fields.flag(key).map(|flag| flag.to_string()),
+        // A forgotten value must not leave the route open.
+        "basic_auth" => fields.text(key).or_else(|| fields.has_key(key).then(String::new)),
         _ => fields.text(key),
     };
     let pairs: Vec<(&str, String)> =
@@ -179,6 +180,10 @@ mod tests {
             ("{host: a.test, targt: 1}", "did you mean target?"),
             ("{host: a.test, port: 1}", "did you mean target?"),
             ("{host: a.test, target: 1, certificate: tls}", "secret \"tls\" is not defined"),
+            ("{host: a.test, target: 1, basic_auth: users}", "secret \"users\" is not defined"),
+            ("{host: a.test, target: 1, basic_auth: }", "must be the name of a secret"),
+            ("{host: a.test, target: 1, basic_auth: '${EMPTY}'}", "must be the name of a secret"),
+            ("{host: a.test, target: 1, basicauth: users}", "did you mean basic_auth?"),
             ("'a.test:1', 'A.test:2'", "route \"a.test\" is defined twice"),
         ] {
             let text = errors(&format!("services:\n  web:\n    image: a\n    x-ports: [{entries}]"));

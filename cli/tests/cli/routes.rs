@@ -76,6 +76,7 @@ fn check(url: &str, state: RouteState, reason: &str) -> v1::RouteCheck {
         warnings: vec!["the last hop is not encrypted".into()],
         is_probed: true,
         is_ordering: false,
+        unconfirmed_login: String::new(),
     }
 }
 
@@ -140,7 +141,7 @@ async fn routes_and_certificates_are_listed_and_filtered() {
     let redirect = daemon.run("route ls --format json --filter host=www").await;
     let expected = json!({
         "URL": "https://www.example.com", "Host": "www.example.com", "Path": "/", "Service": "shop_web", "Stack": "shop",
-        "Target": 0, "RedirectTo": "shop.example.com", "ReadyTasks": 0,
+        "Target": 0, "RedirectTo": "shop.example.com", "ReadyTasks": 0, "BasicAuth": "",
     });
     assert_eq!(serde_json::from_str::<Value>(&redirect.out).unwrap(), expected);
     assert_eq!(daemon.run("certificate ls -q --filter state=failed").await.out, "www.example.com\n");

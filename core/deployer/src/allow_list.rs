@@ -128,11 +128,11 @@ fn check_port(grants: &Grants, port: &Port) -> Result<(), Violation> {
 }
 
 pub fn check_route(state: &State, grants: &Grants, route: &HttpRoute) -> Result<(), Violation> {
-    let HttpRoute { host, path: _, scheme: _, action: _, certificate: _ } = route;
+    let HttpRoute { host, path: _, scheme: _, action: _, certificate: _, basic_auth: _ } = route;
     if !grants.hosts.iter().any(|granted| granted.grants(host)) {
         return Err(Violation::Host(host.clone()));
     }
-    match state.certificate_secret(route).filter(|secret| !grants.owns(&secret.stack)) {
+    match state.route_secrets(route).find(|secret| !grants.owns(&secret.stack)) {
         Some(secret) => Err(Violation::outside("secret", &secret.name)),
         None => Ok(()),
     }

@@ -72,8 +72,8 @@ impl<'s> Rivals<'s> {
             self.check_owner("network", network.name().as_str(), network.stack.as_deref())?;
         }
         let mounted = spec.files.iter().filter_map(|used| state.file(&used.file));
-        let certificates = spec.routes.iter().filter_map(|route| state.certificate_secret(route));
-        for file in mounted.chain(certificates).filter(|file| looks_own(&file.name)) {
+        let of_routes = spec.routes.iter().flat_map(|route| state.route_secrets(route));
+        for file in mounted.chain(of_routes).filter(|file| looks_own(&file.name)) {
             self.check_owner(file.kind.as_str(), &file.name, file.stack.as_deref())?;
         }
         for source in spec

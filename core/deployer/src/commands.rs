@@ -102,8 +102,8 @@ impl CommandCheck<'_> {
         if let Some(missing) = spec.files.iter().find(|used| state.file(&used.file).is_none()) {
             return Err(Violation::outside(missing.kind.as_str(), missing.file));
         }
-        let mut without_secret = spec.routes.iter().filter(|route| state.certificate_secret(route).is_none());
-        if let Some(missing) = without_secret.find_map(|route| route.certificate.as_ref()) {
+        let mut of_routes = spec.routes.iter().flat_map(|route| route.secrets());
+        if let Some(missing) = of_routes.find(|name| state.secret_named(name).is_none()) {
             return Err(Violation::outside("secret", missing));
         }
         // A service keeps the images that an admin gave it.
@@ -138,7 +138,7 @@ impl CommandCheck<'_> {
         let Some(data) = &update.data else { return Ok(()) };
         let is_new = *data != file.data;
         if is_new {
-            self.check_certificate_users(file)?;
+            self.check_routes_using(file)?;
         }
         let gets_data = |service: &&Service| {
             service
@@ -159,10 +159,10 @@ impl CommandCheck<'_> {
         Ok(())
     }
 
-    /// A new certificate is served at once for every route that names the secret.
-    fn check_certificate_users(&self, file: &SecretOrConfig) -> Result<(), Violation> {
+    /// A new certificate or htpasswd file takes effect at once for every route that names the secret.
+    fn check_routes_using(&self, file: &SecretOrConfig) -> Result<(), Violation> {
         for (route, service) in self.state.routes() {
-            if self.state.certificate_secret(route).is_none_or(|secret| secret.id != file.id) {
+            if self.state.route_secrets(route).all(|secret| secret.id != file.id) {
                 continue;
             }
             if !self.grants.owns(&service.stack) {

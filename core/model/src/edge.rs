@@ -1,8 +1,11 @@
 //! The part of the assignment that only edge nodes get, while the cluster has HTTP routes.
 
-use crate::{ClusterId, Endpoint, HttpChallenge, HttpRoute, KeyText, ServiceId, SiteName};
+use crate::{
+    ClusterId, Endpoint, HttpChallenge, HttpRoute, KeyText, ServiceId, SiteName, routes_needing_login_checks,
+};
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use ipnet::IpNet;
@@ -24,6 +27,23 @@ pub struct EdgeAssignment {
     /// was loaded from there has `None`.
     #[serde(skip)]
     pub certificates: Option<BTreeMap<SiteName, KeyText>>,
+    /// The htpasswd files of the routes, by the name of the secret. They stay off the disk, like `certificates`.
+    #[serde(skip)]
+    pub user_files: Option<BTreeMap<String, KeyText>>,
+}
+
+impl EdgeAssignment {
+    /// The assignment of a node below `LOGIN_LEVEL`. Routes that need a check lead to a service that does not exist. If they were left
+    /// out, a shorter path or a wildcard would get their requests.
+    pub fn with_logins_closed(&self) -> Self {
+        let closed = routes_needing_login_checks(self.routes.iter().map(|one| &one.route));
+        let mut edge = Self { user_files: Some(BTreeMap::new()), ..self.clone() };
+        for one in edge.routes.iter_mut().filter(|one| closed.contains(&one.route.name())) {
+            one.route.basic_auth = None;
+            one.service = ServiceId::from_random([0; 16]);
+        }
+        edge
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,8 @@ pub const OPEN_REQUESTS_LEVEL: u32 = 12;
 pub const ORPHANS_LEVEL: u32 = 12;
 /// The first level at which tasks that have ended keep no image in the cluster.
 pub const IMAGE_TURNOVER_LEVEL: u32 = 12;
+/// The first level at which a route can have a login.
+pub const LOGIN_LEVEL: u32 = 12;
 /// The first level with the history of stacks, `pre_start` hooks and canaries.
 pub const RELEASES_LEVEL: u32 = 11;
 /// The first level at which managers store images, and nodes fetch them.

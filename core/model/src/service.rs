@@ -521,6 +521,7 @@ impl StoredSpec {
             (self.has_bound_ports(), BOUND_PORTS_LEVEL),
             (self.schedule.is_some(), SCHEDULES_LEVEL),
             (!self.routes.is_empty(), ROUTES_LEVEL),
+            (self.routes.iter().any(|route| route.basic_auth.is_some()), crate::LOGIN_LEVEL),
             (!self.images.is_empty(), IMAGES_LEVEL),
             (self.has_gates(), RELEASES_LEVEL),
             (self.has_project_files, crate::PROJECT_FILES_LEVEL),

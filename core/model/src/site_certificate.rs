@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Size of a certificate chain with its key, as PEM. It also limits a secret that a route names.
 pub const MAX_CERTIFICATE_BYTES: usize = 16 * 1024;
 
-/// Text that contains a private key. Secret.
+/// Text that contains a private key or password hashes. Secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct KeyText(pub String);

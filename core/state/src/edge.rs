@@ -6,8 +6,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    AssignedRoute, EdgeAssignment, HttpChallenge, HttpRoute, KeyText, MAX_CERTIFICATE_BYTES, NodeId, Scheme,
-    SecretOrConfig, Service, SiteName,
+    AssignedRoute, EdgeAssignment, Htpasswd, HttpChallenge, HttpRoute, KeyText, LOGIN_LEVEL,
+    MAX_CERTIFICATE_BYTES, Node, NodeId, Scheme, SecretOrConfig, Service, SiteName,
 };
 
 type SecretsByHost<'s> = BTreeMap<&'s SiteName, &'s SecretOrConfig>;
@@ -51,6 +51,7 @@ impl State {
             routes: routes.collect(),
             challenges: challenges.chain([HttpChallenge::of_cluster(cluster.id)]).collect(),
             certificates: Some(sites.values().filter_map(|site| self.key_of(site, &former)).collect()),
+            user_files: Some(self.login_secrets().filter_map(user_file).collect()),
         }))
     }
 
@@ -86,8 +87,21 @@ impl State {
 
     /// `None` unless the node is an edge node, so that no other node gets the keys.
     pub(crate) fn edge_of(&self, node: &NodeId) -> Option<Arc<EdgeAssignment>> {
-        self.edge.clone().filter(|_| self.node(node).is_some_and(|node| self.is_edge_node(node)))
+        let edge = self.edge.as_ref()?;
+        let checks_logins = self.edge_checks_logins(self.node(node)?)?;
+        let is_readable = checks_logins || edge.routes.iter().all(|one| one.route.basic_auth.is_none());
+        Some(if is_readable { Arc::clone(edge) } else { Arc::new(edge.with_logins_closed()) })
     }
+
+    /// `None` unless the node is an edge node.
+    pub(crate) fn edge_checks_logins(&self, node: &Node) -> Option<bool> {
+        self.is_edge_node(node).then_some(node.features >= LOGIN_LEVEL)
+    }
+}
+
+/// A proxy closes a route whose file is missing or invalid.
+fn user_file(secret: &SecretOrConfig) -> Option<(String, KeyText)> {
+    Some((secret.name.clone(), KeyText(Htpasswd::decode(&secret.data.0).ok()?)))
 }
 
 fn text_of(secret: &SecretOrConfig) -> KeyText {

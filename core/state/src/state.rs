@@ -62,7 +62,7 @@ impl State {
         let role_changed = before.is_none_or(|old| old.role != node.role);
         let member_changed = before.and_then(|old| self.member(old)) != self.member(&node);
         let edge_changed = self.edge.is_some()
-            && before.is_some_and(|old| self.is_edge_node(old)) != self.is_edge_node(&node);
+            && before.and_then(|old| self.edge_checks_logins(old)) != self.edge_checks_logins(&node);
         self.tables.nodes.insert(id, Arc::new(node));
         events.push(Event::NodeChanged(id));
         if edge_changed {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 26] = [
+const SECRET_MESSAGES: [&str; 27] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -33,6 +33,7 @@ const SECRET_MESSAGES: [&str; 26] = [
     "StreamTicket",
     "Exec",
     "SiteKey",
+    "UserFile",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

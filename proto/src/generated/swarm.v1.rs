@@ -841,6 +841,9 @@ pub struct RouteCheck {
     /// the service's ready tasks have all responded to HTTP, and none refuses connections
     #[prost(bool, tag = "7")]
     pub is_probed: bool,
+    /// a sentence about the edge nodes that may not have the route's current login; empty: all have it
+    #[prost(string, tag = "8")]
+    pub unconfirmed_login: ::prost::alloc::string::String,
     /// the host has no valid certificate, and the result of an order is expected soon
     #[prost(bool, tag = "9")]
     pub is_ordering: bool,
@@ -908,6 +911,9 @@ pub struct EdgeAssignment {
     >,
     #[prost(message, repeated, tag = "6")]
     pub certificates: ::prost::alloc::vec::Vec<SiteKey>,
+    /// since feature level 12
+    #[prost(message, repeated, tag = "7")]
+    pub user_files: ::prost::alloc::vec::Vec<UserFile>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EdgeChange {
@@ -931,6 +937,14 @@ pub struct SiteKey {
     pub host: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub pem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct UserFile {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub htpasswd: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RouteTarget {

@@ -3,6 +3,7 @@
 mod certificates;
 mod edge_nodes;
 mod faults;
+mod logins;
 mod main_path;
 mod open_requests;
 mod request_log;

@@ -1,10 +1,10 @@
-//! Reads bytes as the label of an HTTP route, and as a request to the proxy.
+//! Reads bytes as the label of an HTTP route, as its htpasswd file, and as a request to the proxy.
 
 use http::{HeaderName, HeaderValue, Request, Version, request};
 use swarm_http::{
     Action, BodyLength, Client, FrameFilter, Reply, RequestLineFilter, RouteEntry, RouteTable, Router,
 };
-use swarm_model::{HttpRoute, Scheme};
+use swarm_model::{Htpasswd, HttpRoute, Scheme};
 
 const ROUTES: [&str; 5] = [
     "a.test:80/http",
@@ -19,6 +19,13 @@ pub fn route_label(bytes: &[u8]) {
     if let Ok(route) = String::from_utf8_lossy(bytes).parse::<HttpRoute>() {
         assert_eq!(route.to_string().parse(), Ok(route), "the label would change its meaning");
     }
+}
+
+pub fn htpasswd(bytes: &[u8]) {
+    let Ok(users) = Htpasswd::parse(bytes) else { return };
+    let sent = Htpasswd::decode(bytes).unwrap();
+    let at_proxy = Htpasswd::parse_text(&sent).expect("a proxy would close the route");
+    assert!(users.highest_cost() <= 14 && at_proxy.highest_cost() == users.highest_cost());
 }
 
 /// The first line has the method, the target and the version. Each further line is a field.

@@ -12,7 +12,7 @@ mod schedule;
 mod stack_file;
 
 pub use admission::{csr, token};
-pub use http_route::{http_request, http_wire, route_label};
+pub use http_route::{htpasswd, http_request, http_wire, route_label};
 pub use image::{image_archive, image_blob, image_config};
 pub use path_frame::path_frame;
 pub use replicated::{entries, snapshot};
@@ -46,7 +46,7 @@ pub fn volume_archive(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 20] = [
+pub const TARGETS: [Target; 21] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -64,6 +64,7 @@ pub const TARGETS: [Target; 20] = [
     ("http_request", http_request),
     ("http_wire", http_wire),
     ("route_label", route_label),
+    ("htpasswd", htpasswd),
     ("image_archive", image_archive),
     ("image_config", image_config),
     ("image_blob", image_blob),

@@ -3,6 +3,7 @@
 //! Entry points:
 //!
 //! - `router.rs`: finds a request's route
+//! - `login.rs`: finds the login that it needs
 //! - `rewrite.rs`, `forwarded.rs`: rewrite its headers
 //! - `wire/`: repairs input before it is parsed
 
@@ -10,6 +11,7 @@ mod cause;
 mod fields;
 mod forwarded;
 mod lifetime;
+mod login;
 mod owners;
 mod reply;
 mod rewrite;
@@ -21,6 +23,7 @@ mod wire;
 pub use cause::Cause;
 pub use forwarded::{Client, filter_request_trailers};
 pub use lifetime::Lifetime;
+pub use login::{Credentials, Login};
 pub use owners::{Owners, TaskIdentity};
 pub use reply::{Rejection, Reply};
 pub use rewrite::{BodyLength, Forward, rewrite_response};

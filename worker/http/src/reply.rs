@@ -1,6 +1,6 @@
 //! The responses that the proxy gives itself.
 
-use http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
+use http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -12,6 +12,8 @@ pub enum Reply {
     /// A permanent redirect that keeps the method.
     Redirect(HeaderValue),
     Challenge(String),
+    /// Asks for a user and password.
+    Prompt(HeaderValue),
     /// The proxy is the final recipient of an OPTIONS request.
     Options,
 }
@@ -32,6 +34,9 @@ pub enum Rejection {
     Unreachable,
     InvalidResponse,
     NoTask,
+    Unauthorized,
+    TooManyLogins,
+    NoUsers,
 }
 
 impl Rejection {
@@ -53,6 +58,11 @@ impl Rejection {
             Self::Unreachable => (StatusCode::BAD_GATEWAY, "The service does not accept connections.\n"),
             Self::InvalidResponse => (StatusCode::BAD_GATEWAY, "The service sent no valid response.\n"),
             Self::NoTask => (StatusCode::SERVICE_UNAVAILABLE, "The service has no ready task.\n"),
+            Self::Unauthorized => (StatusCode::UNAUTHORIZED, "The user or password is missing or wrong.\n"),
+            Self::TooManyLogins => {
+                (StatusCode::TOO_MANY_REQUESTS, "Too many passwords are waiting for a check.\n")
+            }
+            Self::NoUsers => (StatusCode::SERVICE_UNAVAILABLE, "The login has no valid list of users.\n"),
         }
     }
 }
@@ -85,6 +95,10 @@ impl Reply {
                 response.headers_mut().insert(LOCATION, location);
             }
             Self::Challenge(text) => *response.body_mut() = text.into(),
+            Self::Prompt(prompt) => {
+                response = Self::Rejected(Rejection::Unauthorized).into_response();
+                response.headers_mut().insert(WWW_AUTHENTICATE, prompt);
+            }
             Self::Options => {}
         }
         let length = response.body().len();

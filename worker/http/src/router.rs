@@ -1,6 +1,7 @@
 //! Decides what happens to a request.
 
 use crate::forwarded::{Client, Origin};
+use crate::login::{Login, RouteLogins};
 use crate::reply::{Rejection, Reply};
 use crate::rewrite::{BodyLength, Forward, RequestRewrite, check_method_and_framing, count_hop};
 use crate::table::RouteTable;
@@ -19,6 +20,8 @@ const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
 #[derive(Debug, Default)]
 pub struct Router {
     sites: HostMap<Site>,
+    /// In the order of `RouteTable::routes`.
+    logins: Vec<RouteLogins>,
     /// The response for each token.
     challenges: HashMap<String, String>,
     trusted_proxies: Vec<IpNet>,
@@ -39,6 +42,8 @@ pub struct Decision {
     /// A position in `RouteTable::routes`.
     pub route: Option<usize>,
     pub action: Action,
+    /// The request may be forwarded only if it passes this.
+    pub login: Option<Login>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +63,7 @@ struct Inquiry<'a> {
 
 impl Decision {
     fn unrouted(reply: Reply) -> Self {
-        Self { route: None, action: Action::Reply(reply) }
+        Self { route: None, action: Action::Reply(reply), login: None }
     }
 }
 
@@ -77,11 +82,21 @@ impl Router {
         }
         Self {
             sites,
+            logins: RouteLogins::of_all(table.routes.iter().map(|entry| &entry.route)),
             challenges: table.challenges.iter().map(|c| (c.token.clone(), c.response.clone())).collect(),
             trusted_proxies: table.trusted_proxies.clone(),
             http_port: table.http_port,
             https_port: table.https_port,
         }
+    }
+
+    /// True if the table has every login of this router.
+    pub fn has_logins_within(&self, table: &RouteTable) -> bool {
+        let is_same = |one: &HttpRoute, other: &HttpRoute| {
+            one.has_same_match(other) && one.basic_auth == other.basic_auth
+        };
+        let mut protected = self.logins.iter().filter_map(RouteLogins::own);
+        protected.all(|route| table.routes.iter().any(|entry| is_same(&entry.route, route)))
     }
 
     pub fn is_trusted_proxy(&self, client: &Client) -> bool {
@@ -131,9 +146,12 @@ impl Router {
         }
         let matching = site.routes.iter().find(|(_, route)| below(path, prefix_of(route)).is_some());
         let (position, route) = matching.ok_or(Rejection::NoRoute)?;
+        let logins = self.logins.get(*position).ok_or(Rejection::NoRoute)?;
+        let login = logins.of_request(inquiry.head, &inquiry.origin)?;
         let action =
             self.act(route, inquiry).unwrap_or_else(|rejection| Action::Reply(Reply::Rejected(rejection)));
-        Ok(Decision { route: Some(*position), action })
+        let login = login.filter(|_| matches!(action, Action::Forward(_)));
+        Ok(Decision { route: Some(*position), action, login })
     }
 
     fn act(&self, route: &HttpRoute, inquiry: Inquiry<'_>) -> Result<Action, Rejection> {

@@ -6,6 +6,7 @@
 //! - `client/exchange.rs`, `task/`: requests to tasks
 //! - `options.rs`: the settings of hyper and h2
 //! - `request_log/`: the recent requests
+//! - `login/`: password checks
 //! - `control/`: both ends of the control socket
 
 mod activity;
@@ -15,6 +16,7 @@ mod filtered;
 mod http2;
 mod inbound;
 mod limits;
+mod login;
 mod options;
 mod outcome;
 mod proxy;

@@ -64,6 +64,11 @@ impl Proxy {
         self.shared.routes.replace(&table);
     }
 
+    /// A table without users comes from a saved assignment, which can be older than the current table, or from an older daemon.
+    pub(crate) fn would_lose_login(&self, table: &RouteTable) -> bool {
+        table.user_files.is_none() && !self.shared.routes.table().router.has_logins_within(table)
+    }
+
     /// Replaces all certificates. Returns the unusable ones with the reason.
     pub fn set_certificates(&self, certificates: &BTreeMap<SiteName, KeyText>) -> Vec<(SiteName, String)> {
         self.shared.certificates.replace(certificates)

@@ -1,6 +1,7 @@
 //! The current table, and the state of routes and tasks that outlives a table.
 
 use crate::limits::Limits;
+use crate::login::Logins;
 use crate::outcome::Outcome;
 use crate::request_log::{LogPage, LogQuery, LogReader, LogSetup, RecentResults, RouteLog};
 use crate::task::Task;
@@ -84,6 +85,7 @@ impl Route {
 
 pub struct Table {
     pub router: Router,
+    pub logins: Logins,
     /// In the order of `RouteTable::routes`.
     routes: Vec<Arc<Route>>,
     /// It counts the requests that match no route.
@@ -109,7 +111,7 @@ type Tasks = HashMap<SocketAddrV4, Weak<Task>>;
 impl Routes {
     pub fn new(limits: Limits) -> Self {
         let unrouted = Route::new(String::new(), &limits);
-        let table = Table { router: Router::default(), routes: Vec::new(), unrouted };
+        let table = Table { router: Router::default(), logins: Logins::new(), routes: Vec::new(), unrouted };
         Self {
             table: ArcSwap::from_pointee(table),
             tasks: Mutex::default(),
@@ -125,6 +127,8 @@ impl Routes {
     pub fn replace(&self, table: &RouteTable) {
         let mut tasks = self.tasks.lock();
         let old = self.table.load_full();
+        let router = Router::new(table);
+        let logins = old.logins.with_files(table.user_files.as_ref());
         let mut previous: HashMap<&str, &Arc<Route>> =
             old.routes.iter().map(|r| (r.name.as_str(), r)).collect();
         let log_setup = LogSetup::new(table);
@@ -142,11 +146,7 @@ impl Routes {
                 .store(Arc::new(stopping.map(|address| self.task_at(*address, &mut tasks)).collect()));
             routes.push(route);
         }
-        self.table.store(Arc::new(Table {
-            router: Router::new(table),
-            routes,
-            unrouted: old.unrouted.clone(),
-        }));
+        self.table.store(Arc::new(Table { router, logins, routes, unrouted: old.unrouted.clone() }));
         for removed in previous.values() {
             removed.tasks.store(Arc::default());
             removed.stopping.store(Arc::default());

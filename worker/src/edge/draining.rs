@@ -1,7 +1,9 @@
 //! Sends new tables to draining proxies, whose held requests and open connections still need tasks.
 
+use crate::helper_process::kill;
 use swarm_http::RouteTable;
-use swarm_proxy::control::ProxyClient;
+use swarm_netns::Process;
+use swarm_proxy::control::{ControlError, ProxyClient};
 use tokio::sync::watch;
 
 /// Nothing waits for a draining proxy, so a slow one cannot delay the current proxy.
@@ -12,8 +14,8 @@ pub(super) struct DrainingProxies {
 
 impl DrainingProxies {
     /// The proxy gets the later tables, until it exits or fails, or `self` is dropped.
-    pub(super) fn add(&self, client: ProxyClient) {
-        tokio::spawn(send_tables(client, self.table.subscribe()));
+    pub(super) fn add(&self, client: ProxyClient, process: Option<Process>) {
+        tokio::spawn(send_tables(client, process, self.table.subscribe()));
     }
 
     pub(super) fn set_table(&self, table: &RouteTable) {
@@ -23,7 +25,11 @@ impl DrainingProxies {
     }
 }
 
-async fn send_tables(mut client: ProxyClient, mut tables: watch::Receiver<RouteTable>) {
+async fn send_tables(
+    mut client: ProxyClient,
+    process: Option<Process>,
+    mut tables: watch::Receiver<RouteTable>,
+) {
     loop {
         let has_table = tokio::select! {
             changed = tables.changed() => changed.is_ok(),
@@ -33,8 +39,14 @@ async fn send_tables(mut client: ProxyClient, mut tables: watch::Receiver<RouteT
             return;
         }
         let table = tables.borrow_and_update().clone();
-        if let Err(error) = client.configure(table, None).await {
-            tracing::debug!(%error, "a draining HTTP proxy keeps its last table");
+        let has_current_logins = table.has_logins() && table.user_files.is_some();
+        let Err(error) = client.configure(table, None).await else { continue };
+        tracing::debug!(%error, "a draining HTTP proxy has not accepted its table");
+        // Its open connections must not avoid a login.
+        if has_current_logins {
+            return kill(process).await;
+        }
+        if matches!(error, ControlError::Broken(_)) {
             return;
         }
     }

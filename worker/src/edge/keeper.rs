@@ -24,7 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 /// How often the proxy is pinged, and a start that is due is attempted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
-const NO_KEYS: &str = "no manager has sent the certificates since the daemon started";
+const NO_KEYS: &str = "no manager has sent the certificates and logins since the daemon started";
 
 /// Runs until the worker stops or the node leaves. The proxy keeps running then.
 pub(crate) async fn keep_proxy(host: Arc<WorkerContext>) {

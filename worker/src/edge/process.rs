@@ -70,7 +70,7 @@ impl RunningProxy {
             match client.listeners().await {
                 Ok(Some((setup, listeners))) => serving.push((Self::new(client, setup, process), listeners)),
                 // The proxy exits by itself.
-                Ok(None) => draining.add(client),
+                Ok(None) => draining.add(client, process),
                 Err(error) => {
                     tracing::warn!(%error, "killing an HTTP proxy that does not respond");
                     kill(process).await;
@@ -114,7 +114,7 @@ impl RunningProxy {
             tracing::debug!(%error, "the HTTP proxy has not confirmed its drain");
             self.kill().await;
         } else {
-            draining.add(self.client);
+            draining.add(self.client, self.process);
         }
     }
 

@@ -5,13 +5,13 @@ use swarm_proxy::control::ProxySetup;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Replacement {
     Unneeded,
-    /// A new proxy would fail every TLS handshake. An old proxy is better, and so is a closed port: clients then try the next address.
+    /// A new proxy would fail every TLS handshake and login. An old proxy is better, and so is a closed port: clients then try the next address.
     AwaitKeys,
     AwaitRouter,
     Start(ProxySetup),
 }
 
-/// `wanted` is `None` without a router. `has_keys`: a manager has sent the certificates, or no route needs one.
+/// `wanted` is `None` without a router. `has_keys`: a manager has sent the certificates and users, or no route needs them.
 pub(super) fn decide(running: Option<ProxySetup>, wanted: Option<ProxySetup>, has_keys: bool) -> Replacement {
     match wanted {
         Some(_) if running == wanted => Replacement::Unneeded,

@@ -48,6 +48,7 @@ impl WantedRoutes {
             http_port: edge.http_port,
             https_port: edge.https_port,
             trusted_proxies: edge.trusted_proxies.clone(),
+            user_files: edge.user_files.clone(),
             challenges: edge.challenges.clone(),
             routes,
             stopping,
@@ -61,9 +62,13 @@ impl WantedRoutes {
         Some(Self { edge, table, doubted })
     }
 
-    /// True if a manager has sent the certificates, or no route needs one.
+    /// True if a manager has sent the certificates and users, or no route needs them.
     pub(super) fn has_keys(&self) -> bool {
         self.edge.certificates.is_some()
-            || self.edge.routes.iter().all(|one| one.route.scheme == Scheme::Http)
+            || self
+                .edge
+                .routes
+                .iter()
+                .all(|one| one.route.scheme == Scheme::Http && one.route.basic_auth.is_none())
     }
 }

@@ -1,6 +1,7 @@
 //! Decides what a wait for routes prints, and when it ends.
 //!
 //! The cluster has judged the rollout already, so a route that does not work is a warning, unless its tasks were not probed.
+//! A new login that an edge node has not confirmed is an error, because the route may still be open there.
 
 use crate::render::plain;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,8 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// This limits the whole wait, also for a route that alternates between states.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(120);
 const DEFAULT_HELP: &str = "the cluster keeps trying; `swarmctl doctor` shows what is still wrong";
+const LOGIN_HELP: &str = "start or reconnect swarmd there, or stop its proxy with `swarmd --stop-proxies`; `swarmctl doctor` \
+    shows what is still wrong";
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
@@ -27,6 +30,8 @@ pub struct Progress {
     only_reports: bool,
     /// The URLs whose certificate was being ordered during this wait.
     ordered: BTreeSet<String>,
+    /// The names of the services whose logins every edge node has to confirm.
+    stricter_logins: BTreeSet<String>,
     /// The last line of each route, by URL.
     last_lines: BTreeMap<String, String>,
     messages: BTreeSet<String>,
@@ -37,6 +42,14 @@ pub struct Progress {
 impl Progress {
     pub fn without_wait() -> Self {
         Self { only_reports: true, ..Self::default() }
+    }
+
+    pub fn awaiting_logins(stricter_logins: BTreeSet<String>) -> Self {
+        Self { stricter_logins, ..Self::default() }
+    }
+
+    fn awaits_login(&self, route: &v1::RouteCheck) -> bool {
+        !route.unconfirmed_login.is_empty() && self.stricter_logins.contains(&route.service_name)
     }
 
     /// The lines that earlier responses have not produced.
@@ -52,7 +65,7 @@ impl Progress {
         }
         for route in &response.routes {
             self.ordered.extend(route.is_ordering.then(|| route.url.clone()));
-            let Some(text) = describe(route, self.is_awaited(route)) else { continue };
+            let Some(text) = self.describe(route) else { continue };
             if self.last_lines.get(&route.url) != Some(&text) {
                 self.last_lines.insert(route.url.clone(), text.clone());
                 lines.push(Line::Result(text));
@@ -75,6 +88,9 @@ impl Progress {
     }
 
     fn is_settled(&self, route: &v1::RouteCheck, waited: Duration) -> bool {
+        if self.awaits_login(route) && waited < UNREACHABLE_TIMEOUT {
+            return false;
+        }
         !self.is_awaited(route)
             || matches!(route.state(), RouteState::Works | RouteState::Failed)
             || self
@@ -85,11 +101,25 @@ impl Progress {
 
     /// True if the route fails the command when the wait is over.
     pub fn is_error(&self, route: &v1::RouteCheck) -> bool {
-        !self.only_reports && route.state() == RouteState::Unreachable && !route.is_probed
+        self.awaits_login(route)
+            || (!self.only_reports && route.state() == RouteState::Unreachable && !route.is_probed)
     }
 
     /// The messages about a route when the wait is over.
     pub fn final_messages(&self, route: &v1::RouteCheck) -> Vec<String> {
+        let mut messages = self.state_messages(route);
+        let v1::RouteCheck { service_name, url, unconfirmed_login, .. } = route;
+        if !unconfirmed_login.is_empty() {
+            let severity = if self.awaits_login(route) { "error" } else { "warning" };
+            messages.push(format!(
+                "{severity}: service \"{service_name}\": the login of {url} is not confirmed: {unconfirmed_login}"
+            ));
+            messages.push(format!("help: {LOGIN_HELP}"));
+        }
+        messages
+    }
+
+    fn state_messages(&self, route: &v1::RouteCheck) -> Vec<String> {
         let problem = match route.state() {
             RouteState::Works => return Vec::new(),
             RouteState::Failed | RouteState::Unreachable => "does not work",
@@ -103,16 +133,19 @@ impl Progress {
             format!("help: {help}"),
         ]
     }
-}
 
-/// `None` for a route that gets only its final messages.
-fn describe(route: &v1::RouteCheck, is_awaited: bool) -> Option<String> {
-    let text = match route.state() {
-        RouteState::Works => route.url.clone(),
-        state if state == RouteState::Failed || !is_awaited => return None,
-        _ => format!("waiting for {}{}", route.url, reasons(route)),
-    };
-    Some(plain::line(&format!("{}   {text}", route.service_name)))
+    /// `None` for a route that gets only its final messages.
+    fn describe(&self, route: &v1::RouteCheck) -> Option<String> {
+        let text = match route.state() {
+            RouteState::Works if self.awaits_login(route) => {
+                format!("waiting for the login of {}", route.url)
+            }
+            RouteState::Works => route.url.clone(),
+            state if state == RouteState::Failed || !self.is_awaited(route) => return None,
+            _ => format!("waiting for {}{}", route.url, reasons(route)),
+        };
+        Some(plain::line(&format!("{}   {text}", route.service_name)))
+    }
 }
 
 fn reasons(route: &v1::RouteCheck) -> String {
@@ -138,6 +171,19 @@ mod tests {
             let response = v1::CheckRoutesResponse { routes: vec![check], ..Default::default() };
             progress.new_lines(&response);
             assert_eq!(progress.is_over(&response.routes, Duration::ZERO), is_over);
+        }
+    }
+
+    #[test]
+    fn unconfirmed_login_is_awaited_and_an_error_only_if_it_became_stricter() {
+        let routes =
+            [v1::RouteCheck { service_name: "web".into(), unconfirmed_login: "h2".into(), ..route(Works) }];
+        for (service, is_error, start) in [("web", true, "error: "), ("other", false, "warning: ")] {
+            let mut progress = Progress::awaiting_logins([service.into()].into());
+            assert_eq!(progress.is_over(&routes, Duration::ZERO), !is_error);
+            assert!(progress.is_over(&routes, UNREACHABLE_TIMEOUT));
+            assert_eq!(progress.is_error(&routes[0]), is_error);
+            assert!(progress.final_messages(&routes[0])[0].starts_with(start));
         }
     }
 

@@ -7,10 +7,10 @@ use crate::args::service::ServiceArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::{print, print_warnings, say};
-use crate::verbs::route::wait::until_routes_work;
+use crate::verbs::route::wait::{until_routes_and_logins_work, until_routes_work};
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
-use swarm_stack::plan::{Change, spec_changes};
+use swarm_stack::plan::{Change, has_stricter_login, spec_changes};
 
 pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
@@ -32,13 +32,19 @@ pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
         };
         print(&format!("~ service {}: {list}\n", service.name))?;
     }
+    let current = spec_of(&service)?;
+    let adds_login = earlier_spec(&service)?.is_some_and(|earlier| has_stricter_login(&current, &earlier));
     let if_revision = Some(service.revision);
     let update = v1::UpdateServiceRequest { rollback: true, if_revision, ..request(&service)? };
     let watch = Watch::new(&client, [&service]).await?.for_rollback();
     print_warnings(&call(client.control().update_service(update)).await?.warnings);
-    let routed = Vec::from_iter((has_routes && !args.detach).then(|| service.id.clone()));
+    let routed = Vec::from_iter((has_routes && !args.detach).then(|| service.name.clone()));
     wait(watch, &[service], args.detach).await?;
-    until_routes_work(&client, routed).await
+    if adds_login {
+        until_routes_and_logins_work(&client, routed).await
+    } else {
+        until_routes_work(&client, routed).await
+    }
 }
 
 /// True if a rollback would give the service another container, so that it is worth suggesting. An older manager does not say.
@@ -46,8 +52,13 @@ pub fn has_earlier_container(service: &v1::Service) -> bool {
     service.rollback.as_ref().map_or(!service.previous.is_empty(), |target| target.has_other_container)
 }
 
-/// `None` if the service has no earlier version. An older manager sends only the spec before the last change.
 fn changes(service: &v1::Service) -> Result<Option<Vec<Change>>, CliError> {
+    let Some(earlier) = earlier_spec(service)? else { return Ok(None) };
+    Ok(Some(spec_changes(&spec_of(service)?, &earlier)))
+}
+
+/// `None` if the service has no earlier version. An older manager sends only the spec before the last change.
+fn earlier_spec(service: &v1::Service) -> Result<Option<ServiceSpec>, CliError> {
     let document = service.rollback.as_ref().map_or(&service.previous, |target| &target.document);
     if document.is_empty() {
         return Ok(None);
@@ -55,7 +66,7 @@ fn changes(service: &v1::Service) -> Result<Option<Vec<Change>>, CliError> {
     let earlier = ServiceSpec::parse(document).map_err(|e| {
         CliError::Failed(format!("cannot read the earlier spec of service \"{}\": {e}", service.name))
     })?;
-    Ok(Some(spec_changes(&spec_of(service)?, &earlier)))
+    Ok(Some(earlier))
 }
 
 fn check_keeps_running(name: &str, changes: &[Change]) -> Result<(), CliError> {

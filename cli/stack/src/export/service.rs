@@ -233,8 +233,9 @@ fn port(port: &Port) -> Json {
 }
 
 fn route(mut route: HttpRoute, references: &mut References<'_>) -> Json {
-    route.certificate =
-        route.certificate.take().map(|name| references.file(SecretOrConfigKind::Secret, &name));
+    for secret in route.secrets_mut() {
+        *secret = references.file(SecretOrConfigKind::Secret, secret);
+    }
     route.to_keys().into_iter().collect()
 }
 

@@ -47,7 +47,7 @@ fn exported_file_describes_the_same_service() {
 #[test]
 fn route_labels_are_exported_as_x_ports_with_their_secret() {
     let file = "services: {web: {image: 'nginx:1', deploy: {labels: {swarm.route.www: 'b.test:80/http'}}, \
-                x-ports: [{host: a.test, target: 80, certificate: tls}]}}\nsecrets: {tls: {file: ./s1}}";
+                x-ports: [{host: a.test, target: 80, certificate: tls, basic_auth: tls}]}}\nsecrets: {tls: {file: ./s1}}";
     let shop = export(&running(file)).remove(0);
     assert!(shop.text.contains("x-ports") && !shop.text.contains("swarm.route"), "{}", shop.text);
     assert_eq!(shop.notes.len(), 1, "only the secret needs a note: {:?}", shop.notes);

@@ -19,7 +19,7 @@
       platform: linux/amd64, privileged: true, read_only: true, restart: "no", scale: 2,
       ports: [{target: 1, published: 1, protocol: udp, mode: host}, {target: 2, host_ip: 127.0.0.1}],
       x-ports: [
-        {host: a.example.com, path: /a, target: 1, backend: h2c, strip_path: true, certificate: external},
+        {host: a.example.com, path: /a, target: 1, backend: h2c, strip_path: true, certificate: external, basic_auth: external},
         {host: b.example.com, protocol: http, redirect_to: a.example.com}
       ],
       pre_start: [{command: migrate, environment: [C=1], image: tool, privileged: true, user: root, working_dir: /, x-timeout: 1h}],

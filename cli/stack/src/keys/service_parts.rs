@@ -70,6 +70,10 @@ pub static ROUTE: Section = Section {
         supported(&["strip_path"], "the task gets the path without the route's prefix"),
         supported(&["redirect_to"], "another host; replaces `target`"),
         supported(&["certificate"], "a top-level secret with the certificate chain and key, as PEM"),
+        supported(
+            &["basic_auth"],
+            "a top-level secret with an htpasswd file; see [Logins](routes.md#logins)",
+        ),
     ],
 };
 

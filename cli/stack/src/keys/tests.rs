@@ -94,6 +94,7 @@ fn table_has_one_row_for_each_key_of_the_specification() {
         "services.*.x-ports.strip_path",
         "services.*.x-ports.redirect_to",
         "services.*.x-ports.certificate",
+        "services.*.x-ports.basic_auth",
         "services.*.pre_start.x-timeout",
         "services.*.deploy.resources.limits.devices",
         "services.*.deploy.resources.limits.generic_resources",

@@ -32,6 +32,8 @@ pub enum Change {
     /// The text is the route's host and path.
     RouteAdded(String),
     RouteRemoved(String),
+    LoginAdded(String),
+    LoginRemoved(String),
     RouteChanged {
         name: String,
         /// As in the long form of `x-ports`.
@@ -152,12 +154,16 @@ fn route_changes(before: &BTreeMap<String, HttpRoute>, now: &BTreeMap<String, Ht
     let removed = before.keys().filter(|name| !now.contains_key(*name));
     let mut changes: Vec<Change> = removed.cloned().map(Change::RouteRemoved).collect();
     for (name, route) in now {
-        match before.get(name) {
+        let old = before.get(name);
+        match old.map(|old| changed_keys(old, route)) {
             None => changes.push(Change::RouteAdded(name.clone())),
-            Some(old) if old == route => {}
-            Some(old) => {
-                changes.push(Change::RouteChanged { name: name.clone(), keys: changed_keys(old, route) })
-            }
+            Some(keys) if keys.is_empty() => {}
+            Some(keys) => changes.push(Change::RouteChanged { name: name.clone(), keys }),
+        }
+        match (old.and_then(|old| old.basic_auth.as_ref()), &route.basic_auth) {
+            (None, Some(_)) => changes.push(Change::LoginAdded(name.clone())),
+            (Some(_), None) => changes.push(Change::LoginRemoved(name.clone())),
+            _ => {}
         }
     }
     let (from, to) = (target_ports(before), target_ports(now));
@@ -167,9 +173,12 @@ fn route_changes(before: &BTreeMap<String, HttpRoute>, now: &BTreeMap<String, Ht
     changes
 }
 
+/// A login that is added or removed is a change of its own.
 fn changed_keys(before: &HttpRoute, now: &HttpRoute) -> Vec<&'static str> {
+    let keeps_login = before.basic_auth.is_some() && now.basic_auth.is_some();
+    let keys = ROUTE_KEYS.into_iter().filter(|key| keeps_login || *key != "basic_auth");
     let (before, now) = (BTreeMap::from_iter(before.to_keys()), BTreeMap::from_iter(now.to_keys()));
-    ROUTE_KEYS.into_iter().filter(|key| before.get(key) != now.get(key)).collect()
+    keys.filter(|key| before.get(key) != now.get(key)).collect()
 }
 
 fn target_ports(routes: &BTreeMap<String, HttpRoute>) -> Vec<u16> {

@@ -2,8 +2,9 @@
 
 use super::Deployed;
 use super::services::changes_mode;
+use crate::route_labels::of_labels;
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
-use swarm_model::{BOUND_PORTS_LEVEL, ROUTES_LEVEL};
+use swarm_model::{BOUND_PORTS_LEVEL, LOGIN_LEVEL, ROUTES_LEVEL};
 use swarm_spec::check_spec_size;
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
@@ -74,6 +75,12 @@ fn service_conflict(stack: &str, service: &StackService, deployed: &Deployed) ->
     if level < ROUTES_LEVEL && service.has_routes() {
         return Some(format!(
             "service \"{name}\" has HTTP routes, which require feature level {ROUTES_LEVEL}, but the cluster is at level {level}; \
+             upgrade all managers first"
+        ));
+    }
+    if level < LOGIN_LEVEL && of_labels(&service.spec.labels).any(|route| route.basic_auth.is_some()) {
+        return Some(format!(
+            "service \"{name}\" uses basic_auth, which requires feature level {LOGIN_LEVEL}, but the cluster is at level {level}; \
              upgrade all managers first"
         ));
     }

@@ -101,7 +101,14 @@ impl Change {
     }
 
     fn affects_only_the_proxy(&self) -> bool {
-        matches!(self, Self::RouteAdded(_) | Self::RouteRemoved(_) | Self::RouteChanged { .. })
+        matches!(
+            self,
+            Self::RouteAdded(_)
+                | Self::RouteRemoved(_)
+                | Self::RouteChanged { .. }
+                | Self::LoginAdded(_)
+                | Self::LoginRemoved(_)
+        )
     }
 }
 
@@ -115,6 +122,8 @@ impl fmt::Display for Change {
             Self::ProjectFiles(path) => write!(f, "contents of {path}"),
             Self::RouteAdded(name) => write!(f, "add route {name}"),
             Self::RouteRemoved(name) => write!(f, "remove route {name}"),
+            Self::LoginAdded(name) => write!(f, "add login to {name}"),
+            Self::LoginRemoved(name) => write!(f, "remove login from {name}"),
             Self::RouteChanged { name, keys } => write!(f, "route {name} {}", keys.join(" ")),
             Self::TargetPorts { from, to } => {
                 write!(f, "target ports {} → {} (replaces the tasks)", port_list(from), port_list(to))

@@ -24,7 +24,7 @@ pub fn add(
     stack: &Stack,
     deployed: &Deployed,
     moves: &[RouteMove<'_>],
-) -> (Vec<Step>, Vec<Problem>) {
+) -> Result<(Vec<Step>, Vec<Problem>), Vec<Problem>> {
     let mut graph = Graph::new(steps);
     let rollouts =
         Vec::from_iter(stack.services.iter().filter_map(|service| Rollout::of(service, &graph, deployed)));
@@ -60,10 +60,12 @@ pub fn add(
     for (number, group) in (1..).zip(&groups) {
         group.iter().for_each(|member| graph.set_group(*member, number));
     }
-    let gaps = moves.iter().filter(|moved| has_gap(moved, &graph)).map(RouteMove::warn_of_gap);
+    let gaps = moves.iter().filter(|moved| has_gap(moved, &graph));
+    gaps.clone().try_for_each(|moved| moved.check_gap(stack))?;
+    let gaps = gaps.map(RouteMove::warn_of_gap);
     let warnings =
         hooks.iter().chain(&idle).flat_map(|hook| early_starts(hook, &graph)).chain(gaps).collect();
-    (graph.into_steps(), warnings)
+    Ok((graph.into_steps(), warnings))
 }
 
 impl Hold {

@@ -16,6 +16,7 @@ mod graph;
 mod groups;
 mod handovers;
 mod holds;
+mod logins;
 mod order;
 mod orphans;
 mod outline;
@@ -33,6 +34,7 @@ pub use data::services_to_inspect;
 pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
+pub use logins::has_stricter_login;
 pub use outline::PlannedStep;
 pub(crate) use services::files_of;
 pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};
@@ -55,6 +57,8 @@ pub struct Plan {
     pub cleanup: Vec<Step>,
     /// The services that get a route while another one still serves it.
     pub route_takers: BTreeSet<String>,
+    /// The services with a route that is served already, and gets a login or other users.
+    pub stricter_logins: BTreeSet<String>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
     /// For each service that needs a port or route of an orphan, the name of that orphan.
@@ -162,7 +166,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let mut pruned = Pruned::new(removed, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
     let services = services::steps(turns, stack, deployed, &mut pruned, &data.new_writers)?;
-    let (services, order_warnings) = holds::add(services, stack, deployed, &moves);
+    let (services, order_warnings) = holds::add(services, stack, deployed, &moves)?;
     steps.extend(services);
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
@@ -178,6 +182,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         steps,
         cleanup,
         route_takers,
+        stricter_logins: logins::find_stricter(stack, deployed),
         blocking_orphans: orphans::blocking(&orphans, stack, deployed),
         orphans,
         inactive,

@@ -18,7 +18,7 @@ fn has_route(spec: &ServiceSpec, route: &HttpRoute) -> bool {
     route_labels::of_labels(&spec.labels).any(|own| own.has_same_match(route))
 }
 
-fn served_routes(known: &DeployedService) -> impl Iterator<Item = HttpRoute> {
+pub fn served_routes(known: &DeployedService) -> impl Iterator<Item = HttpRoute> {
     route_labels::of_labels(&known.spec.labels).filter(|route| !known.queued_routes.contains(&route.name()))
 }
 
@@ -84,6 +84,24 @@ impl RouteMove<'_> {
         };
         let text = format!(
             "service \"{other}\" still waits for route \"{route}\"; first remove that service, or roll the stack back with `--prune`"
+        );
+        Err(vec![Problem::new(self.taker.at, text)])
+    }
+
+    /// During a gap, a shorter path of the holder gets the route's requests, and its old tasks still have the protected pages.
+    pub fn check_gap(&self, stack: &Stack) -> Result<(), Vec<Problem>> {
+        let holder = stack.services.iter().filter(|service| service.name == *self.holder);
+        let remaining =
+            Vec::from_iter(holder.flat_map(|service| route_labels::of_labels(&service.spec.labels)));
+        if !self.route.is_stricter_than(&remaining) {
+            return Ok(());
+        }
+        let text = format!(
+            "service \"{}\" would serve \"{}\" without its login until service \"{}\" has started, which has to wait for it; \
+             move the route in a deploy without that dependency",
+            self.holder,
+            self.route.name(),
+            self.taker.name
         );
         Err(vec![Problem::new(self.taker.at, text)])
     }

@@ -128,3 +128,51 @@ fn routes_are_rejected_below_their_feature_level() {
     let conflicts = plan("shop", &one(&web("'a.test:80'")), &deployed, false).unwrap_err();
     assert!(conflicts[0].text.contains("has HTTP routes, which require feature level"), "{conflicts:?}");
 }
+
+const WITH_LOGIN: &str = "{host: a.test, target: 80, basic_auth: tls}";
+
+#[test]
+fn plan_names_a_changed_login_and_awaits_only_a_stricter_one() {
+    for (before, now, expected, is_stricter) in [
+        ("'a.test:80'", WITH_LOGIN, "add login to a.test", true),
+        (WITH_LOGIN, "'a.test:80'", "remove login from a.test", false),
+        ("'b.test:80'", WITH_LOGIN, "remove route b.test, add route a.test, add login to a.test", false),
+    ] {
+        let plan = plan_for(&web(now), &cluster_with(&web(before)));
+        assert_eq!(plan.lines().pop().unwrap(), format!("~ service shop_web: {expected} (keeps the tasks)"));
+        assert_eq!(plan.stricter_logins.contains("shop_web"), is_stricter);
+    }
+}
+
+#[test]
+fn new_users_update_only_the_secret_and_are_awaited() {
+    let file = web(WITH_LOGIN);
+    let mut deployed = cluster_with(&file);
+    assert!(plan_for(&file, &deployed).stricter_logins.is_empty());
+    deployed.files.values_mut().for_each(|secret| secret.data = Comparison::Different);
+    let plan = plan_for(&file, &deployed);
+    assert_eq!(plan.lines(), ["~ secret shop_tls: data"]);
+    assert!(plan.stricter_logins.contains("shop_web"));
+}
+
+#[test]
+fn login_is_rejected_below_its_feature_level() {
+    let deployed = Deployed { feature_level: ROUTES_LEVEL, ..Deployed::default() };
+    let conflicts = plan("shop", &one(&web(WITH_LOGIN)), &deployed, false).unwrap_err();
+    assert!(conflicts[0].text.contains("uses basic_auth, which requires"), "{conflicts:?}");
+}
+
+#[test]
+fn move_with_a_gap_is_rejected_if_a_shorter_path_would_skip_the_login() {
+    let admin = "{host: a.test, path: /admin, target: 80, basic_auth: tls}";
+    let deployed = cluster_with(&web(&format!("'a.test:80', {admin}")));
+    let file = |more: &str| {
+        format!(
+            "services: {{web: {{image: w, x-ports: ['a.test:80']}}, admin: {{image: a, x-ports: [{admin}], {more}}}}}\n\
+             secrets: {{tls: {{file: ./s1}}}}"
+        )
+    };
+    assert!(plan_for(&file(""), &deployed).route_takers.contains("shop_admin"));
+    let conflicts = plan("shop", &one(&file("depends_on: [web]")), &deployed, false).unwrap_err();
+    assert!(conflicts[0].text.contains("without its login"), "{conflicts:?}");
+}

@@ -129,7 +129,7 @@ fn references(spec: &ServiceSpec) -> Vec<Reference<'_>> {
         name: used.target.clone(),
         target: None,
     });
-    let certificates = route_labels::of_labels(&spec.labels).filter_map(|route| route.certificate);
+    let of_routes = route_labels::secrets(&spec.labels);
     let kind = ObjectKind::SecretOrConfig(SecretOrConfigKind::Secret);
-    networks.chain(files).chain(certificates.map(|name| Reference { kind, name, target: None })).collect()
+    networks.chain(files).chain(of_routes.map(|name| Reference { kind, name, target: None })).collect()
 }

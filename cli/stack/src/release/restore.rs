@@ -30,15 +30,16 @@ pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
     }
     order::sort(&mut stack.services, release, deployed);
     let mut warnings = Vec::new();
-    let certificates = certificates(&stack.services);
+    let of_routes = route_secrets(&stack.services);
     for file in stack.files.iter_mut().filter(|file| file.contents.is_some()) {
         let (kind, name, number) = (file.kind, &file.name, release.number);
         let key = (kind, name.clone());
         let Some(versions) = release.files.get(&key) else { continue };
         let has_changed = newest(versions).is_some_and(|recorded| !recorded.is_current);
         match deployed.files.get(&key) {
-            // An older certificate may have expired, and another stack's data is not this one's to change.
-            Some(known) if certificates.contains(&key) || !is_own(&known.labels, release) => {
+            // An older certificate may have expired, older passwords may have been revoked, and another stack's
+            // data is not this one's to change.
+            Some(known) if of_routes.contains(&key) || !is_own(&known.labels, release) => {
                 file.contents = None;
                 notes.extend(has_changed.then(|| format!("{kind} \"{name}\" keeps its current data")));
                 continue;
@@ -70,7 +71,7 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
     });
     let networks = networks.collect();
     let mounted = services.iter().flat_map(|service| files_of(&service.spec));
-    let mut files = certificates(&services);
+    let mut files = route_secrets(&services);
     files.extend(mounted.map(|(kind, name)| (kind, name.clone())));
     Stack {
         networks,
@@ -143,9 +144,9 @@ fn keep_restarts(spec: &mut ServiceSpec, known: &DeployedService) {
     spec.task.container.set_renewal(stable.unwrap_or(&known.spec).task.container.renewal());
 }
 
-fn certificates(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {
-    let routes = services.iter().flat_map(|service| route_labels::of_labels(&service.spec.labels));
-    routes.filter_map(|route| Some((SecretOrConfigKind::Secret, route.certificate?))).collect()
+fn route_secrets(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {
+    let names = services.iter().flat_map(|service| route_labels::secrets(&service.spec.labels));
+    names.map(|name| (SecretOrConfigKind::Secret, name)).collect()
 }
 
 fn is_own(labels: &BTreeMap<String, String>, release: &RecordedRelease) -> bool {

@@ -30,3 +30,13 @@ fn route_conflict_does_not_name_the_service_of_another_stack() {
     let redacted = cluster.scope().redact(&cluster.state, Refusal::HostOfOtherStack { host, service });
     assert_eq!(redacted.to_string(), "host \"www.shop.test\" is in use");
 }
+
+#[test]
+fn login_needs_a_secret_of_the_stack() {
+    let cluster = TestCluster::new();
+    let with_login =
+        |name: &str| cluster.update_web(&routed(&format!("host=www.shop.test,target=80,basic_auth={name}")));
+    cluster.scope().admit(&cluster.state, with_login("shop_key")).unwrap();
+    cluster.assert_denied(with_login("shop_a_key"), "not in your stack");
+    cluster.assert_denied(with_login("shop_a_missing"), "not in your stack");
+}

@@ -45,6 +45,7 @@ impl SiteFacts {
         }
         for (service, route) in self.routes() {
             let mut problems = service.problems(route);
+            problems.extend(self.logins.problems(route));
             // Any other problem of the route explains its errors.
             if problems.is_empty() {
                 problems.extend(self.server_errors(route));
@@ -103,6 +104,7 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             may still be served."
                 .into()
         }
+        Cause::LoginUnavailable => format!("Requests for {sites} get 503 where the login cannot be checked."),
         Cause::Name => format!("Clients and the CA may not reach {sites}."),
         Cause::OrderFailed | Cause::Expired | Cause::Expiring | Cause::Unusable => match severity {
             Severity::Broken => format!("HTTPS does not work for {sites}."),

@@ -4,6 +4,7 @@
 mod certificate;
 mod edge;
 mod findings;
+mod login;
 mod problem;
 mod server_errors;
 mod target;
@@ -13,6 +14,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
+pub use login::LoginFacts;
 use problem::Problem;
 pub use problem::RouteState;
 pub use server_errors::RequestResult;
@@ -34,6 +36,7 @@ pub struct SiteFacts {
     pub hosts: BTreeMap<SiteName, HostFacts>,
     /// The last requests at all edge nodes, by `HttpRoute::name`. Only `doctor` gathers them.
     pub results: BTreeMap<String, Vec<RequestResult>>,
+    pub logins: LoginFacts,
 }
 
 /// Whether a route works, and why not.
@@ -51,6 +54,8 @@ pub struct RouteStatus {
     pub is_refused: bool,
     /// The host has no valid certificate, and the result of an order is expected soon.
     pub is_ordering: bool,
+    /// A sentence about the edge nodes that may not have the route's current login.
+    pub unconfirmed_login: Option<String>,
 }
 
 impl SiteFacts {
@@ -59,10 +64,16 @@ impl SiteFacts {
         let mut statuses = Vec::new();
         for (service, route) in self.routes() {
             let (of_host, of_target) = (self.host_problems(&route.host), service.problems(route));
-            let problems: Vec<&Problem> = of_edges.iter().chain(&of_host).chain(&of_target).collect();
             let is_ordering = of_host.iter().any(|problem| problem.state == RouteState::Pending);
-            statuses
-                .push(RouteStatus { is_ordering, ..status(self.settings.url_of(route), service, &problems) });
+            let of_login = self.logins.problems(route);
+            let problems: Vec<&Problem> =
+                of_edges.iter().chain(&of_host).chain(&of_target).chain(&of_login).collect();
+            let status = status(self.settings.url_of(route), service, &problems);
+            statuses.push(RouteStatus {
+                is_ordering,
+                unconfirmed_login: self.unconfirmed_login(route),
+                ..status
+            });
         }
         statuses
     }
@@ -117,6 +128,7 @@ fn status(url: String, service: &RoutedService, problems: &[&Problem]) -> RouteS
         warnings,
         is_refused,
         is_ordering: false,
+        unconfirmed_login: None,
     }
 }
 

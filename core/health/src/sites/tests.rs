@@ -22,7 +22,14 @@ fn host() -> SiteName {
 
 fn route(path: &str, target: u16) -> HttpRoute {
     let action = RouteAction::Forward { target, backend: BackendProtocol::Http1, strip_path: false };
-    HttpRoute { host: host(), path: path.into(), scheme: Scheme::Https, action, certificate: None }
+    HttpRoute {
+        host: host(),
+        path: path.into(),
+        scheme: Scheme::Https,
+        action,
+        certificate: None,
+        basic_auth: None,
+    }
 }
 
 /// Two edge nodes serve two routes to one task.
@@ -98,6 +105,35 @@ fn first(facts: &SiteFacts) -> RouteStatus {
 
 fn codes(facts: &SiteFacts) -> Vec<String> {
     facts.clone().findings(&[]).into_iter().map(|merged| merged.finding.code).collect()
+}
+
+#[test]
+fn login_is_unconfirmed_until_every_edge_node_serves() {
+    let mut facts = site(CertificateFacts::None);
+    facts.services[0].routes[0].basic_auth = Some("users".into());
+    assert_eq!(first(&facts).unconfirmed_login, None);
+    for report in
+        [EdgeReport::Behind, EdgeReport::Silent, EdgeReport::Down, EdgeReport::CannotServe("x".into())]
+    {
+        facts.edges[1].report = report;
+        assert!(first(&facts).unconfirmed_login.unwrap().contains("on h2 may"));
+        assert_eq!(facts.route_statuses()[1].unconfirmed_login, None);
+    }
+}
+
+#[test]
+fn login_that_cannot_be_checked_fails_only_its_routes() {
+    let mut facts = site(CertificateFacts::None);
+    facts.services[0].routes[0].basic_auth = Some("users".into());
+    let usable = LoginFacts { checked_routes: ["shop.test".into()].into(), ..LoginFacts::default() };
+    for logins in [
+        LoginFacts { older_edges: vec!["h2".into()], ..usable.clone() },
+        LoginFacts { unusable_secrets: [("users".into(), "it has no users".into())].into(), ..usable },
+    ] {
+        facts.logins = logins;
+        assert_eq!(Vec::from_iter(facts.route_statuses().iter().map(|status| status.state)), [Failed, Works]);
+        assert_eq!(codes(&facts), ["route-login-unavailable"]);
+    }
 }
 
 #[test]

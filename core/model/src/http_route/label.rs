@@ -14,12 +14,23 @@ use core::str::FromStr;
 /// Any text can follow. Stack files use the position in `x-ports`.
 pub const ROUTE_LABEL_PREFIX: &str = "swarm.route.";
 /// The keys of the long form.
-pub const ROUTE_KEYS: [&str; 8] =
-    ["host", "path", "protocol", "target", "backend", "strip_path", "redirect_to", "certificate"];
+pub const ROUTE_KEYS: [&str; 9] = [
+    "host",
+    "path",
+    "protocol",
+    "target",
+    "backend",
+    "strip_path",
+    "redirect_to",
+    "certificate",
+    "basic_auth",
+];
 
 const MAX_PATH_BYTES: usize = 256;
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge";
 const EXPECTED_FORM: &str = "expected HOST:PORT/https or HOST:PORT/http, as in shop.example.com:8000/https";
+const EXPECTED_SECRET: &str = "basic_auth must be the name of a secret with an htpasswd file; create the file with \
+    `htpasswd -c -B -C 10 FILE USER`";
 
 /// The message for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +78,10 @@ impl FromStr for HttpRoute {
 }
 
 fn split_pair(pair: &str) -> Result<(&str, &str), RouteError> {
+    // A second user, as in a label for Traefik.
+    if pair.contains(":$") && !pair.contains('=') {
+        return Err(error(EXPECTED_SECRET));
+    }
     let split = pair.split_once('=').map(|(key, value)| (key.trim(), value.trim()));
     split.ok_or_else(|| error(format!("expected KEY=VALUE, found {:?}", shorten(pair))))
 }
@@ -82,6 +97,7 @@ impl HttpRoute {
             scheme: read_or(&keys, "protocol", Scheme::Https, "http or https")?,
             action: read_action(&keys)?,
             certificate: keys.get("certificate").map(ToString::to_string),
+            basic_auth: keys.get("basic_auth").map(ToString::to_string),
         };
         route.check()?;
         Ok(route)
@@ -90,6 +106,10 @@ impl HttpRoute {
     fn check(&self) -> Result<(), RouteError> {
         if matches!(&self.action, RouteAction::Redirect { to } if *to == self.host) {
             return Err(error(format!("{} redirects to itself", self.host)));
+        }
+        // The value is not quoted, because it may be a password or its hash.
+        if self.basic_auth.as_ref().is_some_and(|name| !is_secret_or_config_name(name)) {
+            return Err(error(EXPECTED_SECRET));
         }
         match &self.certificate {
             Some(_) if self.scheme == Scheme::Http => {
@@ -129,7 +149,9 @@ fn read_or<T: FromStr>(keys: &Keys<'_>, key: &str, default: T, expected: &str) -
 
 fn read_action(keys: &Keys<'_>) -> Result<RouteAction, RouteError> {
     if let Some(to) = keys.get("redirect_to") {
-        if let Some(key) = ["target", "backend", "strip_path"].iter().find(|key| keys.contains_key(*key)) {
+        if let Some(key) =
+            ["target", "backend", "strip_path", "basic_auth"].iter().find(|key| keys.contains_key(*key))
+        {
             return Err(error(format!("a route with redirect_to has no {key}")));
         }
         let to: SiteName = to.parse().map_err(error)?;
@@ -170,10 +192,11 @@ fn read_path(given: &str) -> Result<String, RouteError> {
 /// Writes the short form if that says everything.
 impl fmt::Display for HttpRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, path, scheme, action, certificate } = self;
+        let Self { host, path, scheme, action, certificate, basic_auth } = self;
         if let RouteAction::Forward { target, backend: BackendProtocol::Http1, strip_path: false } = action
             && path == "/"
             && certificate.is_none()
+            && basic_auth.is_none()
         {
             return write!(f, "{host}:{target}/{scheme}");
         }
@@ -197,6 +220,7 @@ impl HttpRoute {
             RouteAction::Redirect { to } => keys.push(("redirect_to", to.to_string())),
         }
         keys.extend(self.certificate.clone().map(|name| ("certificate", name)));
+        keys.extend(self.basic_auth.clone().map(|name| ("basic_auth", name)));
         keys
     }
 }
@@ -218,6 +242,7 @@ mod tests {
                 "target=9,backend=h2c,host=*.a.test,certificate=c",
                 "host=*.a.test,target=9,backend=h2c,certificate=c",
             ),
+            ("basic_auth=u,host=a.test,target=9", "host=a.test,target=9,basic_auth=u"),
             ("host=www.a.test,redirect_to=a.test", "host=www.a.test,redirect_to=a.test"),
         ] {
             let route: HttpRoute = given.parse().unwrap();
@@ -243,9 +268,13 @@ mod tests {
             ("host=a.test,target=1,redirect_to=b.test", "has no target"),
             ("host=a.test,redirect_to=A.test", "itself"),
             ("host=a.test,target=1,protocol=http,certificate=c", "no certificate"),
+            ("host=a.test,redirect_to=b.test,basic_auth=u", "has no basic_auth"),
+            ("host=a.test,target=1,basic_auth=", "name of a secret"),
+            ("host=a.test,target=1,basic_auth=ann:$2y$", "name of a secret"),
+            ("host=a.test,target=1,basic_auth=ann:$2y$,bob:$2y$", "name of a secret"),
         ] {
             let message = given.parse::<HttpRoute>().unwrap_err().to_string();
-            assert!(message.contains(reason), "{given}: {message}");
+            assert!(message.contains(reason) && !message.contains("$2y"), "{given}: {message}");
         }
     }
 

@@ -1,8 +1,12 @@
 //! HTTP routes: which service gets the requests for a host and path. A service declares them in its labels `swarm.route.N`.
 
+mod htpasswd;
 mod label;
+mod login;
 
+pub use htpasswd::{Htpasswd, HtpasswdError, PasswordHash};
 pub use label::{ROUTE_KEYS, ROUTE_LABEL_PREFIX, RouteError, routes_of_labels};
+pub use login::{routes_needing_login_checks, significant_segments};
 
 use crate::node::text_enum;
 use crate::{ServiceId, SiteName, UnknownValue};
@@ -27,6 +31,9 @@ pub struct HttpRoute {
     /// The name of the secret with the host's certificate chain and key. If no route of the host names one, the cluster orders one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
+    /// The name of the secret with an htpasswd file. Only its users reach the task. Since `LOGIN_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub basic_auth: Option<String>,
 }
 
 text_enum! {
@@ -59,6 +66,15 @@ impl HttpRoute {
             RouteAction::Forward { target, .. } => Some(target),
             RouteAction::Redirect { .. } => None,
         }
+    }
+
+    /// The names of the secrets that edge nodes need for it.
+    pub fn secrets(&self) -> impl Iterator<Item = &String> {
+        self.certificate.iter().chain(&self.basic_auth)
+    }
+
+    pub fn secrets_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.certificate.iter_mut().chain(&mut self.basic_auth)
     }
 
     /// True if both are for the same requests.

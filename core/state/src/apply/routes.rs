@@ -44,7 +44,7 @@ pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
     for (position, route) in routes.iter().enumerate() {
         routes.iter().take(position).try_for_each(|own| check_own_pair(route, own, service))?;
         others().try_for_each(|other| check_against(state, route, service, other))?;
-        check_certificate(state, route, others().chain([service]))?;
+        check_secrets(state, route, others().chain([service]))?;
     }
     Ok(())
 }
@@ -141,15 +141,13 @@ fn conflict(route: &HttpRoute, reason: &str, holder: &Service) -> Refusal {
     Refusal::RouteConflict { route: route.name(), reason: reason.into(), service: holder.spec.name.clone() }
 }
 
-fn check_certificate<'s>(
+fn check_secrets<'s>(
     state: &State,
     route: &HttpRoute,
     mut services: impl Iterator<Item = &'s Service>,
 ) -> Result<(), Refusal> {
-    if let Some(name) = &route.certificate {
-        let missing =
-            || Refusal::FileNotFound { kind: SecretOrConfigKind::Secret, reference: name.to_string() };
-        return state.certificate_secret(route).map(drop).ok_or_else(missing);
+    if let Some(name) = route.secrets().find(|name| state.secret_named(name).is_none()) {
+        return Err(Refusal::FileNotFound { kind: SecretOrConfigKind::Secret, reference: name.to_string() });
     }
     let needs_secret = route.host.is_wildcard() && route.scheme == Scheme::Https;
     let names_secret = |service| routes_of(service, &route.host).any(|route| route.certificate.is_some());

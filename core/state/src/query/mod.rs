@@ -5,6 +5,7 @@ mod hand_overs;
 mod hooks;
 mod image_turnover;
 pub mod images;
+mod logins;
 mod releases;
 mod room;
 pub mod root;

@@ -83,10 +83,9 @@ impl State {
     /// The services whose containers mount a secret or config, or get it when they start again.
     pub(crate) fn services_using(&self, file: SecretOrConfigId) -> impl Iterator<Item = &Service> {
         self.services().filter(move |service| {
-            let mut certificates =
-                service.spec.routes.iter().filter_map(|route| self.certificate_secret(route));
+            let mut of_routes = service.spec.routes.iter().flat_map(|route| self.route_secrets(route));
             has_file(&service.spec, &file)
-                || certificates.any(|secret| secret.id == file)
+                || of_routes.any(|secret| secret.id == file)
                 || self.tasks_of(&service.id).any(|task| self.uses_of(task).any(|used| used.file == file))
         })
     }

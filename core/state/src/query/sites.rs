@@ -95,8 +95,16 @@ impl State {
 
     /// The secret that a route names as its certificate.
     pub fn certificate_secret(&self, route: &HttpRoute) -> Option<&SecretOrConfig> {
-        let name = route.certificate.clone()?;
-        self.file(self.indices.file_names.get(&(SecretOrConfigKind::Secret, name))?)
+        self.secret_named(route.certificate.as_ref()?)
+    }
+
+    pub fn secret_named(&self, name: &str) -> Option<&SecretOrConfig> {
+        self.file(self.indices.file_names.get(&(SecretOrConfigKind::Secret, name.into()))?)
+    }
+
+    /// The certificates and htpasswd files that a route names, if they exist.
+    pub fn route_secrets<'s>(&'s self, route: &'s HttpRoute) -> impl Iterator<Item = &'s SecretOrConfig> {
+        route.secrets().filter_map(|name| self.secret_named(name))
     }
 
     /// The records of ordered certificates, also of hosts that no longer have routes. Sorted by host.

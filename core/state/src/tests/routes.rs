@@ -296,3 +296,57 @@ fn program_from_an_older_level_is_not_probed_until_it_is_replaced() {
         assert_eq!(service.is_probed(service.version), is_probed, "{position}");
     }
 }
+
+const ADMIN: &str = "host=a.test,path=/admin,target=80,basic_auth=users";
+
+#[test]
+fn login_needs_its_secret_and_follows_it_without_a_new_version() {
+    let mut log = Log::with_engines();
+    let create = service(1, routed(1, 1, &[ADMIN]));
+    assert_eq!(create.level(), LOGIN_LEVEL);
+    assert!(matches!(log.refused(create.clone()), Refusal::FileNotFound { .. }));
+    log.ask(file(5, SecretOrConfigKind::Secret, "users", 1));
+    accept(&mut log, create);
+    let before = log.state.service(&id(1)).cloned();
+    let data = Some(Arc::new(SecretOrConfigData(b"\xff\xfen\0e\0w\0".into())));
+    let update =
+        UpdateFile { file: id(5), document: "{}".into(), data, if_revision: None, deferred: Vec::new() };
+    accept(&mut log, Command::UpdateFile(update));
+    assert_eq!(log.state.assigned(&id(1)).edge.unwrap().user_files.as_ref().unwrap()["users"].0, "new");
+    assert_eq!(log.state.service(&id(1)).cloned(), before);
+    assert!(matches!(log.refused(Command::RemoveFile { file: id(5) }), Refusal::FileInUse { .. }));
+}
+
+#[test]
+fn older_edge_node_gets_no_task_for_a_login_or_a_shorter_path() {
+    let mut log = Log::with_engines();
+    log.ask(file(5, SecretOrConfigKind::Secret, "users", 1));
+    let routes = ["a.test:80", ADMIN, "host=a.test,path=/api,target=80", "b.test:80"];
+    accept(&mut log, service(1, routed(1, 1, &routes)));
+    let older = Node { features: LOGIN_LEVEL - 1, ..log.state.node(&id(2)).unwrap().clone() };
+    let mut events = Vec::new();
+    log.state.put_node(older, &mut events);
+    assert!(events.contains(&Event::EdgeNodeChanged(id(2))));
+    let edge = log.state.assigned(&id(2)).edge.unwrap();
+    assert_eq!(
+        Vec::from_iter(edge.routes.iter().map(|one| one.service == id(1))),
+        [false, false, true, true]
+    );
+    assert!(edge.routes.iter().all(|one| one.route.basic_auth.is_none()));
+    assert!(edge.user_files.as_ref().unwrap().is_empty());
+}
+
+#[test]
+fn lost_or_ineffective_login_gets_a_warning() {
+    let log = Log::with_engines();
+    for (routes, expected) in [
+        (&["a.test:80", ADMIN][..], ""),
+        (&["b.test:80"], ""),
+        (&["a.test:80"], "loses its login"),
+        (&["host=a.test,target=80,protocol=http,basic_auth=users"], "clear text"),
+        (&["host=a.test,path=/v1,target=80,strip_path=true", ADMIN], "the same pages"),
+    ] {
+        let text = log.state.login_warnings(&routed(1, 1, routes), &[ADMIN.parse().unwrap()]).concat();
+        assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{routes:?}: {text}");
+    }
+}

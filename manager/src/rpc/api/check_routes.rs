@@ -66,7 +66,17 @@ fn is_probed(state: &State, service: &Service) -> bool {
 }
 
 fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck {
-    let RouteStatus { url, service, state, reasons, help, warnings, is_refused, is_ordering } = status;
+    let RouteStatus {
+        url,
+        service,
+        state,
+        reasons,
+        help,
+        warnings,
+        is_refused,
+        is_ordering,
+        unconfirmed_login,
+    } = status;
     let state = match state {
         RouteState::Works => v1::RouteState::Works,
         RouteState::Pending => v1::RouteState::Pending,
@@ -84,5 +94,6 @@ fn route_check(status: RouteStatus, probed: &BTreeSet<String>) -> v1::RouteCheck
         reasons,
         help,
         warnings,
+        unconfirmed_login: unconfirmed_login.unwrap_or_default(),
     }
 }

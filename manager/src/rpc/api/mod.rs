@@ -32,6 +32,7 @@ mod release_progress;
 mod releases;
 mod rollback_help;
 mod root;
+mod route_logins;
 mod route_logs;
 mod routes;
 mod secrets_and_configs;

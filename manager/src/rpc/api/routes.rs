@@ -3,7 +3,8 @@
 use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
-use swarm_model::{NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
+use swarm_health::name_some;
+use swarm_model::{HttpRoute, LOGIN_LEVEL, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
 use swarm_os::now_ms;
 use swarm_planner::is_node_lost;
 use swarm_proto::v1;
@@ -68,7 +69,8 @@ pub fn check_level(
     if spec.routes.is_empty() || previous.is_some_and(|previous| previous.routes == spec.routes) {
         return Ok(());
     }
-    let Some(reason) = needed_upgrade(state) else { return Ok(()) };
+    let reason = needed_upgrade(state).or_else(|| needed_login_upgrade(state, spec, previous));
+    let Some(reason) = reason else { return Ok(()) };
     if !previous.is_some_and(|previous| has_same_route_labels(&previous.labels, &spec.labels)) {
         return Err(Status::failed_precondition(reason));
     }
@@ -92,6 +94,20 @@ fn needed_upgrade(state: &State) -> Option<String> {
         (_, more) => format!("nodes {} and {more} more", named.join(", ")),
     };
     Some(format!("swarmd on {nodes} is too old for HTTP routes; upgrade all nodes first"))
+}
+
+/// An older edge node would close the route, and the shorter paths of its host.
+fn needed_login_upgrade(state: &State, spec: &StoredSpec, previous: Option<&StoredSpec>) -> Option<String> {
+    let known = previous.iter().flat_map(|previous| &previous.routes).filter(|old| old.basic_auth.is_some());
+    let is_new = |route: &HttpRoute| !known.clone().any(|old| old.has_same_match(route));
+    spec.routes.iter().find(|route| route.basic_auth.is_some() && is_new(route))?;
+    if state.feature_level() < LOGIN_LEVEL {
+        return Some("a manager is too old for basic_auth; upgrade all managers first".to_owned());
+    }
+    let older = state.edge_nodes_without_logins().map(|node| node.hostname.as_str());
+    let nodes = name_some(older, MAX_NAMED_NODES);
+    let fix = "upgrade all edge nodes first, or exclude the older ones with the cluster's --edge-constraint";
+    (!nodes.is_empty()).then(|| format!("swarmd on {nodes} is too old for basic_auth; {fix}"))
 }
 
 /// A warning if requests reach the tasks of an encrypted network in clear text.

@@ -1,8 +1,8 @@
 //! Creates, changes, removes and lists secrets and configs.
 
-use super::certificate_secrets;
 use super::freshness::barrier;
 use super::records::Records;
+use super::{certificate_secrets, route_logins};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::failure::{naming, refusal, unexpected};
@@ -117,6 +117,7 @@ pub fn update_command(
         deferred,
     };
     certificate_secrets::check_update(records, scope, before, &update)?;
+    route_logins::check_update(records, before, &update)?;
     Ok(update)
 }
 

@@ -7,7 +7,7 @@ use super::service_data::check_data;
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings};
 use super::volume::record_existing;
-use super::{certificate_secrets, routes};
+use super::{certificate_secrets, route_logins, routes};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::anonymous_volumes::{anonymous_volume_warning, hook_warnings};
@@ -123,6 +123,7 @@ fn read_spec(
     records.read(|state| routes::check_level(state, &mut accepted, previous))?;
     records.read(|state| service_gates::check_level(state, &mut accepted, previous))?;
     certificate_secrets::check_service(records, scope, &accepted.spec, previous)?;
+    accepted.warnings.extend(route_logins::check_service(records, scope, &accepted.spec, previous)?);
     accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
     accepted.warnings.extend(records.read(|state| service_gates::older_node_warning(state, &accepted.spec)));
     accepted.warnings.extend(spec_warnings(&accepted.spec));
@@ -184,6 +185,7 @@ pub fn update_command(
         if let Some(target) = before.rollback_target() {
             certificate_secrets::check_service(records, scope, &target.spec, Some(&before.spec))?;
             warnings = records.read(|state| check_data(state, before, &target.spec, params))?;
+            warnings.extend(route_logins::check_service(records, scope, &target.spec, Some(&before.spec))?);
         }
         return Ok((rollback_command(before, params)?, warnings));
     }

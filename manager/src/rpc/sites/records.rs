@@ -6,9 +6,13 @@ use std::sync::Arc;
 use swarm_acme::CertificateInfo;
 use swarm_health::NodeRef;
 use swarm_health::sites::{
-    CertificateFacts, EdgeFacts, EdgeReport, HostFacts, ReadyTask, RoutedService, SiteFacts, Validity,
+    CertificateFacts, EdgeFacts, EdgeReport, HostFacts, LoginFacts, ReadyTask, RoutedService, SiteFacts,
+    Validity,
 };
-use swarm_model::{Node, NodeState, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName, Task};
+use swarm_model::{
+    Htpasswd, Node, NodeState, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName, Task,
+    routes_needing_login_checks,
+};
 use swarm_os::now_ms;
 use swarm_planner::{count_wanted, is_node_lost};
 use swarm_state::{CertificateSource, State};
@@ -19,6 +23,7 @@ type OwnCertificates = BTreeMap<String, (Arc<SecretOrConfigData>, Vec<SiteName>)
 /// Connected edge nodes count as silent until they respond.
 pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -> SiteFacts {
     let now_ms = now_ms();
+    let logins = read_logins(ctx);
     let mut facts = ctx.replica.read(|state| SiteFacts {
         now_ms,
         settings: state.http_settings(),
@@ -30,6 +35,7 @@ pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -
             .collect(),
         hosts: BTreeMap::new(),
         results: BTreeMap::new(),
+        logins,
     });
     let routes = facts.services.iter().flat_map(|service| &service.routes);
     let hosts: BTreeSet<&SiteName> = routes.map(|route| &route.host).collect();
@@ -37,6 +43,22 @@ pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -
         facts.hosts.insert(host, HostFacts { certificate, name_faults: None });
     }
     facts
+}
+
+/// The secrets are not parsed while the state is locked.
+fn read_logins(ctx: &ManagerContext) -> LoginFacts {
+    let edge = ctx.replica.read(|state| state.edge().cloned());
+    let routes = edge.iter().flat_map(|edge| &edge.routes).map(|one| &one.route);
+    let mut unusable_secrets = BTreeMap::new();
+    for secret in ctx.replica.read(|state| Vec::from_iter(state.login_secrets().cloned())) {
+        if let Err(error) = Htpasswd::parse(&secret.data.0) {
+            unusable_secrets.insert(secret.name, error.to_string());
+        }
+    }
+    let older_edges = ctx
+        .replica
+        .read(|state| state.edge_nodes_without_logins().map(|node| node.hostname.clone()).collect());
+    LoginFacts { older_edges, checked_routes: routes_needing_login_checks(routes), unusable_secrets }
 }
 
 /// The certificates of hosts that have routes. Each secret is parsed once, and not while the state is locked.

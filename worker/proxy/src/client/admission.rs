@@ -111,7 +111,7 @@ impl Drop for Slot {
 }
 
 /// An IPv6 client usually has a whole /64.
-fn group_of(address: IpAddr) -> IpAddr {
+pub fn group_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

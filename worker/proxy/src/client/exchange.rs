@@ -7,6 +7,7 @@ use super::hold::Hold;
 use super::session::{Session, Tunnel};
 use crate::activity::Busy;
 use crate::inbound::Inbound;
+use crate::login::PasswordCheck;
 use crate::outcome::{Outcome, Report};
 use crate::task::{Lease, SendError};
 use crate::upload::{Upload, UploadEnd};
@@ -39,6 +40,8 @@ enum Failure {
     /// No task has received the request.
     Unsent(Cause),
     Repeatable,
+    /// The request is tried again if its password is right.
+    Unverified(Box<PasswordCheck>),
 }
 
 impl Exchange {
@@ -67,6 +70,12 @@ impl Exchange {
                 Ok(response) => return self.finish(response),
                 Err(Failure::Final(cause)) => break cause,
                 Err(Failure::Repeatable) => self.repeats += 1,
+                Err(Failure::Unverified(check)) => {
+                    if let Err(reply) = Box::pin(check.run()).await {
+                        let response = self.reply(reply);
+                        return self.finish(response);
+                    }
+                }
                 Err(Failure::Unsent(cause)) => {
                     // Few requests wait, so the box keeps the future of the others small.
                     if let Err(cause) = Box::pin(self.hold.until_next_try(&self.report.route, cause)).await {
@@ -84,7 +93,7 @@ impl Exchange {
     async fn try_once(&mut self) -> Result<Response<Source>, Failure> {
         const NO_TASK: Failure = Failure::Unsent(Cause::Rejected(Rejection::NoTask));
         let mut head = self.head.clone();
-        let how = match self.decide(&mut head) {
+        let how = match self.decide(&mut head)? {
             // The route is missing for a moment while it moves to another service.
             Action::Reply(Reply::Rejected(Rejection::NoRoute))
                 if self.hold.has_begun() || self.repeats > 0 =>
@@ -118,7 +127,7 @@ impl Exchange {
         }
     }
 
-    fn decide(&mut self, head: &mut request::Parts) -> Action {
+    fn decide(&mut self, head: &mut request::Parts) -> Result<Action, Failure> {
         let session = &self.session;
         let table = session.shared.routes.table();
         let decision = table
@@ -127,12 +136,18 @@ impl Exchange {
         if decision.route.is_some() {
             self.report.route = table.route(decision.route);
         }
-        decision.action
+        let Some(login) = decision.login else { return Ok(decision.action) };
+        match table.logins.begin(&login) {
+            Ok(None) => Ok(decision.action),
+            Ok(Some(check)) => Err(Failure::Unverified(Box::new(check))),
+            Err(rejection) => Ok(Action::Reply(login.reply(rejection))),
+        }
     }
 
     fn reply(&mut self, reply: Reply) -> Response<Source> {
         self.report.outcome.cause = match reply {
             Reply::Rejected(rejection) => Some(Cause::Rejected(rejection)),
+            Reply::Prompt(_) => Some(Cause::Rejected(Rejection::Unauthorized)),
             _ => None,
         };
         let (head, text) = reply.into_response().into_parts();

@@ -64,7 +64,22 @@ impl ProxyClient {
         table: RouteTable,
         certificates: Option<BTreeMap<SiteName, KeyText>>,
     ) -> Result<Vec<(SiteName, String)>, ControlError> {
-        match self.call(Request::Configure { table, certificates }, Vec::new()).await? {
+        if !table.has_logins() {
+            return self.send_table(Request::Configure { table, certificates }).await;
+        }
+        let request =
+            Request::ConfigureWithLogins { table: table.clone(), certificates: certificates.clone() };
+        match self.send_table(request).await {
+            // The last table of an older proxy may have these routes without a login.
+            Err(ControlError::Rejected(_)) => {
+                self.send_table(Request::Configure { table: table.with_logins_closed(), certificates }).await
+            }
+            result => result,
+        }
+    }
+
+    async fn send_table(&mut self, request: Request) -> Result<Vec<(SiteName, String)>, ControlError> {
+        match self.call(request, Vec::new()).await? {
             (Response::Configured { unusable }, _) => Ok(unusable),
             _ => Err(unexpected_response()),
         }

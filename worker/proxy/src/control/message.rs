@@ -20,6 +20,11 @@ pub(super) enum Request {
         table: RouteTable,
         certificates: Option<BTreeMap<SiteName, KeyText>>,
     },
+    /// Replaces `Configure` if a route has a login, so that a proxy which would skip that field rejects the request.
+    ConfigureWithLogins {
+        table: RouteTable,
+        certificates: Option<BTreeMap<SiteName, KeyText>>,
+    },
     /// Comes with the listeners. A proxy accepts this once.
     Start(ProxySetup),
     GetListeners,

@@ -82,7 +82,11 @@ impl Server {
 
     fn respond(&self, frame: Frame) -> io::Result<(Response, Vec<OwnedFd>)> {
         let response = match frame.decode::<Request>()? {
-            Request::Configure { table, certificates } => {
+            Request::Configure { table, certificates }
+            | Request::ConfigureWithLogins { table, certificates } => {
+                if self.proxy.would_lose_login(&table) {
+                    return Err(io::Error::other("it keeps its logins until a manager sends the routes"));
+                }
                 // The certificates come first, so that a new route has its own from the start.
                 let unusable = certificates.map(|all| self.proxy.set_certificates(&all)).unwrap_or_default();
                 self.proxy.set_table(table);

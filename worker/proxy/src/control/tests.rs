@@ -3,7 +3,7 @@ use super::{FileId, Listeners, ProxyClient, ProxySetup, report_failure, serve};
 use std::net::TcpListener;
 use std::time::Duration;
 use swarm_channel::Frame;
-use swarm_http::RouteTable;
+use swarm_http::{RouteEntry, RouteTable};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
@@ -64,4 +64,51 @@ async fn daemon_learns_why_the_proxy_cannot_run() {
     let (mut client, socket) = ProxyClient::create(dir.path()).await.unwrap();
     tokio::spawn(report_failure(socket, "no such user".into()));
     assert_eq!(client.ping().await.unwrap_err().to_string(), "no such user");
+}
+
+fn table_with_login() -> RouteTable {
+    let routes = ["a.test:1", "host=a.test,path=/admin,target=1,basic_auth=users", "*.a.test:1"];
+    let entry = |route: &str| RouteEntry {
+        route: route.parse().unwrap(),
+        targets: vec!["127.0.0.1:1".parse().unwrap()],
+    };
+    RouteTable { routes: routes.map(entry).into(), user_files: Some([].into()), ..RouteTable::default() }
+}
+
+/// Plays a proxy that knows only `Configure`, and returns the table that it accepts.
+async fn serve_as_older_proxy(socket: std::os::unix::net::UnixListener) -> RouteTable {
+    let (_, mut stream) = swarm_channel::accept_parent(socket).await.unwrap();
+    loop {
+        if let Ok(Request::Configure { table, .. }) = Frame::receive(&mut stream).await.unwrap().decode() {
+            let response = Response::Configured { unusable: Vec::new() };
+            Frame::new(&response, Vec::new()).unwrap().send(&mut stream).await.unwrap();
+            return table;
+        }
+        Frame::new(&Response::Failed(String::new()), Vec::new()).unwrap().send(&mut stream).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn older_proxy_gets_no_task_for_a_login_or_a_shorter_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut client, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    let proxy = tokio::spawn(serve_as_older_proxy(socket));
+    client.configure(table_with_login(), None).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(proxy.await.unwrap().routes.iter().map(|entry| entry.targets.len())),
+        [0, 0, 1]
+    );
+}
+
+#[tokio::test]
+async fn table_without_users_cannot_remove_a_login() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut client, socket) = ProxyClient::create(dir.path()).await.unwrap();
+    tokio::spawn(serve(socket));
+    let mut table = table_with_login();
+    client.configure(table.clone(), None).await.unwrap();
+    client.configure(RouteTable { user_files: None, ..table.clone() }, None).await.unwrap();
+    table.routes[1].route.basic_auth = None;
+    client.configure(RouteTable { user_files: None, ..table.clone() }, None).await.unwrap_err();
+    client.configure(table, None).await.unwrap();
 }

@@ -4,6 +4,7 @@
 mod clients;
 mod fixture;
 mod http2;
+mod logins;
 mod messages;
 mod slow;
 mod tasks;

@@ -33,7 +33,7 @@ pub(crate) struct SavedAssignment {
 ///
 /// - the secrets of pairs, from which IPsec keys are derived (see `PairSecret` in `core/model/src/esp.rs`)
 /// - the keys of gossip, which have their own file in memory
-/// - the certificates and keys of HTTP routes
+/// - the certificates, keys and password hashes of HTTP routes
 /// - logins for registries: containers start again without pulling their image
 /// - the cluster's root CAs, because they are valid only as a manager sends them
 /// - on a locked manager, the specs and output of tasks: see `task_specs`
@@ -92,6 +92,7 @@ impl FileEncoder {
 fn without_unused(mut whole: v1::CompleteAssignment) -> v1::CompleteAssignment {
     whole.pairs.clear();
     whole.edge.iter_mut().for_each(|edge| edge.certificates.clear());
+    whole.edge.iter_mut().for_each(|edge| edge.user_files.clear());
     whole.defaults.iter_mut().for_each(|defaults| defaults.roots.clear());
     whole
 }
@@ -105,13 +106,13 @@ fn without_secret(change: Change) -> Option<Change> {
             gossip_keys: Vec::new(),
             ..settings
         })),
-        Change::Edge(edge) => Some(Change::Edge(edge.map(without_certificates))),
+        Change::Edge(edge) => Some(Change::Edge(edge.map(without_route_secrets))),
         other => Some(other),
     }
 }
 
-fn without_certificates(edge: Arc<EdgeAssignment>) -> Arc<EdgeAssignment> {
-    Arc::new(EdgeAssignment { certificates: None, ..Arc::unwrap_or_clone(edge) })
+fn without_route_secrets(edge: Arc<EdgeAssignment>) -> Arc<EdgeAssignment> {
+    Arc::new(EdgeAssignment { certificates: None, user_files: None, ..Arc::unwrap_or_clone(edge) })
 }
 
 pub(super) fn decode(decoder: &mut AssignmentDecoder, bytes: &[u8]) -> Result<NodeAssignment, String> {
@@ -142,7 +143,7 @@ fn read(path: &Path) -> Result<Option<NodeAssignment>, String> {
         tracing::warn!("cannot load the latest assignment changes from {}: {why}", path.display());
     }
     // The file does not distinguish omitted certificates from an empty list, which would make the proxy drop those that it has.
-    assigned.edge = assigned.edge.take().map(without_certificates);
+    assigned.edge = assigned.edge.take().map(without_route_secrets);
     Ok(Some(assigned))
 }
 
@@ -256,6 +257,7 @@ mod tests {
             routes: Vec::new(),
             challenges: Vec::new(),
             certificates: Some([("example.com".parse().unwrap(), KeyText("PRIVATE".into()))].into()),
+            user_files: Some([("users".into(), KeyText("PRIVATE".into()))].into()),
         }));
         let mut encoder = FileEncoder::default();
         let mut written = encoder.whole(&NodeAssignment { edge: edge.clone(), ..NodeAssignment::default() });

@@ -14,7 +14,7 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
 use crate::stdio::say;
-use crate::verbs::route::wait::until_routes_work;
+use crate::verbs::route::wait::until_routes_and_logins_work;
 use std::time::Duration;
 use swarm_proto::v1::{self, ReleaseState, ReleaseWait};
 use tokio::time::{Instant, sleep, timeout};
@@ -60,7 +60,9 @@ impl Follower<'_> {
         let snapshot = &Snapshot::read_or_warn(client, stack).await;
         Report { command: client.command(), stack, progress, snapshot, display: &display }.print()?;
         let routed = snapshot.services.values().filter(|service| !service.urls.is_empty());
-        match until_routes_work(client, routed.map(|service| service.name.clone()).collect()).await {
+        // Without the plan, any login may be new.
+        match until_routes_and_logins_work(client, routed.map(|service| service.name.clone()).collect()).await
+        {
             Err(error) if error.exit_code() == exit::NOT_PERMITTED => Ok(()),
             result => result,
         }

@@ -104,8 +104,8 @@ fn awaited(service: &Service, since: Revision) -> AwaitedService {
 fn copy_service(state: &State, service: &Service, kept: &mut Vec<ReleasedFile>) -> ReleasedService {
     let spec = &service.spec;
     let mounted = spec.files.iter().filter_map(|used| Some((state.file(&used.file)?, used.version)));
-    let certificates = spec.routes.iter().filter_map(|route| state.certificate_secret(route));
-    let used = mounted.chain(certificates.map(|secret| (secret, secret.version)));
+    let of_routes = spec.routes.iter().flat_map(|route| state.route_secrets(route));
+    let used = mounted.chain(of_routes.map(|secret| (secret, secret.version)));
     let own = used.filter(|(file, _)| file.stack == service.stack);
     let mut files = Vec::new();
     for file in own.filter_map(|(file, version)| copy_file(file, version)) {

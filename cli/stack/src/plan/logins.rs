@@ -1,0 +1,28 @@
+//! Finds the logins that a deploy adds or changes. The deploy succeeds only when every edge node has confirmed those.
+
+use super::{Comparison, Deployed};
+use crate::Stack;
+use crate::route_labels::of_labels;
+use std::collections::BTreeSet;
+use swarm_model::{HttpRoute, SecretOrConfigKind};
+use swarm_spec::ServiceSpec;
+
+/// The services with a route on which an edge node that missed the deploy would admit more users.
+pub fn find_stricter(stack: &Stack, deployed: &Deployed) -> BTreeSet<String> {
+    let served = deployed.services.values().flat_map(super::route_moves::served_routes);
+    let before: Vec<HttpRoute> = served.collect();
+    let is_stricter = |route: HttpRoute| route.is_stricter_than(&before) || has_new_users(route, deployed);
+    let stricter = stack.services.iter().filter(|service| of_labels(&service.spec.labels).any(is_stricter));
+    stricter.map(|service| service.name.clone()).collect()
+}
+
+fn has_new_users(route: HttpRoute, deployed: &Deployed) -> bool {
+    let secret = route.basic_auth.and_then(|name| deployed.files.get(&(SecretOrConfigKind::Secret, name)));
+    secret.is_some_and(|secret| secret.data != Comparison::Same)
+}
+
+/// True if `next` has a login for requests that `before` forwards without it.
+pub fn has_stricter_login(before: &ServiceSpec, next: &ServiceSpec) -> bool {
+    let before: Vec<HttpRoute> = of_labels(&before.labels).collect();
+    of_labels(&next.labels).any(|route| route.is_stricter_than(&before))
+}

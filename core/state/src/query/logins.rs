@@ -1,0 +1,62 @@
+//! Reads the logins of HTTP routes, and finds those that protect less than they seem to.
+
+use crate::State;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{HttpRoute, LOGIN_LEVEL, Node, RouteAction, Scheme, SecretOrConfig, StoredSpec};
+
+impl State {
+    /// The secrets that routes name in `basic_auth`, also queued routes.
+    pub fn login_secrets(&self) -> impl Iterator<Item = &SecretOrConfig> {
+        let routes = self.routed_services().flat_map(|service| &service.spec.routes);
+        let names: BTreeSet<&String> = routes.filter_map(|route| route.basic_auth.as_ref()).collect();
+        names.into_iter().filter_map(|name| self.secret_named(name))
+    }
+
+    pub fn edge_nodes_without_logins(&self) -> impl Iterator<Item = &Node> {
+        self.edge_nodes().filter(|node| node.features < LOGIN_LEVEL)
+    }
+
+    /// `before` has the routes of the spec that `spec` replaces.
+    pub fn login_warnings(&self, spec: &StoredSpec, before: &[HttpRoute]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for route in
+            before.iter().filter(|route| route.basic_auth.is_some() && self.becomes_open(route, spec))
+        {
+            warnings.push(format!("route \"{}\" loses its login, so anybody can reach it", route.name()));
+        }
+        for route in spec.routes.iter().filter(|route| route.basic_auth.is_some() && spec.routes != before) {
+            let name = route.name();
+            if route.scheme == Scheme::Http && self.http_settings().trusted_proxies.is_empty() {
+                warnings.push(format!("route \"{name}\" uses http, so its passwords travel in clear text"));
+            }
+            if let Some(open) = spec.routes.iter().find(|other| bypasses(other, route)) {
+                warnings.push(format!(
+                    "route \"{}\" has no login, and reaches the same pages as \"{name}\"",
+                    open.name()
+                ));
+            }
+        }
+        warnings
+    }
+
+    fn becomes_open(&self, route: &HttpRoute, spec: &StoredSpec) -> bool {
+        let others = self.routed_services().filter(|other| other.spec.name != spec.name);
+        let queued = others.flat_map(|other| &other.spec.routes).filter(|other| other.has_same_match(route));
+        let afterward: Vec<HttpRoute> = queued.chain(&spec.routes).cloned().collect();
+        route.served_by(&afterward).is_some_and(|next| next.target().is_some() && next.basic_auth.is_none())
+    }
+}
+
+/// True if `strip_path` gives the pages of `protected` a second path on their host. Both routes belong to one service.
+fn bypasses(open: &HttpRoute, protected: &HttpRoute) -> bool {
+    let strips = |route: &HttpRoute| {
+        route.path != "/" && matches!(route.action, RouteAction::Forward { strip_path: true, .. })
+    };
+    open.basic_auth.is_none()
+        && open.host == protected.host
+        && open.target() == protected.target()
+        && (strips(open) || (strips(protected) && open.path == "/"))
+}
