@@ -171,6 +171,20 @@ mod tests {
     }
 
     #[test]
+    fn later_file_keeps_a_login_unless_it_resets_it() {
+        let first = "services: {web: {image: a, x-ports: [{host: a.test, target: 1, basic_auth: u}]}}\nsecrets: {u: {file: ./s1}}";
+        for (routes, expected) in [
+            ("['a.test:2']", "0 host=a.test,target=2,basic_auth=shop_u"),
+            ("[{host: a.test, target: 2}]", "0 host=a.test,target=2,basic_auth=shop_u"),
+            ("[{host: a.test, target: 2, basic_auth: !reset null}]", "0 a.test:2/https"),
+            ("!override ['a.test:2']", "0 a.test:2/https"),
+        ] {
+            let second = format!("services: {{web: {{x-ports: {routes}}}}}");
+            assert_eq!(labels(&load(&[("first.yml", first), ("second.yml", &second)]).unwrap()), [expected]);
+        }
+    }
+
+    #[test]
     fn invalid_entry_is_rejected_with_its_line() {
         for (entries, expected) in [
             ("'53:5353/udp@host'", "publish a TCP or UDP port under `ports`"),

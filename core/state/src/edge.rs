@@ -1,13 +1,13 @@
 //! Derives the assignment of the edge nodes. The state keeps a copy, which all their sessions share.
 
 use crate::{CertificateSource, Event, Site, State};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     AssignedRoute, EdgeAssignment, Htpasswd, HttpChallenge, HttpRoute, KeyText, LOGIN_LEVEL,
-    MAX_CERTIFICATE_BYTES, Node, NodeId, Scheme, SecretOrConfig, Service, SiteName,
+    MAX_CERTIFICATE_BYTES, Node, NodeId, RouteAction, Scheme, SecretOrConfig, Service, SiteName,
 };
 
 type SecretsByHost<'s> = BTreeMap<&'s SiteName, &'s SecretOrConfig>;
@@ -15,7 +15,10 @@ type SecretsByHost<'s> = BTreeMap<&'s SiteName, &'s SecretOrConfig>;
 impl State {
     /// Updates the copy after an entry that has caused these events.
     pub(crate) fn refresh_edge(&mut self, events: &mut Vec<Event>) {
-        if !events.iter().any(|event| self.may_change_edge(event)) {
+        let has_task_event = events.iter().any(|event| matches!(event, Event::TaskChanged { .. }));
+        let may_change = events.iter().any(|event| self.may_change_edge(event))
+            || (has_task_event && self.logins_depend_on_tasks());
+        if !may_change {
             return;
         }
         let edge = self.derive_edge();
@@ -23,6 +26,23 @@ impl State {
             self.edge = edge;
             events.push(Event::EdgeChanged);
         }
+    }
+
+    /// True if outgoing tasks have a login that their service has dropped, or had one when the copy was made.
+    fn logins_depend_on_tasks(&self) -> bool {
+        let Some(edge) = &self.edge else { return false };
+        let is_dropped = |route: &HttpRoute, service: &Service| {
+            !service
+                .spec
+                .routes
+                .iter()
+                .any(|own| own.has_same_match(route) && own.basic_auth == route.basic_auth)
+        };
+        let mut served = edge.routes.iter().filter(|one| one.route.basic_auth.is_some());
+        served.any(|one| self.service(&one.service).is_some_and(|service| is_dropped(&one.route, service)))
+            || self
+                .routed_services()
+                .any(|service| self.outgoing_logins(service).any(|old| is_dropped(old, service)))
     }
 
     fn may_change_edge(&self, event: &Event) -> bool {
@@ -44,14 +64,23 @@ impl State {
         let (sites, former) = (self.sites(), self.former_secrets());
         let routes = self.routes().into_iter();
         let routes = routes.map(|(route, service)| assign(route, service, sites.get(&route.host)));
+        let mut routes: Vec<AssignedRoute> = routes.collect();
+        for service in self.routed_services() {
+            for old in self.outgoing_logins(service) {
+                keep_login(&mut routes, old, service);
+            }
+        }
+        let secrets: BTreeSet<&String> =
+            routes.iter().filter_map(|one| one.route.basic_auth.as_ref()).collect();
+        let user_files = secrets.into_iter().filter_map(|name| user_file(self.secret_named(name)?)).collect();
         Some(Arc::new(EdgeAssignment {
             http_port: cluster.settings.http.http_port,
             https_port: cluster.settings.http.https_port,
             trusted_proxies: cluster.settings.http.trusted_proxies.clone(),
-            routes: routes.collect(),
+            routes,
             challenges: challenges.chain([HttpChallenge::of_cluster(cluster.id)]).collect(),
             certificates: Some(sites.values().filter_map(|site| self.key_of(site, &former)).collect()),
-            user_files: Some(self.login_secrets().filter_map(user_file).collect()),
+            user_files: Some(user_files),
         }))
     }
 
@@ -97,6 +126,25 @@ impl State {
     pub(crate) fn edge_checks_logins(&self, node: &Node) -> Option<bool> {
         self.is_edge_node(node).then_some(node.features >= LOGIN_LEVEL)
     }
+}
+
+/// Routes change at once, but tasks later. So a path keeps the login of `old` if an open route would lead it to the same service.
+fn keep_login(routes: &mut Vec<AssignedRoute>, old: &HttpRoute, service: &Service) {
+    let serving =
+        routes.iter().filter(|one| one.route.may_lead_to(old)).max_by_key(|one| one.route.path.len());
+    let Some(open) = serving.filter(|one| one.service == service.id && one.route.basic_auth.is_none()) else {
+        return;
+    };
+    let mut kept = open.clone();
+    kept.route.basic_auth.clone_from(&old.basic_auth);
+    // With a longer path, the task would get another part of it.
+    if !matches!(kept.route.action, RouteAction::Forward { strip_path: true, .. }) {
+        kept.route.path.clone_from(&old.path);
+    }
+    routes.retain(|one| !one.route.has_same_match(&kept.route));
+    let position = routes
+        .partition_point(|one| (&one.route.host, &one.route.path) < (&kept.route.host, &kept.route.path));
+    routes.insert(position, kept);
 }
 
 /// A proxy closes a route whose file is missing or invalid.

@@ -1,5 +1,6 @@
 //! Records what a client's connection is waiting for. Requests only update counters, which the connection samples at each tick.
 
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
@@ -141,6 +142,14 @@ impl Drop for Busy {
             self.activity.requests.fetch_sub(1, Relaxed);
             self.activity.group_requests.fetch_sub(1, Relaxed);
         }
+    }
+}
+
+/// An IPv6 client usually has a whole /64.
+pub fn group_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
     }
 }
 

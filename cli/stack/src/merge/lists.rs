@@ -2,7 +2,7 @@
 
 use super::{fingerprint, merge_maps, text};
 use crate::keyed::keyed;
-use crate::yaml::{MergeTag, Node, Value};
+use crate::yaml::{Entry, MergeTag, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{HttpRoute, SiteName};
 
@@ -60,6 +60,37 @@ fn route_identity(item: &Node) -> Option<String> {
     }
     let host: SiteName = text(item, "host")?.trim().parse().ok()?;
     Some(format!("{host}{}", text(item, "path").unwrap_or_default().trim().trim_end_matches('/')))
+}
+
+/// A later route keeps the login of the one that it replaces, so that a file which only changes a port does not open a site.
+pub fn merge_routes(path: &[&str], before: Node, mut after: Node) -> Node {
+    if !matches!((&before.value, &after.value), (Value::List(_), Value::List(_))) {
+        return after;
+    }
+    let logins: BTreeMap<String, &Node> = before
+        .items()
+        .iter()
+        .filter_map(|item| Some((route_identity(item)?, item.get("basic_auth")?)))
+        .collect();
+    for item in after.items_mut() {
+        if let Some(secret) = route_identity(item).and_then(|name| logins.get(&name)) {
+            inherit_login(item, secret);
+        }
+    }
+    merge_lists(path, before, after)
+}
+
+fn inherit_login(route: &mut Node, secret: &Node) {
+    let at = route.at;
+    if let Some(short) = route.as_text().and_then(|text| text.parse::<HttpRoute>().ok()) {
+        let keys = short.to_keys().into_iter();
+        route.value = Value::Map(keys.map(|(key, value)| Entry::new(key, at, Value::Text(value))).collect());
+    }
+    if let Value::Map(entries) = &mut route.value
+        && !entries.iter().any(|entry| matches!(entry.key.as_str(), "basic_auth" | "redirect_to"))
+    {
+        entries.push(Entry { key: "basic_auth".into(), at: secret.at, node: secret.clone() });
+    }
 }
 
 /// Splits ranges into single ports before the merge, so that a later port can replace part of an earlier range, and the reverse.

@@ -4,7 +4,7 @@ mod lists;
 
 use crate::keyed::keyed;
 use crate::yaml::{Entry, MergeTag, Node, Value};
-use lists::{append, merge_hosts, merge_lists, merge_ports, merge_subnets};
+use lists::{append, merge_hosts, merge_lists, merge_ports, merge_routes, merge_subnets};
 use std::collections::BTreeSet;
 
 /// Merges two values at the same `path` from the top of the file. `after` takes precedence. Its tags stay in the result, because they
@@ -34,6 +34,7 @@ pub fn merge(path: &[&str], before: Node, after: Node) -> Node {
             merge_lists(path, before, after)
         }
         ["services", _, "pre_start"] => append(before, after),
+        ["services", _, "x-ports"] => merge_routes(path, before, after),
         ["services", _, "ports"] => merge_ports(path, before, after),
         ["services", _, "extra_hosts"] | ["services", _, "build", "extra_hosts"] => {
             merge_hosts(path, before, after)

@@ -7,11 +7,16 @@ use std::collections::BTreeSet;
 use swarm_model::{HttpRoute, SecretOrConfigKind};
 use swarm_spec::ServiceSpec;
 
-/// The services with a route on which an edge node that missed the deploy would admit more users.
-pub fn find_stricter(stack: &Stack, deployed: &Deployed) -> BTreeSet<String> {
+/// The services with a route on which an edge node that missed the deploy would admit more users. A deploy without changes may be
+/// the retry of one whose login was not confirmed, so all its logins count.
+pub fn find_stricter(stack: &Stack, deployed: &Deployed, is_unchanged: bool) -> BTreeSet<String> {
     let served = deployed.services.values().flat_map(super::route_moves::served_routes);
     let before: Vec<HttpRoute> = served.collect();
-    let is_stricter = |route: HttpRoute| route.is_stricter_than(&before) || has_new_users(route, deployed);
+    let is_stricter = |route: HttpRoute| {
+        (is_unchanged && route.basic_auth.is_some())
+            || route.is_stricter_than(&before)
+            || has_new_users(route, deployed)
+    };
     let stricter = stack.services.iter().filter(|service| of_labels(&service.spec.labels).any(is_stricter));
     stricter.map(|service| service.name.clone()).collect()
 }

@@ -57,7 +57,7 @@ pub struct Plan {
     pub cleanup: Vec<Step>,
     /// The services that get a route while another one still serves it.
     pub route_takers: BTreeSet<String>,
-    /// The services with a route that is served already, and gets a login or other users.
+    /// The services with a route that is served already, and gets a login or other users. Without changes, all that have a login.
     pub stricter_logins: BTreeSet<String>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
@@ -176,13 +176,14 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         .filter(|name| deployed.services.contains_key(*name))
         .cloned()
         .collect();
+    let is_unchanged = steps.iter().chain(&cleanup).all(|step| step.action == Action::KeepService);
     Ok(Plan {
         stack: name.into(),
         restores: stack.restores,
         steps,
         cleanup,
         route_takers,
-        stricter_logins: logins::find_stricter(stack, deployed),
+        stricter_logins: logins::find_stricter(stack, deployed, is_unchanged),
         blocking_orphans: orphans::blocking(&orphans, stack, deployed),
         orphans,
         inactive,
@@ -191,6 +192,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
             warnings::find(name, stack, deployed),
             data::warnings(&data, stack, deployed),
             order_warnings,
+            moves.iter().filter_map(route_moves::RouteMove::warn_of_lost_login).collect(),
         ]
         .concat(),
         new_writers: data.new_writers,

@@ -106,6 +106,14 @@ impl RouteMove<'_> {
         Err(vec![Problem::new(self.taker.at, text)])
     }
 
+    pub fn warn_of_lost_login(&self) -> Option<Problem> {
+        self.route.basic_auth.as_ref()?;
+        let next =
+            route_labels::of_labels(&self.taker.spec.labels).find(|next| next.has_same_match(&self.route))?;
+        let text = format!("route \"{}\" loses its login, so anybody can reach it", next.name());
+        (next.basic_auth.is_none() && next.target().is_some()).then(|| Problem::new(self.taker.at, text))
+    }
+
     pub fn warn_of_gap(&self) -> Problem {
         let Self { route, holder, taker } = self;
         let text = format!(

@@ -148,7 +148,8 @@ fn plan_names_a_changed_login_and_awaits_only_a_stricter_one() {
 fn new_users_update_only_the_secret_and_are_awaited() {
     let file = web(WITH_LOGIN);
     let mut deployed = cluster_with(&file);
-    assert!(plan_for(&file, &deployed).stricter_logins.is_empty());
+    assert!(plan_for(&file, &deployed).stricter_logins.contains("shop_web"), "a retry must not pass");
+    assert!(plan_for(&file.replace("image: w", "image: x"), &deployed).stricter_logins.is_empty());
     deployed.files.values_mut().for_each(|secret| secret.data = Comparison::Different);
     let plan = plan_for(&file, &deployed);
     assert_eq!(plan.lines(), ["~ secret shop_tls: data"]);
@@ -175,4 +176,11 @@ fn move_with_a_gap_is_rejected_if_a_shorter_path_would_skip_the_login() {
     assert!(plan_for(&file(""), &deployed).route_takers.contains("shop_admin"));
     let conflicts = plan("shop", &one(&file("depends_on: [web]")), &deployed, false).unwrap_err();
     assert!(conflicts[0].text.contains("without its login"), "{conflicts:?}");
+}
+
+#[test]
+fn route_that_moves_without_its_login_gets_a_warning() {
+    let renamed = one("services: {app: {image: w, x-ports: ['a.test:80']}}");
+    let warnings = plan("shop", &renamed, &cluster_with(&web(WITH_LOGIN)), true).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.text.contains("loses its login")), "{warnings:?}");
 }

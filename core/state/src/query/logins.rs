@@ -5,14 +5,26 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{HttpRoute, LOGIN_LEVEL, Node, RouteAction, Scheme, SecretOrConfig, StoredSpec};
+use swarm_model::{HttpRoute, LOGIN_LEVEL, Node, RouteAction, Scheme, SecretOrConfig, Service, StoredSpec};
 
 impl State {
-    /// The secrets that routes name in `basic_auth`, also queued routes.
+    /// The secrets that routes name in `basic_auth`, also queued routes and those of outgoing tasks.
     pub fn login_secrets(&self) -> impl Iterator<Item = &SecretOrConfig> {
-        let routes = self.routed_services().flat_map(|service| &service.spec.routes);
+        let routes = self
+            .routed_services()
+            .flat_map(|service| service.spec.routes.iter().chain(self.outgoing_logins(service)));
         let names: BTreeSet<&String> = routes.filter_map(|route| route.basic_auth.as_ref()).collect();
         names.into_iter().filter_map(|name| self.secret_named(name))
+    }
+
+    /// The routes with a login of the earlier versions that still have live tasks, newest first.
+    pub(crate) fn outgoing_logins<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s HttpRoute> {
+        let runs =
+            move |version| self.tasks_of(&service.id).any(|task| task.is_live() && task.version == version);
+        let earlier = service.earlier.iter().rev();
+        let running =
+            earlier.filter(move |(version, spec)| logins_of(spec).next().is_some() && runs(**version));
+        running.flat_map(|(_, spec)| logins_of(spec))
     }
 
     pub fn edge_nodes_without_logins(&self) -> impl Iterator<Item = &Node> {
@@ -44,10 +56,17 @@ impl State {
 
     fn becomes_open(&self, route: &HttpRoute, spec: &StoredSpec) -> bool {
         let others = self.routed_services().filter(|other| other.spec.name != spec.name);
-        let queued = others.flat_map(|other| &other.spec.routes).filter(|other| other.has_same_match(route));
-        let afterward: Vec<HttpRoute> = queued.chain(&spec.routes).cloned().collect();
-        route.served_by(&afterward).is_some_and(|next| next.target().is_some() && next.basic_auth.is_none())
+        let is_moving = others.flat_map(|other| &other.spec.routes).any(|other| other.has_same_match(route));
+        // The plan of a deploy warns about a route that moves.
+        !is_moving
+            && route
+                .served_by(&spec.routes)
+                .is_some_and(|next| next.target().is_some() && next.basic_auth.is_none())
     }
+}
+
+fn logins_of(spec: &StoredSpec) -> impl Iterator<Item = &HttpRoute> {
+    spec.routes.iter().filter(|route| route.basic_auth.is_some())
 }
 
 /// True if `strip_path` gives the pages of `protected` a second path on their host. Both routes belong to one service.

@@ -83,7 +83,12 @@ impl State {
     /// The services whose containers mount a secret or config, or get it when they start again.
     pub(crate) fn services_using(&self, file: SecretOrConfigId) -> impl Iterator<Item = &Service> {
         self.services().filter(move |service| {
-            let mut of_routes = service.spec.routes.iter().flat_map(|route| self.route_secrets(route));
+            let mut of_routes = service
+                .spec
+                .routes
+                .iter()
+                .chain(self.outgoing_logins(service))
+                .flat_map(|route| self.route_secrets(route));
             has_file(&service.spec, &file)
                 || of_routes.any(|secret| secret.id == file)
                 || self.tasks_of(&service.id).any(|task| self.uses_of(task).any(|used| used.file == file))

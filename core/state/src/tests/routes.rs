@@ -350,3 +350,26 @@ fn lost_or_ineffective_login_gets_a_warning() {
         assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{routes:?}: {text}");
     }
 }
+
+#[test]
+fn dropped_login_stays_until_the_tasks_of_its_version_stop() {
+    let logins = |log: &Log| {
+        let routes = log.state.edge().unwrap().routes.iter();
+        Vec::from_iter(routes.filter(|one| one.route.basic_auth.is_some()).map(|one| one.route.name()))
+    };
+    for (next, is_exit) in [("a.test:90", false), ("host=a.test,path=/admin,target=90", true)] {
+        let mut log = Log::with_engines();
+        log.ask(file(5, SecretOrConfigKind::Secret, "users", 1));
+        accept(&mut log, service(1, routed(1, 1, &["a.test:80", ADMIN])));
+        log.place(1, 1, (1, 1));
+        accept(&mut log, change(1, routed(1, 1, &[next])));
+        assert_eq!(logins(&log), ["a.test/admin"]);
+        assert!(matches!(log.refused(Command::RemoveFile { file: id(5) }), Refusal::FileInUse { .. }));
+        if is_exit {
+            log.report(1, 1, TaskState::Failed);
+        } else {
+            accept(&mut log, Command::StopTasks(vec![task_id(1)]));
+        }
+        assert!(logins(&log).is_empty());
+    }
+}

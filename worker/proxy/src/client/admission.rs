@@ -3,10 +3,10 @@
 //! At the limit, a new connection evicts the oldest one that has no request. If all are busy, it evicts the newest one of the address
 //! that has the most, so that a single client cannot lock the others out.
 
-use crate::activity::Activity;
+use crate::activity::{Activity, group_of};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use tokio::task::AbortHandle;
@@ -107,13 +107,5 @@ impl Connections {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.admission.0.lock().remove(self.number);
-    }
-}
-
-/// An IPv6 client usually has a whole /64.
-pub fn group_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
     }
 }

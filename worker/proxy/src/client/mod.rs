@@ -10,7 +10,7 @@ mod session;
 mod socket;
 mod watchdog;
 
-pub use admission::{Admission, Slot, group_of};
+pub use admission::{Admission, Slot};
 
 use crate::activity::Activity;
 use crate::limits::Limits;

@@ -3,7 +3,7 @@
 mod queue;
 mod users;
 
-use crate::client::group_of;
+use crate::activity::group_of;
 use queue::{CheckQueue, Ticket};
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZero;
