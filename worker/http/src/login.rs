@@ -74,6 +74,7 @@ pub struct RouteLogins {
     own: Option<Arc<HttpRoute>>,
     /// The longer paths of the host that have another login.
     below: Vec<Arc<HttpRoute>>,
+    host_has_other_login: bool,
 }
 
 impl RouteLogins {
@@ -90,6 +91,9 @@ impl RouteLogins {
         Self {
             own: protected.iter().find(|other| other.has_same_match(route)).cloned(),
             below: below.cloned().collect(),
+            host_has_other_login: protected
+                .iter()
+                .any(|other| other.host == route.host && other.basic_auth != route.basic_auth),
         }
     }
 
@@ -107,10 +111,13 @@ impl RouteLogins {
     /// The route whose login a request for `path` needs. Fails if it would need those of two secrets.
     fn needed_for(&self, path: &str) -> Result<Option<&Arc<HttpRoute>>, Rejection> {
         let mut needed = self.own.as_ref();
-        if self.below.is_empty() {
+        if !self.host_has_other_login {
             return Ok(needed);
         }
         for reading in readings(path) {
+            if may_ascend(&reading) {
+                return Err(Rejection::DotSegment);
+            }
             let segments: Vec<&str> = significant_segments(&reading).collect();
             for route in self.below.iter().filter(|route| route.covers(segments.iter().copied())) {
                 if needed.get_or_insert(route).basic_auth != route.basic_auth {
@@ -120,6 +127,12 @@ impl RouteLogins {
         }
         Ok(needed)
     }
+}
+
+/// True if a segment of the decoded path is `..` for a server that cuts or trims it.
+fn may_ascend(path: &str) -> bool {
+    let mut names = path.split(['/', '\\']).filter_map(|segment| segment.split([';', '?', '#', '\0']).next());
+    names.any(|name| name.trim() == "..")
 }
 
 /// The decoded paths that servers make of `path`.
@@ -171,6 +184,9 @@ mod tests {
         assert_eq!(secret_for(2, "/admin/open/x"), Ok(None));
         assert_eq!(secret_for(3, "/admin/root"), Ok(Some("root".into())));
         assert_eq!(secret_for(1, "/admin//root"), Err(Rejection::InvalidTarget));
+        for path in ["/admin/open/..%3f", "/admin/open/..%00", "/admin/open/..%20/"] {
+            assert_eq!(secret_for(2, path), Err(Rejection::DotSegment));
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use swarm_model::{HttpRoute, RouteAction, Scheme, SiteName};
 
@@ -90,13 +90,18 @@ impl Router {
         }
     }
 
-    /// True if the table has every login of this router.
+    /// True if the table leaves the routes of all hosts with a login as they are.
     pub fn has_logins_within(&self, table: &RouteTable) -> bool {
-        let is_same = |one: &HttpRoute, other: &HttpRoute| {
-            one.has_same_match(other) && one.basic_auth == other.basic_auth
-        };
-        let mut protected = self.logins.iter().filter_map(RouteLogins::own);
-        protected.all(|route| table.routes.iter().any(|entry| is_same(&entry.route, route)))
+        let hosts: BTreeSet<&SiteName> =
+            self.logins.iter().filter_map(RouteLogins::own).map(|route| &route.host).collect();
+        hosts.into_iter().all(|host| self.has_same_routes(host, table))
+    }
+
+    fn has_same_routes(&self, host: &SiteName, table: &RouteTable) -> bool {
+        let mut given =
+            Vec::from_iter(table.routes.iter().map(|entry| &entry.route).filter(|route| route.host == *host));
+        given.sort_by_key(|route| Reverse(route.path.len()));
+        self.sites.get(host.as_str()).is_some_and(|site| site.routes.iter().map(|(_, route)| route).eq(given))
     }
 
     pub fn is_trusted_proxy(&self, client: &Client) -> bool {

@@ -108,6 +108,9 @@ async fn table_without_users_cannot_remove_a_login() {
     let mut table = table_with_login();
     client.configure(table.clone(), None).await.unwrap();
     client.configure(RouteTable { user_files: None, ..table.clone() }, None).await.unwrap();
+    let mut with_exception = RouteTable { user_files: None, ..table.clone() };
+    with_exception.routes[2].route = "host=a.test,path=/admin/open,target=1".parse().unwrap();
+    client.configure(with_exception, None).await.unwrap_err();
     table.routes[1].route.basic_auth = None;
     client.configure(RouteTable { user_files: None, ..table.clone() }, None).await.unwrap_err();
     client.configure(table, None).await.unwrap();
