@@ -1,11 +1,9 @@
-//! Gathers what happens to a request, and reports it once, however the request ends.
+//! What has happened to one request.
 
-use crate::routes::Route;
 use http::header::HOST;
 use http::{Method, request};
 use std::net::{IpAddr, SocketAddrV4};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use swarm_http::Cause;
 
 /// The client has left before the response. The number is nginx's.
@@ -62,24 +60,4 @@ impl Outcome {
 
 fn cut(text: &str, max_bytes: usize) -> &str {
     (0..=text.len().min(max_bytes)).rev().find_map(|end| text.get(..end)).unwrap_or_default()
-}
-
-/// Gives the outcome to the route when it is dropped.
-pub struct Report {
-    pub outcome: Outcome,
-    pub route: Arc<Route>,
-    began: Instant,
-}
-
-impl Report {
-    pub fn new(outcome: Outcome, route: Arc<Route>) -> Self {
-        Self { outcome, route, began: Instant::now() }
-    }
-}
-
-impl Drop for Report {
-    fn drop(&mut self) {
-        self.outcome.duration = self.began.elapsed();
-        self.route.record(&self.outcome);
-    }
 }

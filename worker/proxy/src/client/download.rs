@@ -1,8 +1,8 @@
 //! Passes the body of a response on to a client.
 
+use super::report::Report;
 use crate::activity::Busy;
 use crate::inbound::{BrokenBody, Inbound, NextFrame};
-use crate::outcome::Report;
 use crate::task::Lease;
 use bytes::Bytes;
 use http_body::{Body, SizeHint};

@@ -4,11 +4,12 @@
 
 use super::download::{Download, Relay, Source};
 use super::hold::Hold;
+use super::report::Report;
 use super::session::{Session, Tunnel};
 use crate::activity::Busy;
 use crate::inbound::Inbound;
 use crate::login::PasswordCheck;
-use crate::outcome::{Outcome, Report};
+use crate::outcome::Outcome;
 use crate::task::{Lease, SendError};
 use crate::upload::{Upload, UploadEnd};
 use bytes::Bytes;

@@ -6,6 +6,7 @@ mod exchange;
 mod hold;
 mod http1;
 mod http2;
+mod report;
 mod session;
 mod socket;
 mod watchdog;
