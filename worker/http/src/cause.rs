@@ -33,6 +33,7 @@ impl Cause {
     pub fn rejection(self) -> Rejection {
         match self {
             Self::Rejected(rejection) => rejection,
+            Self::ClientLeft => Rejection::InvalidBody,
             Self::TooManyHeld => Rejection::NoTask,
             Self::Refused | Self::ConnectTimeout | Self::NoPath | Self::NoSockets => Rejection::Unreachable,
             _ => Rejection::InvalidResponse,

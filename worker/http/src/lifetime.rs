@@ -2,26 +2,32 @@
 //!
 //! HTTP does not mark an endless response, so this goes by the head. In doubt, a response gets time to end.
 
+use crate::rewrite::Forward;
 use http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, Method, StatusCode, response};
 use std::time::Duration;
 use swarm_model::BackendProtocol;
 
-/// For a response of unknown length, which can be an export as well as a feed.
+/// For a request that may change something, and whose result comes in pieces.
 const UNKNOWN: Duration = Duration::from_secs(30);
+/// A GET that takes longer is likely a feed or a long poll, which its client opens again at the next task.
+const FEED: Duration = Duration::from_secs(10);
 /// A single gRPC message follows its head at once.
 const GRPC: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lifetime {
     Finite,
+    /// Finite. But after this time, repeating it at the next task is better than holding all other requests of the route.
+    RepeatableAfter(Duration),
     EndlessAfter(Duration),
 }
 
 impl Lifetime {
     /// Applies until the response begins. A gRPC stream has no response head before its first message.
-    pub fn of_request(protocol: BackendProtocol) -> Self {
-        match protocol {
+    pub fn of_request(how: Forward) -> Self {
+        match how.protocol {
+            _ if how.is_repeatable => Self::RepeatableAfter(FEED),
             BackendProtocol::Http1 => Self::Finite,
             BackendProtocol::H2c => Self::EndlessAfter(UNKNOWN),
         }
@@ -43,6 +49,8 @@ impl Lifetime {
             Self::EndlessAfter(Duration::ZERO)
         } else if has_type("application/grpc") {
             Self::EndlessAfter(GRPC)
+        } else if method == Method::GET {
+            Self::EndlessAfter(FEED)
         } else {
             Self::EndlessAfter(UNKNOWN)
         }

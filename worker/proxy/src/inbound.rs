@@ -1,5 +1,6 @@
 //! The body that a client or a task sends, in either version of HTTP.
 
+use crate::broken_body::BrokenBody;
 use crate::http2::Inbox;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -12,10 +13,6 @@ pub enum Inbound {
     Http1(Incoming),
     Http2(Inbox),
 }
-
-#[derive(Debug, thiserror::Error)]
-#[error("the body is malformed or incomplete")]
-pub struct BrokenBody;
 
 pub type NextFrame = Poll<Option<Result<Frame<Bytes>, BrokenBody>>>;
 
@@ -32,8 +29,8 @@ impl Body for Inbound {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {
         match self.get_mut() {
             Self::Empty => Poll::Ready(None),
-            Self::Http1(body) => Pin::new(body).poll_frame(cx).map_err(|_| BrokenBody),
-            Self::Http2(inbox) => inbox.poll_frame(cx).map(Result::transpose).map_err(|_| BrokenBody),
+            Self::Http1(body) => Pin::new(body).poll_frame(cx).map_err(BrokenBody::from),
+            Self::Http2(inbox) => inbox.poll_frame(cx).map(Result::transpose).map_err(BrokenBody::from),
         }
     }
 

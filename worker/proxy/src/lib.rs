@@ -10,6 +10,7 @@
 //! - `control/`: both ends of the control socket
 
 mod activity;
+mod broken_body;
 mod client;
 pub mod control;
 mod filtered;

@@ -21,7 +21,9 @@ pub struct Windows {
 
 pub const FIRST_WINDOWS: Windows = Windows { stream: 256 << 10, connection: 960 << 10 };
 /// For a client with a large upload, which advances by one window per round trip.
-pub const WIDE_WINDOWS: Windows = Windows { stream: 2 << 20, connection: 5 << 20 };
+pub const WIDE_WINDOWS: Windows = Windows { stream: 2 << 20, connection: 7 << 20 };
+/// For such a client while `Limits::max_wide_connections` others have the wide windows.
+pub const MEDIUM_WINDOWS: Windows = Windows { stream: 768 << 10, ..FIRST_WINDOWS };
 
 /// The bounds that tests shorten.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +62,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_connections: 10_000,
-            max_wide_connections: 150,
+            max_wide_connections: 100,
             max_client_requests: 5_000,
             max_held_requests: 4_096,
             tick: Duration::from_secs(1),

@@ -16,9 +16,10 @@ use hyper::{client, server};
 use std::time::Duration;
 use swarm_http::MAX_FRAME_BYTES;
 
-/// After the proxy has reset a stream, frames for it are still on their way, and must not count as errors.
-const RESET_MEMORY: Duration = Duration::from_secs(30);
-const REMEMBERED_RESETS: usize = 2 * MAX_STREAMS as usize;
+/// After the proxy has reset a stream, frames for it are still on their way, and must not count as errors. While its list is full, h2
+/// remembers no further reset, so the time is short.
+const RESET_MEMORY: Duration = Duration::from_secs(2);
+const REMEMBERED_RESETS: usize = 8 * MAX_STREAMS as usize;
 /// A browser can cancel all its streams several times while its uplink stalls. The limit is per round of `http2/input.rs`.
 const MAX_UNSEEN_CANCELS: usize = 8 * MAX_STREAMS as usize;
 /// A client's malformed streams, per connection.

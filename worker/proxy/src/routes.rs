@@ -158,11 +158,14 @@ impl Routes {
     }
 
     pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
+        let last: Vec<Arc<Task>> =
+            self.table().routes.iter().flat_map(|route| route.stopping.load().to_vec()).collect();
+        let now = std::time::Instant::now();
         let tasks = self.tasks.lock();
         tasks
             .values()
             .filter_map(Weak::upgrade)
-            .filter(|task| task.requests.has_finite())
+            .filter(|task| task.requests.are_awaited(last.iter().any(|one| Arc::ptr_eq(one, task)), now))
             .map(|task| task.address)
             .collect()
     }

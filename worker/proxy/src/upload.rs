@@ -1,19 +1,19 @@
 //! Passes the body of a request on to a task, and records how it ended.
 
 use crate::activity::{Activity, Busy};
-use crate::inbound::Inbound;
+use crate::broken_body::BrokenBody;
+use crate::inbound::{Inbound, NextFrame};
 use bytes::Bytes;
-use http_body::{Body, Frame, SizeHint};
-use std::io;
+use http_body::{Body, SizeHint};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use swarm_http::{BodyLength, Rejection, filter_request_trailers};
+use swarm_http::{BodyLength, Cause, Rejection, filter_request_trailers};
 use tokio::time::{Sleep, sleep};
 
 /// It is unset while the body is still arriving. An error is the client's fault.
-pub type UploadEnd = Arc<OnceLock<Result<(), Rejection>>>;
+pub type UploadEnd = Arc<OnceLock<Result<(), Cause>>>;
 
 /// The default is an empty body.
 #[derive(Default)]
@@ -59,28 +59,28 @@ impl Upload {
 }
 
 impl Stream {
-    fn finish(&self, result: Result<(), Rejection>) {
+    fn finish(&self, result: Result<(), Cause>) {
         if self.end.set(result).is_ok() && result.is_ok() {
             self.busy.note_whole_body();
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Rejection>>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> NextFrame {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             self.stall = None;
-            return Poll::Ready(frame.map(|frame| frame.map_err(|_| Rejection::InvalidBody)));
+            return Poll::Ready(frame);
         }
         let Some(patience) = self.patience else { return Poll::Pending };
         ready!(self.stall.get_or_insert_with(|| Box::pin(sleep(patience))).as_mut().poll(cx));
-        Poll::Ready(Some(Err(Rejection::StalledBody)))
+        Poll::Ready(Some(Err(BrokenBody::Stalled)))
     }
 }
 
 impl Body for Upload {
     type Data = Bytes;
-    type Error = io::Error;
+    type Error = BrokenBody;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {
         let Some(stream) = &mut self.0 else { return Poll::Ready(None) };
         let mut next = ready!(stream.poll_next(cx));
         if let Some(Ok(frame)) = &mut next
@@ -90,10 +90,12 @@ impl Body for Upload {
         }
         match &next {
             Some(Ok(frame)) if frame.is_data() && !stream.body.is_end_stream() => {}
-            Some(Err(rejection)) => stream.finish(Err(*rejection)),
+            Some(Err(BrokenBody::Malformed)) => stream.finish(Err(Cause::Rejected(Rejection::InvalidBody))),
+            Some(Err(BrokenBody::Stalled)) => stream.finish(Err(Cause::Rejected(Rejection::StalledBody))),
+            Some(Err(BrokenBody::Closed | BrokenBody::Reset(_))) => stream.finish(Err(Cause::ClientLeft)),
             _ => stream.finish(Ok(())),
         }
-        Poll::Ready(next.map(|frame| frame.map_err(|_| io::ErrorKind::UnexpectedEof.into())))
+        Poll::Ready(next)
     }
 
     fn is_end_stream(&self) -> bool {

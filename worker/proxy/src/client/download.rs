@@ -2,8 +2,10 @@
 
 use super::report::Report;
 use crate::activity::Busy;
-use crate::inbound::{BrokenBody, Inbound, NextFrame};
+use crate::broken_body::BrokenBody;
+use crate::inbound::{Inbound, NextFrame};
 use crate::task::Lease;
+use crate::upload::UploadEnd;
 use bytes::Bytes;
 use http_body::{Body, SizeHint};
 use http_body_util::Full;
@@ -20,37 +22,46 @@ pub struct Relay {
     body: Inbound,
     lease: Option<Lease>,
     has_ended: bool,
-    failure: Option<Cause>,
+    failure: Option<BrokenBody>,
+    upload_end: Option<UploadEnd>,
 }
 
 impl Relay {
-    pub fn new(body: Inbound, lease: Lease) -> Self {
-        Self { body, lease: Some(lease), has_ended: false, failure: None }
+    pub fn new(body: Inbound, lease: Lease, upload_end: Option<UploadEnd>) -> Self {
+        Self { body, lease: Some(lease), has_ended: false, failure: None, upload_end }
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> NextFrame {
-        if self.failure.is_some() {
-            return Poll::Ready(Some(Err(BrokenBody)));
+        if let Some(failure) = self.failure {
+            return Poll::Ready(Some(Err(failure)));
         }
-        let Ok(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose() else {
-            // hyper discards its buffer at an error. One more round lets it send the part that did arrive.
-            self.failure = self.lease.take().map(|lease| lease.request.task.explain(Cause::Truncated));
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        };
-        self.has_ended = frame.as_ref().is_none_or(|frame| frame.is_trailers());
-        Poll::Ready(frame.map(Ok))
+        match ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose() {
+            Ok(frame) => {
+                self.has_ended = frame.as_ref().is_none_or(|frame| frame.is_trailers());
+                Poll::Ready(frame.map(Ok))
+            }
+            Err(failure) => {
+                // hyper discards its buffer at an error. One more round lets it send the part that did arrive.
+                self.failure = Some(failure);
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
+        }
     }
 
     /// Returns the cause if the response is incomplete.
     fn finish(&mut self) -> Option<Cause> {
-        let is_complete =
-            self.has_ended || self.body.is_end_stream() || self.body.size_hint().exact() == Some(0);
-        let Some(lease) = self.lease.take().filter(|_| is_complete) else {
-            return self.failure.or(Some(Cause::ClientLeft));
-        };
-        lease.release();
-        None
+        let lease = self.lease.take()?;
+        if self.failure.is_some() {
+            // A failed upload takes the response with it.
+            let fault_of_client = self.upload_end.as_ref().and_then(|end| end.get()?.err());
+            return Some(fault_of_client.unwrap_or_else(|| lease.request.task.explain(Cause::Truncated)));
+        }
+        if self.has_ended || self.body.is_end_stream() || self.body.size_hint().exact() == Some(0) {
+            lease.release();
+            return None;
+        }
+        Some(Cause::ClientLeft)
     }
 }
 

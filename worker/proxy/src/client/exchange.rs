@@ -78,6 +78,8 @@ impl Exchange {
                     }
                 }
                 Err(Failure::Unsent(cause)) => {
+                    // A client that gives up now does so because of the site.
+                    self.report.outcome.cause = Some(cause);
                     // Few requests wait, so the box keeps the future of the others small.
                     if let Err(cause) = Box::pin(self.hold.until_next_try(&self.report.route, cause)).await {
                         break cause;
@@ -85,7 +87,7 @@ impl Exchange {
                 }
             }
         };
-        let cause = self.upload_result().and_then(Result::err).map_or(cause, Cause::Rejected);
+        let cause = self.upload_result().and_then(Result::err).unwrap_or(cause);
         let response = self.reply(Reply::Rejected(cause.rejection()));
         self.report.outcome.cause = Some(cause);
         self.finish(response)
@@ -111,11 +113,12 @@ impl Exchange {
         let target = route.pick(self.report.outcome.task);
         let task = target.or_else(|| route.pick_for_overflow(&self.session.shared.limits)).ok_or(NO_TASK)?;
         self.report.outcome.task = Some(task.address);
+        self.report.outcome.cause = Some(Cause::ClientLeft);
         // A gRPC stream can be idle for any time.
         self.upload
             .set_patience((how.protocol != BackendProtocol::H2c).then_some(self.session.shared.limits.stall));
         let request = Request::from_parts(head, std::mem::take(&mut self.upload));
-        match task.send(request, how.protocol).await {
+        match task.send(request, how).await {
             Ok((response, lease)) => self.relay(response, lease, how).map_err(Failure::Final),
             Err(SendError::Unsent(upload, cause)) => {
                 self.upload = upload;
@@ -167,7 +170,10 @@ impl Exchange {
         lease.request.set_lifetime(Lifetime::of_response(&self.head.method, &head));
         self.report.outcome.cause = matches!(head.status.as_u16(), 502..=504).then_some(Cause::TaskStatus);
         if head.status != StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(Response::from_parts(head, Source::Task(Relay::new(body, lease))));
+            return Ok(Response::from_parts(
+                head,
+                Source::Task(Relay::new(body, lease, self.upload_end.clone())),
+            ));
         }
         let task = head.extensions.remove().ok_or(Cause::UnwantedUpgrade)?;
         *self.session.tunnel.lock() = Some(Tunnel::new(task, lease, self.session.activity.begin()));
@@ -175,7 +181,7 @@ impl Exchange {
     }
 
     /// `None` while the body is still arriving.
-    fn upload_result(&self) -> Option<Result<(), Rejection>> {
+    fn upload_result(&self) -> Option<Result<(), Cause>> {
         self.upload_end.as_ref().map_or(Some(Ok(())), |end| end.get().copied())
     }
 
@@ -186,7 +192,9 @@ impl Exchange {
         if is_last && self.head.version != Version::HTTP_2 && !status.is_informational() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.report.outcome.status = status.as_u16();
+        if self.report.outcome.cause != Some(Cause::ClientLeft) {
+            self.report.outcome.status = status.as_u16();
+        }
         response.map(|source| Download::new(source, self.report, self.busy))
     }
 }

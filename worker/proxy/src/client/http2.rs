@@ -6,7 +6,7 @@ use super::watchdog::Watchdog;
 use super::{Transport, linger};
 use crate::filtered::Filtered;
 use crate::http2::{Input, send_body};
-use crate::limits::{FIRST_WINDOWS, WIDE_WINDOWS};
+use crate::limits::{FIRST_WINDOWS, MEDIUM_WINDOWS, WIDE_WINDOWS};
 use crate::options;
 use bytes::Bytes;
 use futures::future::{Either, select};
@@ -36,7 +36,8 @@ async fn serve_streams(session: &Arc<Session>, transport: &mut Transport) -> Opt
     let input = Input::new(FrameFilter::for_client());
     let handshake = options::http2_with_client().handshake(Filtered::new(transport, input.clone()));
     let streams = timeout(session.shared.limits.head, handshake).await.ok()?.ok()?;
-    let mut connection = Connection { session, streams, input, wide_windows: None };
+    let mut connection =
+        Connection { session, streams, input, stream_window: FIRST_WINDOWS.stream, wide_windows: None };
     let watchdog = Watchdog::new(&session.shared, &session.activity, true);
     watchdog.run(&mut connection, Connection::close).await?.ok()
 }
@@ -45,6 +46,7 @@ struct Connection<'a> {
     session: &'a Arc<Session>,
     streams: h2::server::Connection<Filtered<&'a mut Transport, Input>, Bytes>,
     input: Input,
+    stream_window: u32,
     /// A window cannot be taken back, so the connection keeps the permit.
     wide_windows: Option<SemaphorePermit<'a>>,
 }
@@ -92,11 +94,14 @@ impl Connection<'_> {
     }
 
     fn widen_windows(&mut self, cx: &Context<'_>) {
-        let Ok(permit) = self.session.shared.wide_windows.try_acquire() else { return };
-        // This fails until the client has acknowledged the first settings.
-        if self.streams.set_initial_window_size(WIDE_WINDOWS.stream).is_ok() {
-            self.streams.set_target_window_size(WIDE_WINDOWS.connection);
-            self.wide_windows = Some(permit);
+        let permit = self.session.shared.wide_windows.try_acquire().ok();
+        let windows = if permit.is_some() { WIDE_WINDOWS } else { MEDIUM_WINDOWS };
+        // A change fails until the client has acknowledged the previous settings.
+        if windows.stream > self.stream_window && self.streams.set_initial_window_size(windows.stream).is_ok()
+        {
+            self.streams.set_target_window_size(windows.connection);
+            self.stream_window = windows.stream;
+            self.wide_windows = permit;
             cx.waker().wake_by_ref();
         }
     }

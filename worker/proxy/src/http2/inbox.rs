@@ -72,7 +72,11 @@ impl Queue {
             match self.chunks.back_mut() {
                 Some(last) if last.len() + data.len() <= CHUNK_BYTES => last.extend_from_slice(&data),
                 _ if data.is_empty() => {}
-                _ => self.chunks.push_back(data.to_vec()),
+                Some(full) => {
+                    full.shrink_to_fit();
+                    self.chunks.push_back(data.to_vec());
+                }
+                None => self.chunks.push_back(data.to_vec()),
             }
         }
         Poll::Ready(Ok(()))

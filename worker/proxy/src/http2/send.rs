@@ -1,5 +1,6 @@
 //! Sends a body on a stream, no faster than the peer takes it.
 
+use crate::broken_body::BrokenBody;
 use bytes::Bytes;
 use h2::{Reason, SendStream};
 use http_body::{Body, Frame};
@@ -8,14 +9,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 /// Resets the stream if the body fails, so that the peer does not take it for complete.
-pub async fn send_body(mut body: impl Body<Data = Bytes> + Unpin, mut stream: SendStream<Bytes>) {
-    if send_frames(&mut body, &mut stream).await.is_err() {
-        stream.send_reset(Reason::INTERNAL_ERROR);
+pub async fn send_body(
+    mut body: impl Body<Data = Bytes, Error = BrokenBody> + Unpin,
+    mut stream: SendStream<Bytes>,
+) {
+    if let Err(error) = send_frames(&mut body, &mut stream).await {
+        stream.send_reset(error.reason().unwrap_or(Reason::INTERNAL_ERROR));
     }
 }
 
 async fn send_frames(
-    body: &mut (impl Body<Data = Bytes> + Unpin),
+    body: &mut (impl Body<Data = Bytes, Error = BrokenBody> + Unpin),
     stream: &mut SendStream<Bytes>,
 ) -> Result<(), h2::Error> {
     while let Some(frame) = poll_fn(|cx| poll_next(body, stream, cx)).await {
@@ -37,12 +41,12 @@ async fn send_frames(
 }
 
 fn poll_next(
-    body: &mut (impl Body<Data = Bytes> + Unpin),
+    body: &mut (impl Body<Data = Bytes, Error = BrokenBody> + Unpin),
     stream: &mut SendStream<Bytes>,
     cx: &mut Context<'_>,
 ) -> Poll<Option<Result<Frame<Bytes>, Reason>>> {
     match Pin::new(body).poll_frame(cx) {
         Poll::Pending => stream.poll_reset(cx).map(|_| Some(Err(Reason::CANCEL))),
-        ready => ready.map_err(|_| Reason::INTERNAL_ERROR),
+        ready => ready.map_err(BrokenBody::reason),
     }
 }

@@ -40,9 +40,10 @@ pub(super) struct Record {
     pub task: Option<Arc<TaskIdentity>>,
 }
 
-/// A response that broke off keeps its good status.
+/// A response that broke off keeps its good status, and a client that gave up on a dead site got none.
 pub(super) fn is_failed(status: u16, cause: Option<Cause>) -> bool {
-    status >= 500 || (status < 400 && cause.is_some_and(|cause| cause != Cause::ClientLeft))
+    status >= 500
+        || ((status < 400 || status == NO_RESPONSE) && cause.is_some_and(|cause| cause != Cause::ClientLeft))
 }
 
 #[derive(Default)]
@@ -131,13 +132,16 @@ struct Results {
 
 impl Results {
     fn add(&mut self, outcome: &Outcome, began: Instant, ended: Instant) {
+        let was_held_in_vain = outcome.status == NO_RESPONSE && is_failed(outcome.status, outcome.cause);
+        let status =
+            if was_held_in_vain { http::StatusCode::SERVICE_UNAVAILABLE.as_u16() } else { outcome.status };
         // The proxy's redirects and rejections say nothing about the site, and neither does a client that has left.
-        let is_of_site = outcome.status >= 500 || (outcome.task.is_some() && outcome.status != NO_RESPONSE);
+        let is_of_site = status >= 500 || (outcome.task.is_some() && status != NO_RESPONSE);
         if is_of_site && self.changed.is_some_and(|changed| changed <= began) {
             if self.statuses.len() == MAX_RESULTS {
                 self.statuses.pop_front();
             }
-            self.statuses.push_back((ended, outcome.status));
+            self.statuses.push_back((ended, status));
         }
     }
 }

@@ -21,7 +21,7 @@ use std::io;
 use std::net::SocketAddrV4;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use swarm_http::{Cause, Lifetime};
+use swarm_http::{Cause, Forward, Lifetime};
 use swarm_model::BackendProtocol;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -102,9 +102,10 @@ impl Task {
     pub async fn send(
         self: Arc<Self>,
         request: Request<Upload>,
-        protocol: BackendProtocol,
+        how: Forward,
     ) -> Result<(Response<Inbound>, Lease), SendError> {
-        let open = OpenRequest::new(self, Lifetime::of_request(protocol));
+        let protocol = how.protocol;
+        let open = OpenRequest::new(self, Lifetime::of_request(how));
         let task = &open.task;
         let pooled = task.pool.lock().take(protocol, task.limits.reuse);
         // The boxes keep the future of the usual request small.

@@ -15,21 +15,34 @@ pub struct OpenRequests(Mutex<BTreeMap<Until, usize>>);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Until {
     Time(Instant),
+    TimeIfLast(Instant),
     ItEnds,
+}
+
+impl Until {
+    fn is_ahead(self, is_last: bool, now: Instant) -> bool {
+        match self {
+            Self::Time(time) => time > now,
+            Self::TimeIfLast(time) => time > now || !is_last,
+            Self::ItEnds => true,
+        }
+    }
 }
 
 impl From<Lifetime> for Until {
     fn from(lifetime: Lifetime) -> Self {
         match lifetime {
             Lifetime::Finite => Self::ItEnds,
+            Lifetime::RepeatableAfter(time) => Self::TimeIfLast(Instant::now() + time),
             Lifetime::EndlessAfter(time) => Self::Time(Instant::now() + time),
         }
     }
 }
 
 impl OpenRequests {
-    pub fn has_finite(&self) -> bool {
-        self.0.lock().last_key_value().is_some_and(|(until, _)| *until > Until::Time(Instant::now()))
+    /// `is_last`: new requests wait until this task has stopped.
+    pub fn are_awaited(&self, is_last: bool, now: Instant) -> bool {
+        self.0.lock().keys().any(|until| until.is_ahead(is_last, now))
     }
 
     fn add(&self, until: Until) {
@@ -71,5 +84,22 @@ impl OpenRequest {
 impl Drop for OpenRequest {
     fn drop(&mut self) {
         self.task.requests.remove(self.until);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn old_long_poll_is_awaited_unless_other_requests_are_held() {
+        let hour = Duration::from_secs(3_600);
+        let requests = OpenRequests::default();
+        requests.add(Lifetime::RepeatableAfter(hour).into());
+        let now = Instant::now();
+        assert!(requests.are_awaited(true, now));
+        assert!(requests.are_awaited(false, now + hour));
+        assert!(!requests.are_awaited(true, now + hour));
     }
 }

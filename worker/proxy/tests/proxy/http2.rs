@@ -106,14 +106,16 @@ async fn cleartext_client_that_grants_no_window_is_closed() {
 }
 
 #[tokio::test]
-async fn response_that_is_reset_without_an_error_is_not_complete() {
-    let edge = Edge::with(limits(), &[GRPC]).await;
-    let (response, _) = connect(&edge).await.send_request(request().body(()).unwrap(), true).unwrap();
-    let (_request, mut respond) = accept_stream(&edge.task).await;
-    let mut download = respond.send_response(Response::new(()), false).unwrap();
-    let mut body = soon(response).await.unwrap().into_body();
-    download.send_reset(Reason::NO_ERROR);
-    assert_eq!(soon(body.data()).await.unwrap().unwrap_err().reason(), Some(Reason::INTERNAL_ERROR));
+async fn reset_response_keeps_its_reason_unless_that_claims_success() {
+    for (sent, received) in [(Reason::NO_ERROR, Reason::INTERNAL_ERROR), (Reason::CANCEL, Reason::CANCEL)] {
+        let edge = Edge::with(limits(), &[GRPC]).await;
+        let (response, _) = connect(&edge).await.send_request(request().body(()).unwrap(), true).unwrap();
+        let (_request, mut respond) = accept_stream(&edge.task).await;
+        let mut download = respond.send_response(Response::new(()), false).unwrap();
+        let mut body = soon(response).await.unwrap().into_body();
+        download.send_reset(sent);
+        assert_eq!(soon(body.data()).await.unwrap().unwrap_err().reason(), Some(received));
+    }
 }
 
 #[tokio::test]
@@ -213,7 +215,7 @@ async fn windows_of_large_uploads_grow_until_the_budget_is_spent() {
     let edge = Edge::with(Limits { max_wide_connections: 1, ..limits() }, &[]).await;
     edge.proxy.set_table(table(&["a.test:80"], &[]));
     let mut open = Vec::new();
-    for window in [2 << 20, 256 << 10] {
+    for window in [2 << 20, 768 << 10] {
         let (response, mut upload) =
             connect(&edge).await.send_request(request().body(()).unwrap(), false).unwrap();
         soon(fill(&mut upload, window)).await;
