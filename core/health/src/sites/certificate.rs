@@ -33,7 +33,7 @@ const FIX_CONNECTION: &str = "Check that the managers can reach the CA, and the 
     The cluster keeps trying.";
 const FIX_BUSY: &str = "The cluster keeps trying.";
 const FIX_CAA: &str = "Add a CAA record that allows this CA to the name or its parent domain, and deploy again. For Let's Encrypt, \
-    its value is 0 issue \"letsencrypt.org\".";
+    its value is 0 issue \"letsencrypt.org\". After four failures in a short time, deploys do not ask the CA.";
 const FIX_REQUEST: &str =
     "Fix what the CA objects to, or wait until its rate limit ends. The cluster keeps trying.";
 

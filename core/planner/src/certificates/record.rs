@@ -73,7 +73,13 @@ pub fn record_failure(record: &mut SiteCertificate, error: OrderError, now_ms: u
 /// one is under way, or the CA's limits forbid another.
 pub fn retry_for_deploy(record: &SiteCertificate, now_ms: u64) -> Option<SiteCertificate> {
     let failure = record.failure.as_ref().filter(|_| !record.has_new_order())?;
-    if now_ms < validations::earliest_retry_ms(record).max(failure.ca_wait_until_ms.unwrap_or_default()) {
+    // If the name is wrong, the leader's own check will see the fix, and needs the last attempt.
+    let earliest_ms = if failure.own_check.is_empty() {
+        validations::earliest_after_fix_ms(record)
+    } else {
+        validations::earliest_retry_ms(record)
+    };
+    if now_ms < earliest_ms.max(failure.ca_wait_until_ms.unwrap_or_default()) {
         return None;
     }
     // The request alone would not do: it is dropped if the deploy has yet to restore the host's route.

@@ -229,12 +229,23 @@ fn year_of_deploys_does_not_get_a_failing_name_paused() {
 fn deploys_retry_at_once_but_leave_an_attempt_for_the_fixed_name() {
     let mut record = new_record();
     for is_retried in [true, true, false] {
-        fail(&mut record, error(OrderStage::Validation), NOW);
+        fail(&mut record, OrderError { own_check: vec!["no".into()], ..error(OrderStage::Validation) }, NOW);
         deploy(&mut record, NOW);
         assert_eq!(next(&record, NOW) == (Order, 0), is_retried);
     }
     let fixed = deploy_with_fixed_name(&mut record, NOW);
     assert_eq!(next_for_used(&record, &settings(), fixed, NOW), (Order, 0));
+}
+
+#[test]
+fn schedule_leaves_an_attempt_for_the_deploy_after_a_caa_error() {
+    let caa = OrderError { is_caa: true, own_check: vec!["no".into()], ..error(OrderStage::Validation) };
+    let mut record = new_record();
+    for _ in 0..50 {
+        let now_ms = record.failure.as_ref().map_or(NOW, |failure| failure.retry_at_ms);
+        fail(&mut record, caa.clone(), now_ms);
+        assert!(retry_for_deploy(&record, now_ms).is_some());
+    }
 }
 
 #[test]

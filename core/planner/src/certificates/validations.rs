@@ -32,7 +32,7 @@ fn max_wait(record: &SiteCertificate, now_ms: u64) -> Duration {
     left_ms.map_or(MAX_WAIT, |left_ms| Duration::from_millis(left_ms / 2).clamp(FIRST_WAIT, MAX_WAIT))
 }
 
-/// The limit for the schedule and for deploys. They leave one attempt for the moment at which the name begins to reach the cluster.
+/// Leaves one attempt in each period for the moment at which the cause is fixed.
 pub(super) fn earliest_retry_ms(record: &SiteCertificate) -> u64 {
     earliest_ms(record, MAX_PER_PERIOD - 1)
 }
