@@ -90,10 +90,13 @@ impl Router {
         }
     }
 
+    pub fn protected_routes(&self) -> impl Iterator<Item = &HttpRoute> {
+        self.logins.iter().filter_map(RouteLogins::own)
+    }
+
     /// True if the table leaves the routes of all hosts with a login as they are.
     pub fn has_logins_within(&self, table: &RouteTable) -> bool {
-        let hosts: BTreeSet<&SiteName> =
-            self.logins.iter().filter_map(RouteLogins::own).map(|route| &route.host).collect();
+        let hosts: BTreeSet<&SiteName> = self.protected_routes().map(|route| &route.host).collect();
         hosts.into_iter().all(|host| self.has_same_routes(host, table))
     }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddrV4;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use swarm_http::{RouteTable, Router};
 use tokio::sync::{Notify, Semaphore};
@@ -29,6 +29,8 @@ pub struct Route {
     tasks: ArcSwap<Vec<Arc<Task>>>,
     /// See `RouteTable::stopping`.
     stopping: ArcSwap<Vec<Arc<Task>>>,
+    /// Its host has had a login, which a stopping task may rely on. Such tasks then get no requests.
+    had_login: AtomicBool,
     turn: AtomicUsize,
     /// It wakes the held requests after each new table.
     pub changed: Notify,
@@ -42,6 +44,7 @@ impl Route {
             name,
             tasks: ArcSwap::default(),
             stopping: ArcSwap::default(),
+            had_login: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
             changed: Notify::new(),
             hold_slots: Semaphore::new(limits.max_held_requests),
@@ -62,7 +65,11 @@ impl Route {
     /// A stopping task is better than a 503. Half of the hold slots are kept for the time in which its successor starts.
     pub fn pick_for_overflow(&self, limits: &Limits) -> Option<Arc<Task>> {
         let is_crowded = self.hold_slots.available_permits() <= limits.max_held_requests / 2;
-        self.stopping.load().iter().find(|task| is_crowded && !task.is_suspect()).cloned()
+        self.stopping
+            .load()
+            .iter()
+            .find(|task| is_crowded && !self.had_login.load(Ordering::Relaxed) && !task.is_suspect())
+            .cloned()
     }
 
     pub fn has_only_stopping_tasks(&self) -> bool {
@@ -86,6 +93,8 @@ impl Route {
 pub struct Table {
     pub router: Router,
     pub logins: Logins,
+    /// Counts the tables that have changed a route with a login.
+    pub login_version: usize,
     /// In the order of `RouteTable::routes`.
     routes: Vec<Arc<Route>>,
     /// It counts the requests that match no route.
@@ -104,6 +113,8 @@ pub struct Routes {
     tasks: Mutex<Tasks>,
     limits: Limits,
     log_reader: LogReader,
+    /// That of the newest table, from before the routes get its tasks.
+    login_version: AtomicUsize,
 }
 
 type Tasks = HashMap<SocketAddrV4, Weak<Task>>;
@@ -111,12 +122,19 @@ type Tasks = HashMap<SocketAddrV4, Weak<Task>>;
 impl Routes {
     pub fn new(limits: Limits) -> Self {
         let unrouted = Route::new(String::new(), &limits);
-        let table = Table { router: Router::default(), logins: Logins::new(), routes: Vec::new(), unrouted };
+        let table = Table {
+            router: Router::default(),
+            logins: Logins::new(),
+            login_version: 0,
+            routes: Vec::new(),
+            unrouted,
+        };
         Self {
             table: ArcSwap::from_pointee(table),
             tasks: Mutex::default(),
             limits,
             log_reader: LogReader::new(),
+            login_version: AtomicUsize::new(0),
         }
     }
 
@@ -124,11 +142,21 @@ impl Routes {
         self.table.load()
     }
 
+    /// False if a task that was picked before this call may belong to a table with other logins.
+    pub fn has_login_version(&self, version: usize) -> bool {
+        self.login_version.load(Ordering::SeqCst) == version
+    }
+
     pub fn replace(&self, table: &RouteTable) {
         let mut tasks = self.tasks.lock();
         let old = self.table.load_full();
         let router = Router::new(table);
         let logins = old.logins.with_files(table.user_files.as_ref());
+        let login_version =
+            old.login_version + usize::from(router.protected_routes().ne(old.router.protected_routes()));
+        self.login_version.store(login_version, Ordering::SeqCst);
+        let login_hosts: HashSet<&str> =
+            old.router.protected_routes().map(|route| route.host.as_str()).collect();
         let mut previous: HashMap<&str, &Arc<Route>> =
             old.routes.iter().map(|r| (r.name.as_str(), r)).collect();
         let log_setup = LogSetup::new(table);
@@ -138,6 +166,7 @@ impl Routes {
             let route =
                 previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
             route.log.configure(entry, &log_setup);
+            route.had_login.fetch_or(login_hosts.contains(entry.route.host.as_str()), Ordering::Relaxed);
             let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
             route.tasks.store(Arc::new(targets.collect()));
             let stopping = table.stopping.get(&route.name).into_iter().flatten();
@@ -146,7 +175,13 @@ impl Routes {
                 .store(Arc::new(stopping.map(|address| self.task_at(*address, &mut tasks)).collect()));
             routes.push(route);
         }
-        self.table.store(Arc::new(Table { router, logins, routes, unrouted: old.unrouted.clone() }));
+        self.table.store(Arc::new(Table {
+            router,
+            logins,
+            login_version,
+            routes,
+            unrouted: old.unrouted.clone(),
+        }));
         for removed in previous.values() {
             removed.tasks.store(Arc::default());
             removed.stopping.store(Arc::default());
@@ -205,4 +240,23 @@ fn close_lost(table: &RouteTable, tasks: &mut Tasks) {
         task.lost.cancel();
     }
     tasks.retain(|address, task| task.strong_count() > 0 && !is_lost(address));
+}
+
+#[cfg(test)]
+#[test]
+fn removed_login_outdates_decisions_and_keeps_stopping_tasks_closed() {
+    let limits = Limits { max_held_requests: 0, ..Limits::default() };
+    let table = |route: &str| RouteTable {
+        routes: vec![swarm_http::RouteEntry { route: route.parse().unwrap(), targets: Vec::new() }],
+        stopping: [("a.test".into(), vec!["127.0.0.1:1".parse().unwrap()])].into(),
+        ..RouteTable::default()
+    };
+    for (first, was_open) in [("a.test:1", true), ("host=a.test,target=1,basic_auth=users", false)] {
+        let routes = Routes::new(limits);
+        routes.replace(&table(first));
+        let version = routes.table().login_version;
+        routes.replace(&table("a.test:1"));
+        assert_eq!(routes.has_login_version(version), was_open);
+        assert_eq!(routes.table().route(Some(0)).pick_for_overflow(&limits).is_some(), was_open);
+    }
 }

@@ -32,6 +32,8 @@ pub struct Exchange {
     is_excessive: bool,
     hold: Hold,
     repeats: u32,
+    /// Of the table that has decided the last try.
+    login_version: usize,
     report: Report,
     busy: Busy,
 }
@@ -59,6 +61,7 @@ impl Exchange {
                 && !table.router.is_trusted_proxy(client),
             hold: Hold::new(shared.limits.hold),
             repeats: 0,
+            login_version: 0,
             report: Report::new(outcome, table.route(None)),
             busy: activity.begin(),
             session,
@@ -112,6 +115,9 @@ impl Exchange {
         let route = &self.report.route;
         let target = route.pick(self.report.outcome.task);
         let task = target.or_else(|| route.pick_for_overflow(&self.session.shared.limits)).ok_or(NO_TASK)?;
+        if !self.session.shared.routes.has_login_version(self.login_version) {
+            return Err(NO_TASK);
+        }
         self.report.outcome.task = Some(task.address);
         self.report.outcome.cause = Some(Cause::ClientLeft);
         // A gRPC stream can be idle for any time.
@@ -140,6 +146,7 @@ impl Exchange {
         if decision.route.is_some() {
             self.report.route = table.route(decision.route);
         }
+        self.login_version = table.login_version;
         let Some(login) = decision.login else { return Ok(decision.action) };
         match table.logins.begin(&login) {
             Ok(None) => Ok(decision.action),
