@@ -12,6 +12,8 @@ use swarm_state::State;
 
 /// How long a task waits for a node that has not reported on it. The wait for acknowledgments counts toward this.
 const FIRST_REPORT_WAIT: Duration = Duration::from_secs(2);
+/// The same for an edge node, which probably has requests. It may need a new session after the leader was lost.
+const FIRST_EDGE_REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// A node's response.
 #[derive(Debug)]
@@ -49,7 +51,8 @@ impl OpenRequests {
     pub fn add(&mut self, state: &State, task: TaskId, since: Duration) -> bool {
         let Some(address) = awaited_address(state, task) else { return false };
         let nodes = state.nodes().filter(|node| can_report(node));
-        let nodes = nodes.map(|node| (node.id, FIRST_REPORT_WAIT)).collect();
+        let limit = |node| if state.is_edge_node(node) { FIRST_EDGE_REPORT_WAIT } else { FIRST_REPORT_WAIT };
+        let nodes = nodes.map(|node| (node.id, limit(node))).collect();
         self.tasks.insert(task, WaitingTask { address, since, nodes });
         true
     }

@@ -74,11 +74,11 @@ fn node_that_keeps_reporting_requests_delays_a_stop_by_thirty_seconds() {
 }
 
 #[test]
-fn node_that_never_reports_delays_a_stop_by_two_seconds() {
+fn edge_node_that_never_reports_delays_a_stop_by_ten_seconds() {
     let mut leader = Leader::new(1);
     let task = leader.stop_task();
-    assert_eq!(leader.poll(1, silent()), []);
-    assert_eq!(leader.poll(2, silent()), [task]);
+    assert_eq!(leader.poll(9, silent()), []);
+    assert_eq!(leader.poll(10, silent()), [task]);
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn reported_request_counts_until_its_node_is_down() {
     let mut leader = Leader::new(1);
     let task = leader.stop_task();
     leader.poll(0, leader.busy(task));
-    assert_eq!(leader.poll(9, silent()), []);
+    assert_eq!(leader.poll(20, silent()), []);
     leader.cluster.lose(4);
-    assert_eq!(leader.poll(9, silent()), [task]);
+    assert_eq!(leader.poll(20, silent()), [task]);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use hyper::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::time::Duration;
+use swarm_model::OPEN_REQUESTS_WAIT;
 use swarm_proto::{ErrorReason, v1 as pb};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
@@ -22,8 +23,9 @@ use tonic::Code;
 /// How long to wait until the worker has created a network in the engine.
 const OFFERED_WITHIN: Duration = Duration::from_secs(5);
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
-/// How long the removal of a network waits for the tasks on it. Containers have 10 s to stop unless their service says otherwise.
-const TASKS_STOP_WITHIN: Duration = Duration::from_secs(15);
+/// How long the removal of a network waits for the tasks on it. After their open requests, containers have 10 s to stop unless their
+/// service says otherwise.
+const TASKS_STOP_WITHIN: Duration = OPEN_REQUESTS_WAIT.saturating_add(Duration::from_secs(15));
 const STOP_CHECK_PAUSE: Duration = Duration::from_millis(200);
 /// How long the creation of a network waits for a removed one with its name or subnet.
 const CLOSES_WITHIN: Duration = Duration::from_secs(600);

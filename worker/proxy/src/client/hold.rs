@@ -10,6 +10,8 @@ use tokio::time::{Instant, timeout_at};
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
 /// A request tries this many connections before it begins to pause between them.
 const MAX_IMMEDIATE_TRIES: u32 = 8;
+/// A task stops in two steps: its open requests finish, and then it has its grace period.
+const MAX_EXTENSION: Duration = OPEN_REQUESTS_WAIT.saturating_add(Duration::from_secs(20));
 
 pub struct Hold {
     limit: Duration,
@@ -33,7 +35,7 @@ impl Hold {
         let now = Instant::now();
         let first_failure = *self.first_failure.get_or_insert(now);
         if route.has_only_stopping_tasks() {
-            self.extension = OPEN_REQUESTS_WAIT.min(now - first_failure);
+            self.extension = MAX_EXTENSION.min(now - first_failure);
         }
         let deadline = first_failure + self.extension + self.limit;
         if now >= deadline {
