@@ -81,7 +81,7 @@ pub enum Command {
     /// Manage the images that the cluster stores
     #[command(subcommand)]
     Image(image::ImageCommand),
-    /// List HTTP routes
+    /// List HTTP routes and show their requests
     #[command(subcommand)]
     Route(route::RouteCommand),
     /// List and renew the TLS certificates of HTTP routes

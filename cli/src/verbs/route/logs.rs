@@ -54,6 +54,7 @@ impl LogReader {
                 Ok(false) => return Ok(()),
                 Err(error) if poller.may_retry(&error, OUTAGE_TIMEOUT) => {
                     self.warn(vec!["the manager is unavailable; trying again".into()]);
+                    self.client.reconnect().await;
                 }
                 Err(error) => return Err(error),
             }
