@@ -5,12 +5,14 @@ use crate::broken_body::BrokenBody;
 use crate::inbound::{Inbound, NextFrame};
 use bytes::Bytes;
 use http_body::{Body, SizeHint};
+use http_body_util::BodyExt;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use swarm_http::{BodyLength, Cause, Rejection, filter_request_trailers};
-use tokio::time::{Sleep, sleep};
+use tokio::runtime::Handle;
+use tokio::time::{Sleep, sleep, timeout};
 
 /// It is unset while the body is still arriving. An error is the client's fault.
 pub type UploadEnd = Arc<OnceLock<Result<(), Cause>>>;
@@ -25,16 +27,25 @@ struct Stream {
     patience: Option<Duration>,
     /// It runs while the task waits for the client.
     stall: Option<Pin<Box<Sleep>>>,
+    /// The rest of an unwanted body is read for this long.
+    linger: Duration,
     busy: Busy,
 }
 
 impl Upload {
-    pub fn new(body: Inbound, activity: &Arc<Activity>) -> Self {
+    pub fn new(body: Inbound, activity: &Arc<Activity>, linger: Duration) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
         let busy = activity.begin_upload();
-        Self(Some(Box::new(Stream { body, end: UploadEnd::default(), patience: None, stall: None, busy })))
+        Self(Some(Box::new(Stream {
+            body,
+            end: UploadEnd::default(),
+            patience: None,
+            stall: None,
+            linger,
+            busy,
+        })))
     }
 
     /// `None` for an empty body.
@@ -74,6 +85,22 @@ impl Stream {
         ready!(self.stall.get_or_insert_with(|| Box::pin(sleep(patience))).as_mut().poll(cx));
         Poll::Ready(Some(Err(BrokenBody::Stalled)))
     }
+}
+
+impl Drop for Stream {
+    /// h2 would reset the stream right behind an early response, and curl would then lose that response.
+    fn drop(&mut self) {
+        if matches!(self.body, Inbound::Http2(_))
+            && self.end.get().is_none()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(discard(std::mem::replace(&mut self.body, Inbound::Empty), self.linger));
+        }
+    }
+}
+
+async fn discard(mut body: Inbound, limit: Duration) {
+    let _ = timeout(limit, async { while let Some(Ok(_)) = body.frame().await {} }).await;
 }
 
 impl Body for Upload {

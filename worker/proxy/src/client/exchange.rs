@@ -52,7 +52,7 @@ impl Exchange {
         let Session { shared, activity, client, .. } = &*session;
         let table = shared.routes.table();
         let outcome = Outcome::new(table.router.user_address(client, &head.headers), &head);
-        let upload = Upload::new(body, activity);
+        let upload = Upload::new(body, activity, shared.limits.linger);
         Box::new(Self {
             head,
             upload_end: upload.end(),

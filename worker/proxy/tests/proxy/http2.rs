@@ -242,3 +242,12 @@ async fn client_that_expects_100_gets_it() {
     let (mut response, _upload) = connect(&edge).await.send_request(head, false).unwrap();
     assert_eq!(soon(poll_fn(|cx| response.poll_informational(cx))).await.unwrap().unwrap().status(), 100);
 }
+
+#[tokio::test]
+async fn rejected_upload_is_not_reset() {
+    let edge = Edge::with(Limits { linger: 600 * SHORT, ..limits() }, &[]).await;
+    let (response, mut upload) =
+        connect(&edge).await.send_request(request().body(()).unwrap(), false).unwrap();
+    assert_eq!(soon(response).await.unwrap().status(), 404);
+    soon(fill(&mut upload, 3 << 20)).await;
+}
