@@ -15,6 +15,8 @@ pub enum Cause {
     NoSockets,
     TaskLost,
     TaskSilent,
+    /// The task had already left its routes, as in an update.
+    TaskStopped,
     Closed,
     StreamReset,
     NotHttp1,
@@ -52,6 +54,7 @@ impl fmt::Display for Cause {
             Self::NoSockets => "the proxy cannot open more connections",
             Self::TaskLost => "the task's host stopped responding",
             Self::TaskSilent => "the connection to the task timed out",
+            Self::TaskStopped => "the task was stopped before the request ended",
             Self::Closed => "the task closed the connection without a response",
             Self::StreamReset => "the task reset the stream without a response",
             Self::NotHttp1 => "the task's response is not valid HTTP/1",

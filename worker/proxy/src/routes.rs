@@ -189,7 +189,7 @@ impl Routes {
         for route in &old.routes {
             route.changed.notify_waiters();
         }
-        close_lost(table, &mut tasks);
+        update_tasks(table, &mut tasks);
     }
 
     pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
@@ -233,11 +233,14 @@ impl Routes {
 }
 
 /// Runs after the routes have their new targets, so that a retry cannot pick a lost task. A target is never lost.
-fn close_lost(table: &RouteTable, tasks: &mut Tasks) {
+fn update_tasks(table: &RouteTable, tasks: &mut Tasks) {
     let targets: HashSet<&SocketAddrV4> = table.routes.iter().flat_map(|entry| &entry.targets).collect();
     let is_lost = |address: &SocketAddrV4| table.lost.contains(address.ip()) && !targets.contains(address);
-    for task in tasks.values().filter_map(Weak::upgrade).filter(|task| is_lost(&task.address)) {
-        task.lost.cancel();
+    for task in tasks.values().filter_map(Weak::upgrade) {
+        task.is_target.store(targets.contains(&task.address), Ordering::Relaxed);
+        if is_lost(&task.address) {
+            task.lost.cancel();
+        }
     }
     tasks.retain(|address, task| task.strong_count() > 0 && !is_lost(address));
 }

@@ -19,6 +19,7 @@ use pool::{Pool, Sender};
 use socket::TaskSocket;
 use std::io;
 use std::net::SocketAddrV4;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use swarm_http::{Cause, Forward, Lifetime};
@@ -38,6 +39,7 @@ const SUSPICION: Duration = Duration::from_secs(2);
 /// Its idle connections close when no route and no request refers to it.
 pub struct Task {
     pub address: SocketAddrV4,
+    pub is_target: AtomicBool,
     /// Cancelling it closes all connections and tunnels.
     pub lost: CancellationToken,
     pub requests: OpenRequests,
@@ -81,6 +83,7 @@ impl Task {
     pub fn new(address: SocketAddrV4, limits: Limits) -> Self {
         Self {
             address,
+            is_target: AtomicBool::new(true),
             lost: CancellationToken::new(),
             requests: OpenRequests::default(),
             limits,
@@ -94,9 +97,13 @@ impl Task {
         self.failed_at.lock().is_some_and(|at| at.elapsed() < SUSPICION)
     }
 
-    /// The connections to a lost task fail because the proxy closes them.
+    /// Replaces the symptom if the table knows the reason.
     pub fn explain(&self, cause: Cause) -> Cause {
-        if self.lost.is_cancelled() { Cause::TaskLost } else { cause }
+        match cause {
+            _ if self.lost.is_cancelled() => Cause::TaskLost,
+            Cause::Closed | Cause::Truncated if !self.is_target.load(Ordering::Relaxed) => Cause::TaskStopped,
+            _ => cause,
+        }
     }
 
     pub async fn send(

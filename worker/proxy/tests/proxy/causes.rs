@@ -50,3 +50,13 @@ async fn client_that_gives_up_on_a_dead_site_is_a_failure() {
     drop(edge.send(GET).await);
     soon(assert_logged(&edge, 499, Cause::Rejected(swarm_http::Rejection::NoTask), true)).await;
 }
+
+#[tokio::test]
+async fn planned_stop_is_not_taken_for_a_crash() {
+    let edge = Edge::new().await;
+    let _client = edge.send(POST).await;
+    let task = edge.task.request().await;
+    edge.proxy.set_table(table(&[PLAIN], &[]));
+    drop(task);
+    soon(assert_logged(&edge, 502, Cause::TaskStopped, true)).await;
+}
