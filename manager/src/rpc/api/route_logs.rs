@@ -158,8 +158,10 @@ fn warning(omission: Omission, hostnames: &[String]) -> String {
         Omission::OldProxy => {
             format!("a proxy of an older release still runs on {nodes}, and logs no requests")
         }
-        Omission::SilentNode => format!("{nodes} did not respond, so the requests there are missing"),
-        Omission::SilentProxy => format!("a proxy on {nodes} did not respond, so its requests are missing"),
+        Omission::SilentNode => format!("{nodes} did not respond, so the requests there cannot be shown yet"),
+        Omission::SilentProxy => {
+            format!("a proxy on {nodes} did not respond, so its requests cannot be shown yet")
+        }
         Omission::LostProxy => format!("a proxy on {nodes} has exited, so its last requests may be missing"),
         Omission::OverLimit => format!("older requests of {nodes} are not shown, because there are too many"),
         Omission::TooFast => {
