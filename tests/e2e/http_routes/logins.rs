@@ -70,6 +70,9 @@ mod slow {
             deploy(&cluster, FIRST.htpasswd)?
                 .refused_naming(&[code::FAILED], &["h2", "without the login"])?;
             w.host(2).start()?;
+            cluster
+                .ctl("stack rollback shop")?
+                .refused_naming(&[code::FAILED], &["remove the login", "--to 1"])?;
             eventually("the node has the login", || ensure_status(&cluster, "", 401))
         });
     }

@@ -184,3 +184,11 @@ fn route_that_moves_without_its_login_gets_a_warning() {
     let warnings = plan("shop", &renamed, &cluster_with(&web(WITH_LOGIN)), true).unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.text.contains("loses its login")), "{warnings:?}");
 }
+
+#[test]
+fn route_is_opened_only_if_it_is_still_served() {
+    let deployed = cluster_with(&web(WITH_LOGIN));
+    for (routes, opened) in [("'a.test:80'", Some("a.test")), ("'b.test:80'", None), (WITH_LOGIN, None)] {
+        assert_eq!(opened_route("shop", &one(&web(routes)), &deployed).as_deref(), opened);
+    }
+}

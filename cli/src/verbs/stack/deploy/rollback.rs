@@ -14,7 +14,7 @@ use swarm_model::ServiceMode;
 use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
 use swarm_stack::Stack;
-use swarm_stack::plan::Deployed;
+use swarm_stack::plan::{Deployed, opened_route};
 use swarm_stack::release::{Restored, recorded_stack, restore};
 
 pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
@@ -52,6 +52,11 @@ async fn attempt(
             "note: service \"{name}\" is not rolled back, because it had no replicas, and so never ran its pre_start steps"
         ));
         stack.leave_out(name);
+    }
+    if args.to.is_none()
+        && let Some(route) = opened_route(name, &stack, &deployed)
+    {
+        return Err(lost_login(&route, number));
     }
     notes.iter().for_each(|note| invocation.say_once(&format!("note: {note}")));
 
@@ -121,6 +126,13 @@ fn no_target(history: &History<'_>, stack: &str) -> CliError {
         Some(_) => format!("{}, and `--to` selects one", history.list_help()),
         None => "fix the stack's files, and deploy them again".to_owned(),
     })
+}
+
+/// The default target skips releases that have changed only passwords, so it can be older than the user expects.
+fn lost_login(route: &str, number: u32) -> CliError {
+    CliError::Failed(format!("a rollback to release {number} would remove the login of route \"{route}\"")).with_help(format!(
+        "to restore earlier passwords, deploy the earlier htpasswd file\nto roll back anyway, pass `--to {number}`"
+    ))
 }
 
 fn warn_of_target(history: &History<'_>, args: &RollbackArgs, number: u32) -> Result<(), CliError> {
