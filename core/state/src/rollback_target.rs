@@ -2,7 +2,7 @@
 
 use crate::spec_edits::is_same_deployment;
 use alloc::sync::Arc;
-use swarm_model::{Release, ReleaseResult, StoredSpec};
+use swarm_model::{Release, ReleaseResult, ReleasedService, StoredSpec};
 
 /// The number of the last release before the latest one that served well. `releases` has the oldest first.
 pub fn rollback_target(releases: &[Arc<Release>]) -> Option<u32> {
@@ -29,5 +29,11 @@ fn has_same_services(one: &Release, other: &Release) -> bool {
     let is_same =
         |one: &StoredSpec, other: &StoredSpec| one.mode == other.mode && is_same_deployment(one, other);
     let mut pairs = one.services.values().zip(other.services.values());
-    one.services.len() == other.services.len() && pairs.all(|(one, other)| is_same(&one.spec, &other.spec))
+    one.services.len() == other.services.len()
+        && pairs.all(|(one, other)| is_same(&one.spec, &other.spec) && has_same_users(one, other))
+}
+
+/// New passwords change no spec. Their release still counts, or its rollback would undo an earlier one.
+fn has_same_users(one: &ReleasedService, other: &ReleasedService) -> bool {
+    one.files == other.files || one.spec.routes.iter().all(|route| route.basic_auth.is_none())
 }

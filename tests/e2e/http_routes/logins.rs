@@ -42,6 +42,7 @@ mod slow {
                 deploy(&cluster, "\nann:{SHA}x")?.refused_naming(&code::BAD_INPUT, &["line 2", "htpasswd -B"])
             };
             invalid()?;
+            cluster.deploy(&WEB.yaml())?.ok()?;
             deploy(&cluster, FIRST.htpasswd)?.ok()?;
             let tasks = cluster.engines[0].docker("ps -q")?.ok()?;
             invalid()?;
@@ -50,7 +51,7 @@ mod slow {
 
             deploy(&cluster, SECOND.htpasswd)?.ok()?;
             ensure_status(&cluster, FIRST.field, 401)?;
-            cluster.ctl("stack rollback --to 1 shop")?.ok()?;
+            cluster.ctl("stack rollback shop")?.ok()?;
             ensure_status(&cluster, FIRST.field, 401)?;
             ensure_status(&cluster, SECOND.field, 200)?;
             ensure!(cluster.engines[0].docker("ps -q")?.ok()? == tasks, "the task was replaced");

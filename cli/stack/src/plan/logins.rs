@@ -34,7 +34,6 @@ pub fn has_stricter_login(before: &ServiceSpec, next: &ServiceSpec) -> bool {
 
 /// The name of a route that has a login now, and whose requests the stack's files forward without one.
 pub fn opened_route(name: &str, stack: &Stack, deployed: &Deployed) -> Option<String> {
-    let is_open = |route: &HttpRoute| route.target().is_some() && route.basic_auth.is_none();
     let next = Vec::from_iter(stack.services.iter().flat_map(|service| of_labels(&service.spec.labels)));
     for known in deployed.services.values().filter(|known| known.stack() == Some(name)) {
         let is_listed = stack.services.iter().any(|service| service.name == known.spec.name);
@@ -49,4 +48,19 @@ pub fn opened_route(name: &str, stack: &Stack, deployed: &Deployed) -> Option<St
         }
     }
     None
+}
+
+/// Warns of the logins in `wanted` that a service lacks after a failed release.
+pub fn lost_login_warnings(wanted: &ServiceSpec, current: &ServiceSpec) -> Vec<String> {
+    let current = Vec::from_iter(of_labels(&current.labels));
+    let lost = of_labels(&wanted.labels)
+        .filter(|route| route.basic_auth.is_some() && route.served_by(&current).is_some_and(is_open));
+    lost.map(|route| {
+        format!("route \"{}\" loses its login with the failed release, so anybody can reach it", route.name())
+    })
+    .collect()
+}
+
+fn is_open(route: &HttpRoute) -> bool {
+    route.target().is_some() && route.basic_auth.is_none()
 }

@@ -34,7 +34,7 @@ pub use data::services_to_inspect;
 pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
-pub use logins::{has_stricter_login, opened_route};
+pub use logins::{has_stricter_login, lost_login_warnings, opened_route};
 pub use outline::PlannedStep;
 pub(crate) use services::files_of;
 pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};

@@ -190,5 +190,7 @@ fn route_is_opened_only_if_it_is_still_served() {
     let deployed = cluster_with(&web(WITH_LOGIN));
     for (routes, opened) in [("'a.test:80'", Some("a.test")), ("'b.test:80'", None), (WITH_LOGIN, None)] {
         assert_eq!(opened_route("shop", &one(&web(routes)), &deployed).as_deref(), opened);
+        let [wanted, current] = [WITH_LOGIN, routes].map(|routes| one(&web(routes)).services.remove(0).spec);
+        assert_eq!(lost_login_warnings(&wanted, &current).is_empty(), opened.is_none());
     }
 }

@@ -45,6 +45,9 @@ pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
                 continue;
             }
             Some(_) if has_changed => warnings.push(data_warning(kind, name, number)),
+            None if kind == SecretOrConfigKind::Secret && has_login_with(&stack.services, name) => warnings.push(format!(
+                "secret \"{name}\" is created again with the passwords of release {number}, also those that were revoked since"
+            )),
             _ => {}
         }
         if versions.len() > 1 {
@@ -147,6 +150,11 @@ fn keep_restarts(spec: &mut ServiceSpec, known: &DeployedService) {
 fn route_secrets(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {
     let names = services.iter().flat_map(|service| route_labels::secrets(&service.spec.labels));
     names.map(|name| (SecretOrConfigKind::Secret, name)).collect()
+}
+
+fn has_login_with(services: &[StackService], secret: &str) -> bool {
+    let mut routes = services.iter().flat_map(|service| route_labels::of_labels(&service.spec.labels));
+    routes.any(|route| route.basic_auth.as_deref() == Some(secret))
 }
 
 fn is_own(labels: &BTreeMap<String, String>, release: &RecordedRelease) -> bool {

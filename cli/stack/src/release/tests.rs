@@ -173,3 +173,12 @@ fn rollback_updates_the_holder_before_it_creates_the_next_writer() {
     let deployed = cluster("services: {web: {image: w, volumes: ['/srv/d:/d']}}");
     assert_eq!(rollback(&old, &deployed).lines(), ["~ service shop_web: volumes", "+ service shop_db"]);
 }
+
+#[test]
+fn recreated_htpasswd_file_warns_of_revoked_passwords() {
+    let mut release = release(
+        "services: {web: {image: w, x-ports: [{host: a.test, target: 1, basic_auth: key}]}}\nsecrets: {key: {content: x}}",
+    );
+    release.files.insert((SecretOrConfigKind::Secret, KEY.to_owned()), vec![RecordedFile::default()]);
+    assert!(restore(&release, &cluster(NEW)).warnings[0].contains("revoked"));
+}

@@ -52,6 +52,7 @@ impl SiteFacts {
             }
             let problems = problems.into_iter().filter(|problem| !is_explained(problem, &service.name));
             groups.add(problems, &service.name, Some(&route.name()));
+            groups.add(self.outdated_login(route), "", Some(&route.name()));
         }
         let of_cluster = groups.findings().chain(clear_text_hop(&self.services)).collect();
         let mut findings = merge(of_cluster, closed, &BTreeSet::new());
@@ -104,6 +105,9 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             may still be served."
                 .into()
         }
+        Cause::LoginUnconfirmed => format!(
+            "A proxy that still runs there may serve {sites} without a new login, or accept revoked passwords."
+        ),
         Cause::LoginUnavailable => format!("Requests for {sites} get 503 where the login cannot be checked."),
         Cause::Name => format!("Clients and the CA may not reach {sites}."),
         Cause::OrderFailed | Cause::Expired | Cause::Expiring | Cause::Unusable => match severity {

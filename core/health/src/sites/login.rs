@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use swarm_model::HttpRoute;
 
 const UPGRADE: &str = "Upgrade swarmd there, or exclude the node with the cluster's --edge-constraint.";
+const RECONNECT: &str = "Start or reconnect swarmd there, or shut the host down.";
 const FIX_SECRET: &str = "Update the secret with an htpasswd file that has only bcrypt hashes.";
 
 #[derive(Debug, Clone, Default)]
@@ -41,6 +42,17 @@ impl LoginFacts {
 }
 
 impl SiteFacts {
+    /// For `doctor`, which omits the nodes that are about to catch up.
+    pub(super) fn outdated_login(&self, route: &HttpRoute) -> Option<Problem> {
+        route.basic_auth.as_ref()?;
+        let absent =
+            self.edges.iter().filter(|edge| matches!(edge.report, EdgeReport::Down | EdgeReport::Silent));
+        let nodes = name_some(absent.map(|edge| edge.node.hostname.as_str()), MAX_NAMED);
+        let reason = format!("Changes of logins and passwords do not reach {nodes}.");
+        (!nodes.is_empty())
+            .then(|| Problem::new(Cause::LoginUnconfirmed, RouteState::Works, reason, RECONNECT))
+    }
+
     /// A node that is down counts too, because its proxy outlives its daemon.
     pub(super) fn unconfirmed_login(&self, route: &HttpRoute) -> Option<String> {
         route.basic_auth.as_ref()?;

@@ -119,6 +119,8 @@ fn login_is_unconfirmed_until_every_edge_node_serves() {
         assert!(first(&facts).unconfirmed_login.unwrap().contains("on h2 may"));
         assert_eq!(facts.route_statuses()[1].unconfirmed_login, None);
     }
+    facts.edges[1].report = EdgeReport::Down;
+    assert_eq!(codes(&facts), ["route-login-unconfirmed"]);
 }
 
 #[test]

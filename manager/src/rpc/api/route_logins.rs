@@ -19,7 +19,7 @@ pub fn check_service(
     for name in secrets_of(&spec.routes).difference(&secrets_of(before)) {
         let secret = records.read(|state| state.secret_named(name).cloned());
         if let Some(secret) = secret.filter(|secret| scope.includes(&secret.stack)) {
-            check(&secret, &secret.data.0)?;
+            check(&secret, &secret.data.0, &format!("secret {name:?}"))?;
         }
     }
     Ok(records.read(|state| state.login_warnings(spec, before)))
@@ -33,7 +33,7 @@ pub fn check_update(
 ) -> Result<(), Status> {
     match &update.data {
         Some(data) if *data != before.data && records.read(|state| has_routes(state, before)) => {
-            check(before, &data.0)
+            check(before, &data.0, "the new data")
         }
         _ => Ok(()),
     }
@@ -47,12 +47,12 @@ fn secrets_of(routes: &[HttpRoute]) -> BTreeSet<&str> {
     routes.iter().filter_map(|route| route.basic_auth.as_deref()).collect()
 }
 
-/// `data` is the current or the new data of the secret.
-fn check(secret: &SecretOrConfig, data: &[u8]) -> Result<(), Status> {
+/// `data` is the current or the new data of the secret, and `subject` names it in the error.
+fn check(secret: &SecretOrConfig, data: &[u8], subject: &str) -> Result<(), Status> {
     let reason = match Htpasswd::parse(data) {
         _ if secret.is_template => "it is a template".to_owned(),
         Err(error) => error.to_string(),
         Ok(_) => return Ok(()),
     };
-    Err(Status::invalid_argument(format!("secret {:?} cannot be used for basic_auth: {reason}", secret.name)))
+    Err(Status::invalid_argument(format!("{subject} cannot be used for basic_auth: {reason}")))
 }

@@ -128,7 +128,6 @@ fn no_target(history: &History<'_>, stack: &str) -> CliError {
     })
 }
 
-/// The default target skips releases that have changed only passwords, so it can be older than the user expects.
 fn lost_login(route: &str, number: u32) -> CliError {
     CliError::Failed(format!("a rollback to release {number} would remove the login of route \"{route}\"")).with_help(format!(
         "to restore earlier passwords, deploy the earlier htpasswd file\nto roll back anyway, pass `--to {number}`"
