@@ -21,9 +21,9 @@ impl Protocol {
         self.run(from, port, self.flags, requests)
     }
 
-    /// Opens 1,000 connections per second. Each lasts 20 seconds, and sends a request at its start, middle and end.
+    /// Opens up to 1,000 connections per second. Each lasts 30 seconds, and sends a request every 10.
     pub fn hold(&self, from: &Place<'_>, port: u16, connections: usize) -> Result<()> {
-        self.run(from, port, &format!("-c {connections} -r 50 --rate-period 50ms --rps 0.1"), 3 * connections)
+        self.run(from, port, &format!("-c {connections} -r 50 --rate-period 50ms --rps 0.1"), 4 * connections)
     }
 
     fn run(&self, from: &Place<'_>, port: u16, flags: &str, requests: usize) -> Result<()> {

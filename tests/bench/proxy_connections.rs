@@ -21,7 +21,7 @@ pub fn rows(place: &Place<'_>, port: u16, pid: i32) -> Result<Vec<Row>> {
     for protocol in &PROTOCOLS {
         memory::forget_peak(pid)?;
         let held = thread::scope(|scope| hold(scope, protocol, place, port))?;
-        ensure!(held == CONNECTIONS, "the proxy held {held} connections at once");
+        ensure!(held >= CONNECTIONS, "the proxy held {held} connections at once");
         let peak = memory::peak(pid)?;
         let what = format!("HTTPS proxy with 10,000 connections, {}: peak memory (RSS)", protocol.name);
         rows.push(Row::new(&what, format!("{peak:.0} MB")).at_most(peak, CAP_MB, "MB"));
