@@ -239,7 +239,7 @@ fn update_tasks(table: &RouteTable, tasks: &mut Tasks) {
     for task in tasks.values().filter_map(Weak::upgrade) {
         task.is_target.store(targets.contains(&task.address), Ordering::Relaxed);
         if is_lost(&task.address) {
-            task.lost.cancel();
+            task.lose();
         }
     }
     tasks.retain(|address, task| task.strong_count() > 0 && !is_lost(address));

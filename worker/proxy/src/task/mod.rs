@@ -26,6 +26,7 @@ use swarm_http::{Cause, Forward, Lifetime};
 use swarm_model::BackendProtocol;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -40,9 +41,10 @@ const SUSPICION: Duration = Duration::from_secs(2);
 pub struct Task {
     pub address: SocketAddrV4,
     pub is_target: AtomicBool,
-    /// Cancelling it closes all connections and tunnels.
     pub lost: CancellationToken,
     pub requests: OpenRequests,
+    /// They do not wait for `lost`, because each poll would lock it twice.
+    connections: Mutex<Vec<AbortHandle>>,
     limits: Limits,
     pool: Mutex<Pool>,
     slots: Arc<Semaphore>,
@@ -86,6 +88,7 @@ impl Task {
             is_target: AtomicBool::new(true),
             lost: CancellationToken::new(),
             requests: OpenRequests::default(),
+            connections: Mutex::default(),
             limits,
             pool: Mutex::default(),
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
@@ -164,8 +167,21 @@ impl Task {
     }
 
     fn spawn_until_lost(&self, connection: impl Future<Output: Send> + Send + 'static) {
-        // Each poll locks the token, so connections do not share one.
-        tokio::spawn(self.lost.child_token().run_until_cancelled_owned(connection));
+        let mut connections = self.connections.lock();
+        if connections.len() == connections.capacity() {
+            connections.retain(|one| !one.is_finished());
+            let open = connections.len();
+            connections.reserve(open);
+        }
+        if !self.lost.is_cancelled() {
+            connections.push(tokio::spawn(connection).abort_handle());
+        }
+    }
+
+    /// Closes all connections and tunnels.
+    pub fn lose(&self) {
+        self.lost.cancel();
+        self.connections.lock().drain(..).for_each(|connection| connection.abort());
     }
 
     fn put(self: &Arc<Self>, sender: Sender) {
