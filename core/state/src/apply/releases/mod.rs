@@ -122,9 +122,12 @@ fn follow_histories(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     if step.state.tables.histories.is_empty() {
         return;
     }
-    if let (Some(number), Reply::Service { service, .. }) = (release_of(command), reply)
-        && let Some(history) = record::with_change(step, *service, number)
-    {
+    let changed = match (release_of(command), reply) {
+        (Some(number), Reply::Service { service, .. }) => record::with_change(step, *service, number),
+        (Some(number), Reply::File(file)) => record::with_route_secret(step.state, *file, number),
+        _ => None,
+    };
+    if let Some(history) = changed {
         store(step.state, history);
     }
     let state = &*step.state;

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     AwaitedService, DnsName, Escaped, Release, ReleasedFile, ReleasedService, Revision, SecretOrConfig,
-    Service, ServiceId, StackHistory, StoredSpec, is_derived_job,
+    SecretOrConfigId, Service, ServiceId, StackHistory, StoredSpec, is_derived_job,
 };
 
 const MAX_LINE_CHARACTERS: usize = 500;
@@ -94,6 +94,27 @@ pub fn with_change(step: &Step<'_>, service: ServiceId, number: u32) -> Option<S
         }
     }
     Some(history)
+}
+
+/// Returns the history of a secret's stack, with the data that release `number` has just given it. Routes follow new data without a
+/// change of their service, so [`with_change`] does not record it.
+pub fn with_route_secret(state: &State, secret: SecretOrConfigId, number: u32) -> Option<StackHistory> {
+    let secret = state.file(&secret)?;
+    let mut history = state.history(secret.stack.as_deref()?)?.clone();
+    let release = Arc::make_mut(history.releases.iter_mut().find(|release| release.number == number)?);
+    let copy = copy_file(secret, secret.version)?;
+    let mut is_used = false;
+    for ReleasedService { spec, files, .. } in release.services.values_mut() {
+        let is_mounted = spec.files.iter().any(|used| used.file == secret.id);
+        for key in files.iter_mut().filter(|(id, _)| *id == secret.id && !is_mounted) {
+            *key = copy.key();
+            is_used = true;
+        }
+    }
+    if history.files.iter().all(|other| other.key() != copy.key()) {
+        history.files.push(copy);
+    }
+    is_used.then_some(history)
 }
 
 fn awaited(service: &Service, since: Revision) -> AwaitedService {
