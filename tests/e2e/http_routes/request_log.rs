@@ -31,7 +31,7 @@ mod slow {
     }
 
     #[test]
-    fn failures_are_logged_with_their_cause_and_are_a_finding_until_the_next_deploy() {
+    fn failures_are_logged_and_are_a_finding_until_the_next_deploy() {
         scenario(Setup::hosts(2), |w| {
             let cluster = Cluster::form(w, 1)?;
             let h1 = w.host(1);

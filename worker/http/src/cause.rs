@@ -31,7 +31,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// What the client is told, unless its response has begun.
+    /// The client gets this rejection, unless its response has begun.
     pub fn rejection(self) -> Rejection {
         match self {
             Self::Rejected(rejection) => rejection,

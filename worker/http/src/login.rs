@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use swarm_model::{HttpRoute, significant_segments};
 
-/// Of the encoded user and password. bcrypt reads only 72 bytes of a password.
+/// This limit applies to the encoded user and password. bcrypt reads only 72 bytes of a password.
 const MAX_CREDENTIALS_BYTES: usize = 1_024;
 
 /// The check that a request must pass before it is forwarded.

@@ -1,4 +1,4 @@
-//! What has happened to one request.
+//! Describes one request and its result, for the request log.
 
 use http::header::HOST;
 use http::{Method, request};
@@ -21,7 +21,7 @@ pub struct Outcome {
     host_bytes: usize,
     pub status: u16,
     pub duration: Duration,
-    /// Of the response's body.
+    /// Counts only the response's body.
     pub sent_bytes: u64,
     /// The last one that was tried.
     pub task: Option<SocketAddrV4>,

@@ -29,7 +29,7 @@ pub struct Route {
     tasks: ArcSwap<Vec<Arc<Task>>>,
     /// See `RouteTable::stopping`.
     stopping: ArcSwap<Vec<Arc<Task>>>,
-    /// Its host has had a login, which a stopping task may rely on. Such tasks then get no requests.
+    /// True if the host has had a login. Stopping tasks may rely on that login, so they get no new requests.
     had_login: AtomicBool,
     turn: AtomicUsize,
     /// It wakes the held requests after each new table.

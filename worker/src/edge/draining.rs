@@ -42,7 +42,7 @@ async fn send_tables(
         let has_current_logins = table.has_logins() && table.user_files.is_some();
         let Err(error) = client.configure(table, None).await else { continue };
         tracing::debug!(%error, "a draining HTTP proxy has not accepted its table");
-        // Its open connections must not avoid a login.
+        // With the old table, the proxy's open connections could bypass a login.
         if has_current_logins {
             return kill(process).await;
         }

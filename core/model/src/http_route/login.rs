@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn login_is_stricter_only_than_routes_that_forward_its_requests_without_it() {
+    fn login_is_stricter_only_if_its_requests_passed_without_it() {
         let admin = "host=x.a.test,path=/admin,target=1,basic_auth=users";
         for (others, expected) in [
             (&["x.a.test:1"][..], true),

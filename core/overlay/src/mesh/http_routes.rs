@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn stopping_task_is_listed_only_without_a_target_and_while_its_host_responds() {
+    fn reachable_stopping_task_is_listed_only_without_a_target() {
         let stopping = |other, silent: &[u8]| {
             choose_among(&[Readiness::Stopping, other], silent, Avoidance::Silent).stopping.len()
         };

@@ -44,7 +44,7 @@ pub(super) enum ExpectedPeer {
     Node(NodeId),
 }
 
-/// What a connection carries. HTTP/2's windows are fixed when it opens.
+/// Selects a connection's HTTP/2 windows, which are fixed once it is open.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Traffic {
     Requests,

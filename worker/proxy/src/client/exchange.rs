@@ -32,7 +32,7 @@ pub struct Exchange {
     is_excessive: bool,
     hold: Hold,
     repeats: u32,
-    /// Of the table that has decided the last try.
+    /// The last try used a table with this version.
     login_version: usize,
     report: Report,
     busy: Busy,

@@ -39,7 +39,7 @@ pub struct LogPage {
     pub has_gap: bool,
 }
 
-/// Its texts are escaped.
+/// The method, host and path are escaped.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LoggedRequest {
     pub ended_ns: u64,

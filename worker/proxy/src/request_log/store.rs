@@ -153,7 +153,7 @@ pub(super) struct Contents {
     pub ownership: Ownership,
     pub failed: Ring,
     pub others: Ring,
-    /// Of each ring.
+    /// Each ring keeps this many records.
     capacity: usize,
     results: Results,
     /// By status.
