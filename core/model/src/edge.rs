@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 /// The longest time for which open requests delay a task's stop signal.
 pub const OPEN_REQUESTS_WAIT: Duration = Duration::from_secs(30);
+/// A proxy sends reads to a stopping task for this long after the leader has allowed it.
+pub const LATE_READS_LEASE: Duration = Duration::from_secs(2);
 
 /// The same for all edge nodes. A change replaces all of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -112,7 +112,7 @@ pub use cluster_image::{
     Blob, ClusterImage, ImageSettings, MAX_IMAGE_CONFIG_BYTES, MAX_IMAGE_LAYERS, MAX_LAYER_BYTES,
 };
 pub use digest::{Digest, DigestError};
-pub use edge::{AssignedRoute, EdgeAssignment, OPEN_REQUESTS_WAIT};
+pub use edge::{AssignedRoute, EdgeAssignment, LATE_READS_LEASE, OPEN_REQUESTS_WAIT};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use engine_gateway::{EngineGateway, GATEWAY_NETWORK};

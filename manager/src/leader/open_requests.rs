@@ -74,7 +74,8 @@ impl<'c> RequestWatch<'c> {
     }
 
     async fn ask_node(&self, poll: &RequestPoll, node: NodeId) {
-        let kind = Some(question::Kind::ListBusyTasks(v1::ListBusyTasks {}));
+        let readable = poll.readable.iter().map(|address| address.to_bits()).collect();
+        let kind = Some(question::Kind::ListBusyTasks(v1::ListBusyTasks { readable }));
         match ask(self.ctx, node, v1::Question { number: 0, deadline_ms: NODE_DEADLINE_MS, kind }).await {
             Ok(answer::Kind::BusyTasks(v1::BusyTasks { addresses, is_complete })) => {
                 let addresses = addresses.into_iter().map(Ipv4Addr::from_bits).collect();

@@ -954,8 +954,12 @@ pub struct RouteTarget {
     pub ports: ::prost::alloc::vec::Vec<u32>,
 }
 /// Asks a node to which tasks its proxies have open requests, other than endless streams. Answered with `busy_tasks`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListBusyTasks {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBusyTasks {
+    /// These stopping tasks get late reads until the next such question, or for two seconds. Those do not make them busy.
+    #[prost(fixed32, repeated, tag = "1")]
+    pub readable: ::prost::alloc::vec::Vec<u32>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BusyTasks {
     /// IPv4, on `ingress`

@@ -56,6 +56,10 @@ mod slow {
                 let open = begin_post(&cluster, edge)?;
                 begin_update(&cluster, Echo { version, order, ..WEB })?;
                 let later = begin_post(&cluster, edge)?;
+                // A page does not wait for the slow request, not even on another node.
+                let serving = if order == "stop-first" { old } else { version };
+                let page = cluster.site(w.host(1))?.connect()?.get("/", "")?;
+                ensure!(page.version()? == serving, "expected {serving}: {page:?}");
                 finish_post(open, old)?;
                 as_soon_as(STOP_LIMIT, "the old task stops", || ensure_waiting(&cluster, false))?;
                 finish_post(later, version)?;

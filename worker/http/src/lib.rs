@@ -22,7 +22,7 @@ mod wire;
 
 pub use cause::Cause;
 pub use forwarded::{Client, filter_request_trailers};
-pub use lifetime::Lifetime;
+pub use lifetime::{Arrival, Lifetime};
 pub use login::{Credentials, Login};
 pub use owners::{Owners, TaskIdentity};
 pub use reply::{Rejection, Reply};

@@ -14,6 +14,17 @@ const UNKNOWN: Duration = Duration::from_secs(30);
 const FEED: Duration = Duration::from_secs(10);
 /// A single gRPC message follows its head at once.
 const GRPC: Duration = Duration::from_secs(5);
+/// A late read that gets no response in this time is repeated at the next task.
+const LATE_READ: Duration = Duration::from_secs(2);
+/// A larger response to a late read may not reach its client before the stop signal.
+const MAX_LATE_BYTES: u64 = 4 << 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Arrival {
+    Ordinary,
+    /// A safe request that goes to a route's last task, while that waits for earlier requests before it stops.
+    LateRead,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lifetime {
@@ -25,11 +36,23 @@ pub enum Lifetime {
 
 impl Lifetime {
     /// Applies until the response begins. A gRPC stream has no response head before its first message.
-    pub fn of_request(how: Forward) -> Self {
+    pub fn of_request(how: Forward, arrival: Arrival) -> Self {
         match how.protocol {
+            _ if arrival == Arrival::LateRead => Self::RepeatableAfter(LATE_READ),
             _ if how.is_repeatable => Self::RepeatableAfter(FEED),
             BackendProtocol::Http1 => Self::Finite,
             BackendProtocol::H2c => Self::EndlessAfter(UNKNOWN),
+        }
+    }
+
+    /// `None` if the client is better off with the response of the next task.
+    pub fn of_late_response(head: &response::Parts) -> Option<Self> {
+        let length = head.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+        match Self::of_response(&Method::GET, head) {
+            _ if head.status.is_server_error() => None,
+            Self::Finite if length.is_none_or(|bytes: u64| bytes > MAX_LATE_BYTES) => None,
+            Self::Finite => Some(Self::EndlessAfter(FEED)),
+            other => Some(other),
         }
     }
 

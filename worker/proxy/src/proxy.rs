@@ -6,7 +6,7 @@ use crate::request_log::{LogPage, LogQuery, RecentResults};
 use crate::routes::{ResponseCount, Routes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -87,9 +87,10 @@ impl Proxy {
         self.shared.routes.recent_results()
     }
 
-    /// The targets and former targets with an open request that is expected to end.
-    pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
-        self.shared.routes.busy_tasks()
+    /// The targets and former targets with an open request that is expected to end. The tasks in `readable` get late reads
+    /// until the next call or the end of the lease, and those do not count.
+    pub fn busy_tasks(&self, readable: &BTreeSet<Ipv4Addr>) -> BTreeSet<SocketAddrV4> {
+        self.shared.routes.busy_tasks(readable)
     }
 
     /// Accepts connections until `drain` is called.

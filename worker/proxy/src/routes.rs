@@ -9,9 +9,10 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 use swarm_http::{RouteTable, Router};
 use tokio::sync::{Notify, Semaphore};
 
@@ -29,8 +30,8 @@ pub struct Route {
     tasks: ArcSwap<Vec<Arc<Task>>>,
     /// See `RouteTable::stopping`.
     stopping: ArcSwap<Vec<Arc<Task>>>,
-    /// True if the host has had a login. Stopping tasks may rely on that login, so they get no new requests.
-    had_login: AtomicBool,
+    /// True if the host has lost a login. Stopping tasks may rely on that login, so they get no new requests.
+    has_lost_login: AtomicBool,
     turn: AtomicUsize,
     /// It wakes the held requests after each new table.
     pub changed: Notify,
@@ -44,7 +45,7 @@ impl Route {
             name,
             tasks: ArcSwap::default(),
             stopping: ArcSwap::default(),
-            had_login: AtomicBool::new(false),
+            has_lost_login: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
             changed: Notify::new(),
             hold_slots: Semaphore::new(limits.max_held_requests),
@@ -65,11 +66,16 @@ impl Route {
     /// A stopping task is better than a 503. Half of the hold slots are kept for the time in which its successor starts.
     pub fn pick_for_overflow(&self, limits: &Limits) -> Option<Arc<Task>> {
         let is_crowded = self.hold_slots.available_permits() <= limits.max_held_requests / 2;
-        self.stopping
-            .load()
-            .iter()
-            .find(|task| is_crowded && !self.had_login.load(Ordering::Relaxed) && !task.is_suspect())
-            .cloned()
+        self.pick_stopping(|_| is_crowded)
+    }
+
+    pub fn pick_for_late_read(&self) -> Option<Arc<Task>> {
+        self.pick_stopping(|task| task.requests.takes_late_reads(Instant::now()))
+    }
+
+    fn pick_stopping(&self, is_wanted: impl Fn(&Task) -> bool) -> Option<Arc<Task>> {
+        let task = self.stopping.load().iter().find(|task| is_wanted(task) && !task.is_suspect()).cloned();
+        task.filter(|_| !self.has_lost_login.load(Ordering::Relaxed))
     }
 
     pub fn has_only_stopping_tasks(&self) -> bool {
@@ -155,8 +161,7 @@ impl Routes {
         let login_version =
             old.login_version + usize::from(router.protected_routes().ne(old.router.protected_routes()));
         self.login_version.store(login_version, Ordering::SeqCst);
-        let login_hosts: HashSet<&str> =
-            old.router.protected_routes().map(|route| route.host.as_str()).collect();
+        let opened_hosts = hosts_losing_a_login(&old.router, &router);
         let mut previous: HashMap<&str, &Arc<Route>> =
             old.routes.iter().map(|r| (r.name.as_str(), r)).collect();
         let log_setup = LogSetup::new(table);
@@ -166,7 +171,9 @@ impl Routes {
             let route =
                 previous.remove(name.as_str()).cloned().unwrap_or_else(|| Route::new(name, &self.limits));
             route.log.configure(entry, &log_setup);
-            route.had_login.fetch_or(login_hosts.contains(entry.route.host.as_str()), Ordering::Relaxed);
+            if opened_hosts.contains(entry.route.host.as_str()) {
+                route.has_lost_login.store(true, Ordering::Relaxed);
+            }
             let targets = entry.targets.iter().map(|address| self.task_at(*address, &mut tasks));
             route.tasks.store(Arc::new(targets.collect()));
             let stopping = table.stopping.get(&route.name).into_iter().flatten();
@@ -192,17 +199,18 @@ impl Routes {
         update_tasks(table, &mut tasks);
     }
 
-    pub fn busy_tasks(&self) -> BTreeSet<SocketAddrV4> {
+    pub fn busy_tasks(&self, readable: &BTreeSet<Ipv4Addr>) -> BTreeSet<SocketAddrV4> {
         let last: Vec<Arc<Task>> =
             self.table().routes.iter().flat_map(|route| route.stopping.load().to_vec()).collect();
-        let now = std::time::Instant::now();
-        let tasks = self.tasks.lock();
-        tasks
-            .values()
-            .filter_map(Weak::upgrade)
-            .filter(|task| task.requests.are_awaited(last.iter().any(|one| Arc::ptr_eq(one, task)), now))
-            .map(|task| task.address)
-            .collect()
+        let now = Instant::now();
+        let mut busy = BTreeSet::new();
+        for task in self.tasks.lock().values().filter_map(Weak::upgrade) {
+            task.requests.allow_late_reads(readable.contains(task.address.ip()), now);
+            if task.requests.are_awaited(last.iter().any(|one| Arc::ptr_eq(one, &task)), now) {
+                busy.insert(task.address);
+            }
+        }
+        busy
     }
 
     fn task_at(&self, address: SocketAddrV4, tasks: &mut Tasks) -> Arc<Task> {
@@ -232,6 +240,12 @@ impl Routes {
     }
 }
 
+fn hosts_losing_a_login<'r>(old: &'r Router, new: &Router) -> HashSet<&'r str> {
+    let protected: HashSet<String> = new.protected_routes().map(|route| route.name()).collect();
+    let lost = old.protected_routes().filter(|route| !protected.contains(&route.name()));
+    lost.map(|route| route.host.as_str()).collect()
+}
+
 /// Runs after the routes have their new targets, so that a retry cannot pick a lost task. A target is never lost.
 fn update_tasks(table: &RouteTable, tasks: &mut Tasks) {
     let targets: HashSet<&SocketAddrV4> = table.routes.iter().flat_map(|entry| &entry.targets).collect();
@@ -254,12 +268,13 @@ fn removed_login_outdates_decisions_and_keeps_stopping_tasks_closed() {
         stopping: [("a.test".into(), vec!["127.0.0.1:1".parse().unwrap()])].into(),
         ..RouteTable::default()
     };
-    for (first, was_open) in [("a.test:1", true), ("host=a.test,target=1,basic_auth=users", false)] {
+    let login = "host=a.test,target=1,basic_auth=users";
+    for (first, second) in [("a.test:1", "a.test:1"), (login, login), (login, "a.test:1")] {
         let routes = Routes::new(limits);
         routes.replace(&table(first));
         let version = routes.table().login_version;
-        routes.replace(&table("a.test:1"));
-        assert_eq!(routes.has_login_version(version), was_open);
-        assert_eq!(routes.table().route(Some(0)).pick_for_overflow(&limits).is_some(), was_open);
+        routes.replace(&table(second));
+        assert_eq!(routes.has_login_version(version), first == second);
+        assert_eq!(routes.table().route(Some(0)).pick_for_overflow(&limits).is_some(), first == second);
     }
 }

@@ -100,8 +100,8 @@ impl Answerer {
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))
             }
-            question::Kind::ListBusyTasks(v1::ListBusyTasks {}) => {
-                Ok(answer::Kind::BusyTasks(edge::busy_tasks(worker, within).await))
+            question::Kind::ListBusyTasks(request) => {
+                Ok(answer::Kind::BusyTasks(edge::busy_tasks(worker, &request, within).await))
             }
             question::Kind::FindVolumes(request) => {
                 Ok(answer::Kind::FoundVolumes(service_tasks::find_volumes(worker, request).await?))

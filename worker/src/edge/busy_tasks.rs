@@ -3,14 +3,20 @@
 use crate::config::proxy_dir;
 use crate::context::WorkerContext;
 use futures::future::join_all;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use swarm_proto::v1;
 use swarm_proxy::control::ProxyClient;
 use tokio::time::timeout;
 
-pub(crate) async fn busy_tasks(host: &WorkerContext, within: Duration) -> v1::BusyTasks {
+pub(crate) async fn busy_tasks(
+    host: &WorkerContext,
+    request: &v1::ListBusyTasks,
+    within: Duration,
+) -> v1::BusyTasks {
+    let readable = request.readable.iter().copied().map(Ipv4Addr::from_bits).collect();
     let mut proxies = ProxyClient::connect_all(&proxy_dir(&host.config.run_dir)).await;
-    let calls = proxies.iter_mut().map(|proxy| timeout(within, proxy.busy_tasks()));
+    let calls = proxies.iter_mut().map(|proxy| timeout(within, proxy.busy_tasks(&readable)));
     let mut busy = v1::BusyTasks { addresses: Vec::new(), is_complete: true };
     for response in join_all(calls).await {
         match response {

@@ -74,8 +74,36 @@ fn node_that_keeps_reporting_requests_delays_a_stop_by_thirty_seconds() {
 }
 
 #[test]
-fn edge_node_that_never_reports_delays_a_stop_by_ten_seconds() {
+fn last_task_gets_late_reads_from_all_nodes_and_then_waits_for_them() {
     let mut leader = Leader::new(1);
+    let task = leader.stop_task();
+    for (second, is_busy, is_readable, asks_idle_nodes) in
+        [(0, true, false, false), (1, true, true, true), (8, false, false, true), (9, true, false, false)]
+    {
+        assert_eq!(leader.poll(second, if is_busy { leader.busy(task) } else { idle() }), []);
+        let poll = leader.open.next_poll(&leader.cluster.state).unwrap();
+        assert_eq!(
+            (!poll.readable.is_empty(), poll.nodes.len() > 1),
+            (is_readable, asks_idle_nodes),
+            "{second}"
+        );
+    }
+    assert_eq!(leader.poll(9, idle()), [task]);
+}
+
+#[test]
+fn late_reads_end_five_seconds_before_the_latest_signal() {
+    let mut leader = Leader::new(1);
+    let task = leader.stop_task();
+    for (second, readable) in [(24, 1), (25, 0)] {
+        leader.poll(second, leader.busy(task));
+        assert_eq!(leader.open.next_poll(&leader.cluster.state).unwrap().readable.len(), readable);
+    }
+}
+
+#[test]
+fn edge_node_that_never_reports_delays_a_stop_by_ten_seconds() {
+    let mut leader = Leader::new(2);
     let task = leader.stop_task();
     assert_eq!(leader.poll(9, silent()), []);
     assert_eq!(leader.poll(10, silent()), [task]);
@@ -83,7 +111,7 @@ fn edge_node_that_never_reports_delays_a_stop_by_ten_seconds() {
 
 #[test]
 fn reported_request_counts_until_its_node_is_down() {
-    let mut leader = Leader::new(1);
+    let mut leader = Leader::new(2);
     let task = leader.stop_task();
     leader.poll(0, leader.busy(task));
     assert_eq!(leader.poll(20, silent()), []);

@@ -10,17 +10,18 @@ use crate::activity::Busy;
 use crate::inbound::Inbound;
 use crate::login::PasswordCheck;
 use crate::outcome::Outcome;
-use crate::task::{Lease, SendError};
+use crate::task::{Lease, SendError, Task};
 use crate::upload::{Upload, UploadEnd};
 use bytes::Bytes;
 use http::header::CONNECTION;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
 use std::sync::Arc;
-use swarm_http::{Action, Cause, Forward, Lifetime, Rejection, Reply, rewrite_response};
+use swarm_http::{Action, Arrival, Cause, Forward, Lifetime, Rejection, Reply, rewrite_response};
 use swarm_model::BackendProtocol;
 
 /// A request that crashes its task must not reach all of them.
 const MAX_REPEATS: u32 = 2;
+const NO_TASK: Failure = Failure::Unsent(Cause::Rejected(Rejection::NoTask));
 
 pub struct Exchange {
     session: Arc<Session>,
@@ -32,6 +33,8 @@ pub struct Exchange {
     is_excessive: bool,
     hold: Hold,
     repeats: u32,
+    /// A stopping task gets one try.
+    was_late_read: bool,
     /// The last try used a table with this version.
     login_version: usize,
     report: Report,
@@ -61,6 +64,7 @@ impl Exchange {
                 && !table.router.is_trusted_proxy(client),
             hold: Hold::new(shared.limits.hold),
             repeats: 0,
+            was_late_read: false,
             login_version: 0,
             report: Report::new(outcome, table.route(None)),
             busy: activity.begin(),
@@ -97,7 +101,6 @@ impl Exchange {
     }
 
     async fn try_once(&mut self) -> Result<Response<Source>, Failure> {
-        const NO_TASK: Failure = Failure::Unsent(Cause::Rejected(Rejection::NoTask));
         let mut head = self.head.clone();
         let how = match self.decide(&mut head)? {
             // The route is missing for a moment while it moves to another service.
@@ -112,9 +115,7 @@ impl Exchange {
             }
             Action::Forward(how) => how,
         };
-        let route = &self.report.route;
-        let target = route.pick(self.report.outcome.task);
-        let task = target.or_else(|| route.pick_for_overflow(&self.session.shared.limits)).ok_or(NO_TASK)?;
+        let (task, arrival) = self.pick(how).ok_or(NO_TASK)?;
         if !self.session.shared.routes.has_login_version(self.login_version) {
             return Err(NO_TASK);
         }
@@ -124,17 +125,31 @@ impl Exchange {
         self.upload
             .set_patience((how.protocol != BackendProtocol::H2c).then_some(self.session.shared.limits.stall));
         let request = Request::from_parts(head, std::mem::take(&mut self.upload));
-        match task.send(request, how).await {
-            Ok((response, lease)) => self.relay(response, lease, how).map_err(Failure::Final),
+        match task.send(request, how, arrival).await {
+            Ok((response, lease)) => self.relay(response, lease, how),
             Err(SendError::Unsent(upload, cause)) => {
                 self.upload = upload;
                 Err(Failure::Unsent(cause))
             }
+            Err(SendError::Broken(_)) if arrival == Arrival::LateRead => Err(NO_TASK),
             Err(SendError::Broken(_)) if how.is_repeatable && self.repeats < MAX_REPEATS => {
                 Err(Failure::Repeatable)
             }
             Err(SendError::Broken(cause)) => Err(Failure::Final(cause)),
         }
+    }
+
+    fn pick(&mut self, how: Forward) -> Option<(Arc<Task>, Arrival)> {
+        let route = &self.report.route;
+        if let Some(target) = route.pick(self.report.outcome.task) {
+            return Some((target, Arrival::Ordinary));
+        }
+        let is_read = how.is_repeatable && self.head.method.is_safe();
+        if let Some(task) = route.pick_for_late_read().filter(|_| is_read && !self.was_late_read) {
+            self.was_late_read = true;
+            return Some((task, Arrival::LateRead));
+        }
+        Some((route.pick_for_overflow(&self.session.shared.limits)?, Arrival::Ordinary))
     }
 
     fn decide(&mut self, head: &mut request::Parts) -> Result<Action, Failure> {
@@ -171,10 +186,13 @@ impl Exchange {
         response: Response<Inbound>,
         mut lease: Lease,
         how: Forward,
-    ) -> Result<Response<Source>, Cause> {
+    ) -> Result<Response<Source>, Failure> {
         let (mut head, body) = response.into_parts();
-        rewrite_response(&mut head, how)?;
-        lease.request.set_lifetime(Lifetime::of_response(&self.head.method, &head));
+        rewrite_response(&mut head, how).map_err(Failure::Final)?;
+        lease.request.set_lifetime(match lease.request.arrival {
+            Arrival::Ordinary => Lifetime::of_response(&self.head.method, &head),
+            Arrival::LateRead => Lifetime::of_late_response(&head).ok_or(NO_TASK)?,
+        });
         self.report.outcome.cause = matches!(head.status.as_u16(), 502..=504).then_some(Cause::TaskStatus);
         if head.status != StatusCode::SWITCHING_PROTOCOLS {
             return Ok(Response::from_parts(
@@ -182,7 +200,7 @@ impl Exchange {
                 Source::Task(Relay::new(body, lease, self.upload_end.clone())),
             ));
         }
-        let task = head.extensions.remove().ok_or(Cause::UnwantedUpgrade)?;
+        let task = head.extensions.remove().ok_or(Failure::Final(Cause::UnwantedUpgrade))?;
         *self.session.tunnel.lock() = Some(Tunnel::new(task, lease, self.session.activity.begin()));
         Ok(Response::from_parts(head, Source::Proxy(Default::default())))
     }

@@ -5,7 +5,7 @@ use crate::ResponseCount;
 use crate::request_log::{LogPage, LogQuery, RecentResults};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -127,8 +127,11 @@ impl ProxyClient {
     }
 
     /// See [`crate::Proxy::busy_tasks`]. A proxy before feature level 12 rejects this.
-    pub async fn busy_tasks(&mut self) -> Result<BTreeSet<SocketAddrV4>, ControlError> {
-        match self.call(Request::ListBusyTasks, Vec::new()).await? {
+    pub async fn busy_tasks(
+        &mut self,
+        readable: &BTreeSet<Ipv4Addr>,
+    ) -> Result<BTreeSet<SocketAddrV4>, ControlError> {
+        match self.call(Request::ListBusyTasks { readable: readable.clone() }, Vec::new()).await? {
             (Response::BusyTasks(tasks), _) => Ok(tasks),
             _ => Err(unexpected_response()),
         }

@@ -8,7 +8,7 @@ use crate::request_log::{LogPage, LogQuery, RecentResults};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{SocketAddrV4, TcpListener};
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
 use swarm_http::RouteTable;
 use swarm_model::{KeyText, SiteName};
@@ -32,7 +32,9 @@ pub(super) enum Request {
     ReadLog(LogQuery),
     GetRecentResults,
     Ping,
-    ListBusyTasks,
+    ListBusyTasks {
+        readable: BTreeSet<Ipv4Addr>,
+    },
     /// The proxy closes its listeners, and exits when its connections have ended.
     Drain,
 }

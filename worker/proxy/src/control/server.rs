@@ -95,7 +95,7 @@ impl Server {
             Request::Start(setup) => self.start(setup, Listeners::from_descriptors(frame.descriptors)?)?,
             Request::GetListeners => return self.listeners(),
             Request::CountResponses => Response::Counts(self.proxy.responses()),
-            Request::ListBusyTasks => Response::BusyTasks(self.proxy.busy_tasks()),
+            Request::ListBusyTasks { readable } => Response::BusyTasks(self.proxy.busy_tasks(&readable)),
             Request::ReadLog(query) => Response::Log(self.proxy.read_log(&query)),
             Request::GetRecentResults => Response::RecentResults(self.proxy.recent_results()),
             Request::Ping => Response::Done,

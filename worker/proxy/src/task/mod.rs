@@ -22,7 +22,7 @@ use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use swarm_http::{Cause, Forward, Lifetime};
+use swarm_http::{Arrival, Cause, Forward, Lifetime};
 use swarm_model::BackendProtocol;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -113,9 +113,10 @@ impl Task {
         self: Arc<Self>,
         request: Request<Upload>,
         how: Forward,
+        arrival: Arrival,
     ) -> Result<(Response<Inbound>, Lease), SendError> {
         let protocol = how.protocol;
-        let open = OpenRequest::new(self, Lifetime::of_request(how));
+        let open = OpenRequest::new(self, arrival, Lifetime::of_request(how, arrival));
         let task = &open.task;
         let pooled = task.pool.lock().take(protocol, task.limits.reuse);
         // The boxes keep the future of the usual request small.

@@ -157,9 +157,53 @@ async fn former_target_is_busy_until_only_endless_streams_are_left() {
     let (mut task, _) = edge.task.request().await;
     edge.proxy.set_table(table(&[], &[]));
     for part in [events.as_str(), "0\r\n\r\n"] {
-        assert_eq!(edge.proxy.busy_tasks(), [edge.task.address()].into());
+        assert_eq!(edge.proxy.busy_tasks(&[].into()), [edge.task.address()].into());
         task.send(part).await;
         client.head().await;
     }
-    assert_eq!(edge.proxy.busy_tasks(), [].into());
+    assert_eq!(edge.proxy.busy_tasks(&[].into()), [].into());
+}
+
+/// Polls as the leader does while a last task waits.
+async fn with_late_reads<T>(edge: &Edge, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    loop {
+        assert_eq!(edge.proxy.busy_tasks(&[*edge.task.address().ip()].into()), [].into());
+        if let Ok(result) = tokio::time::timeout(swarm_model::LATE_READS_LEASE / 20, &mut work).await {
+            return result;
+        }
+    }
+}
+
+#[tokio::test]
+async fn stopping_task_gets_only_reads_and_they_count_once_no_more_are_allowed() {
+    let edge = Edge::new().await;
+    stop_only_task(&edge);
+    let _writer = edge.send(POST).await;
+    let mut reader = edge.send(GET).await;
+    stays_pending(edge.task.request()).await;
+    let _response = with_late_reads(&edge, edge.task.respond(CHUNKED)).await;
+    assert_eq!(reader.status().await, 200);
+    with_late_reads(&edge, stays_pending(edge.task.request())).await;
+    assert_eq!(edge.proxy.busy_tasks(&[].into()), [edge.task.address()].into());
+    let _later = edge.send(GET).await;
+    stays_pending(edge.task.request()).await;
+}
+
+#[tokio::test]
+async fn late_read_waits_for_the_next_task_after_a_failure_or_a_large_response() {
+    for response in [
+        "",
+        "HTTP/1.1 503 Closing\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 206 Part\r\ncontent-length: 5000000\r\n\r\n",
+    ] {
+        let edge = Edge::new().await;
+        stop_only_task(&edge);
+        let mut client = edge.send(GET).await;
+        drop(with_late_reads(&edge, edge.task.respond(response)).await);
+        stays_pending(client.head()).await;
+        edge.proxy.set_table(table(&[PLAIN], &[edge.task.address()]));
+        let _task = edge.task.respond(OK).await;
+        assert_eq!(client.status().await, 200, "{response}");
+    }
 }
