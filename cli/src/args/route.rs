@@ -30,7 +30,7 @@ pub struct RouteLogsArgs {
     /// Show requests since a time (2026-01-02T13:23:37Z; UTC unless it has an offset) or for a duration (42m)
     #[arg(long, value_name = "TIME", value_parser = past_time_ns)]
     pub since: Option<u64>,
-    /// Only show requests with a 5xx status, and those whose response the task broke off
+    /// Only show requests that got a 5xx status or a broken response, or whose client gave up waiting for a task
     #[arg(long)]
     pub failed: bool,
     /// Output format: json (one object per line) or a template such as '{{.Client}}'
