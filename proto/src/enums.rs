@@ -39,7 +39,7 @@ wire_enums! {
     Until { Migrated, Started, Converged, Promoted, Finished } expected "a condition",
     GroupRollback { Asks, Follows, Never } expected "asks, follows or never",
     ReleaseWait { Promotion, SchedulingPaused } expected "a reason to wait",
-    FailureCause { Rejected, HookFailed, TaskFailed, SomeTasksFailed, KeepsExiting, NoSuitableNode, NoProgress, MissingVolume, NodeDown, DependencyDown, RolledBack } expected "a cause of failure",
+    FailureCause { Rejected, HookFailed, TaskFailed, SomeTasksFailed, KeepsExiting, NoSuitableNode, NoProgress, MissingVolume, NodeDown, DependencyDown, RolledBack, LoginUnconfirmed } expected "a cause of failure",
     ServicePhase { Waiting, Pulling, Migrating, Starting, Stopping, AwaitingPromotion, RollingBack, Done, Unchanged, Removed, Failed, Skipped, RolledBack, Halted } expected "a phase",
     Role { Worker, Manager } expected "worker or manager",
     Availability { Active, Pause, Drain } expected "active, pause or drain",

@@ -46,6 +46,7 @@ fn verdict(state: ReleaseState, wait: ReleaseWait) -> v1::ReleaseProgress {
     v1::ReleaseProgress {
         release: Some(release),
         services: Vec::from_iter((state == ReleaseState::Failed).then_some(failure)),
+        ..Default::default()
     }
 }
 

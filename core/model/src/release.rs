@@ -3,8 +3,8 @@
 //! A release has everything that a rollback needs, because the stack's services, secrets and networks may be gone by then.
 
 use crate::{
-    DnsName, ImageRef, NetworkId, NetworkSpec, ReleaseRun, Revision, SecretOrConfigData, SecretOrConfigId,
-    SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
+    DnsName, ImageRef, NetworkId, NetworkSpec, NodeId, ReleaseRun, Revision, SecretOrConfigData,
+    SecretOrConfigId, SecretOrConfigKind, ServiceId, StepWait, StoredSpec,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -32,6 +32,9 @@ pub struct StackHistory {
     /// When the last deploy began that needed no new release. Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmed_ms: Option<u64>,
+    /// The edge nodes that may lack a new login or new users of the stack, each with the revision that it needs. Since `LOGIN_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unconfirmed_logins: BTreeMap<NodeId, Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -190,6 +190,8 @@ pub enum FailureCause {
     DependencyDown,
     /// An operator has rolled the service back.
     RolledBack,
+    /// All steps have succeeded, but an edge node may lack a new login.
+    LoginUnconfirmed,
 }
 
 impl ReleaseStep {
@@ -250,6 +252,10 @@ impl ReleaseStep {
         matches!(self.state, StepState::Pending | StepState::Postponed)
     }
 
+    pub fn has_succeeded(&self) -> bool {
+        matches!(self.state, StepState::Done | StepState::Unchanged)
+    }
+
     pub fn failure(&self) -> Option<&StepFailure> {
         match &self.state {
             StepState::Failed(failure) => Some(failure),
@@ -296,6 +302,17 @@ impl ReleaseRun {
     /// The first step that has failed.
     pub fn failure(&self) -> Option<(&ReleaseStep, &StepFailure)> {
         self.steps.iter().find_map(|step| Some((step, step.failure()?)))
+    }
+
+    /// True if only the confirmation of logins can still delay or fail the release.
+    pub fn has_passed_steps(&self) -> bool {
+        self.steps.iter().all(ReleaseStep::has_succeeded)
+    }
+
+    /// For a release that has failed.
+    pub fn cause(&self) -> Option<FailureCause> {
+        let of_step = self.failure().map(|(_, failure)| failure.cause);
+        of_step.or(self.has_passed_steps().then_some(FailureCause::LoginUnconfirmed))
     }
 
     /// True if the release changes the service, waits for it, or moves a route to it.

@@ -15,6 +15,8 @@ use swarm_model::{
 
 /// How long a release waits for a service that it has not changed, and that none of its steps needs.
 const ADOPTED_MS: u64 = 30_000;
+/// How long a release waits for the edge nodes to confirm its logins. A restart of a daemon takes less.
+const LOGINS_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
@@ -52,7 +54,7 @@ pub fn next(steps: &[ReleaseStep], facts: &StackFacts, patience: &mut Patience, 
     if !actions.is_empty() {
         Next::Act(actions)
     } else if handovers.is_empty() && !all.iter().any(is_busy) {
-        verdict(&all)
+        verdict(&all, facts, patience)
     } else if facts.is_scheduling_paused {
         Next::Wait(ReleaseWait::SchedulingPaused)
     } else {
@@ -146,7 +148,7 @@ fn with_group(steps: &[ReleaseStep], standing: &Standing<'_>) -> Option<Action> 
     })
 }
 
-fn verdict(all: &[Standing<'_>]) -> Next {
+fn verdict(all: &[Standing<'_>], facts: &StackFacts, patience: &mut Patience) -> Next {
     if let Some((step, failure)) =
         all.iter().find_map(|standing| Some((standing.step, standing.step.failure()?)))
     {
@@ -160,9 +162,14 @@ fn verdict(all: &[Standing<'_>]) -> Next {
     if all.iter().any(|standing| matches!(standing.health, Some(Health::Promotable))) {
         return Next::Wait(ReleaseWait::Promotion);
     }
-    match all.iter().find(|standing| !matches!(standing.step.state, StepState::Done | StepState::Unchanged)) {
+    match all.iter().find(|standing| !standing.step.has_succeeded()) {
         Some(stuck) => failed(stuck.step, "no step of the release starts it"),
-        None => Next::End(ReleaseResult::Succeeded),
+        None if facts.behind_on_logins.is_empty() => Next::End(ReleaseResult::Succeeded),
+        None if patience.after_steps_ms() < LOGINS_MS => Next::Watch,
+        None => Next::End(ReleaseResult::Failed(format!(
+            "its changes are in effect, but a route may still be served without the login, or with earlier passwords, on {}",
+            facts.behind_on_logins.join(", ")
+        ))),
     }
 }
 

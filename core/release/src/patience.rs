@@ -13,6 +13,7 @@ const MAX_SEEN: usize = 4_096;
 pub struct Patience {
     now_ms: u64,
     began_ms: Option<u64>,
+    steps_ended_ms: Option<u64>,
     /// By the position of the step.
     stalls: BTreeMap<usize, Stall>,
 }
@@ -33,6 +34,11 @@ impl Patience {
 
     pub(crate) fn age_ms(&self) -> u64 {
         self.now_ms.saturating_sub(self.began_ms.unwrap_or(self.now_ms))
+    }
+
+    /// The first call starts this timer.
+    pub(crate) fn after_steps_ms(&mut self) -> u64 {
+        self.now_ms.saturating_sub(*self.steps_ended_ms.get_or_insert(self.now_ms))
     }
 
     /// Only a situation that the step has never been in counts as progress, so a task that keeps restarting makes none.

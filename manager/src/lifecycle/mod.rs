@@ -16,8 +16,9 @@ use crate::audit::Audit;
 use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
-    end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes, remove_unused_images,
-    run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves, yield_when_full,
+    confirm_logins, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
+    remove_unused_images, run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves,
+    yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -151,6 +152,7 @@ impl Manager {
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_releases(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(confirm_logins(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));

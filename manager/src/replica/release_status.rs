@@ -18,7 +18,8 @@ pub fn release_status(state: &State, stack: &str, release: &Release, now_ms: u64
         Some(ReleaseResult::Superseded) => (v1::ReleaseState::Superseded, ""),
     };
     let run = release.run.as_ref();
-    let failure = run.and_then(ReleaseRun::failure).filter(|_| progress == v1::ReleaseState::Failed);
+    let failed = run.filter(|_| progress == v1::ReleaseState::Failed);
+    let failure = failed.and_then(ReleaseRun::failure);
     let culprit = failure.map(|(step, _)| &step.name).or_else(|| run?.overtaken_at.as_ref());
     // The leader needs a moment to notice that scheduling has resumed.
     let is_current =
@@ -27,7 +28,7 @@ pub fn release_status(state: &State, stack: &str, release: &Release, now_ms: u64
     v1::Release {
         committed: run.map_or(0, |run| run.committed),
         wait: wait.map(v1::ReleaseWait::from).unwrap_or_default().into(),
-        cause: failure.map(|(_, failure)| v1::FailureCause::from(failure.cause)).unwrap_or_default().into(),
+        cause: failed.and_then(ReleaseRun::cause).map(v1::FailureCause::from).unwrap_or_default().into(),
         culprit: culprit.cloned().unwrap_or_default(),
         number: release.number,
         undone_services: release.undone.iter().map(ToString::to_string).collect(),

@@ -5597,6 +5597,12 @@ pub struct ReleaseProgress {
     /// empty if a client carries it out
     #[prost(message, repeated, tag = "2")]
     pub services: ::prost::alloc::vec::Vec<ServiceProgress>,
+    /// hostnames; the steps have succeeded, and these have yet to confirm new logins
+    #[prost(string, repeated, tag = "3")]
+    pub awaited_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// they lack the login that this failed release had for them
+    #[prost(string, repeated, tag = "4")]
+    pub opened_routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceProgress {
@@ -5845,6 +5851,7 @@ pub enum FailureCause {
     NodeDown = 9,
     DependencyDown = 10,
     RolledBack = 11,
+    LoginUnconfirmed = 12,
 }
 impl FailureCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5865,6 +5872,7 @@ impl FailureCause {
             Self::NodeDown => "FAILURE_CAUSE_NODE_DOWN",
             Self::DependencyDown => "FAILURE_CAUSE_DEPENDENCY_DOWN",
             Self::RolledBack => "FAILURE_CAUSE_ROLLED_BACK",
+            Self::LoginUnconfirmed => "FAILURE_CAUSE_LOGIN_UNCONFIRMED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5882,6 +5890,7 @@ impl FailureCause {
             "FAILURE_CAUSE_NODE_DOWN" => Some(Self::NodeDown),
             "FAILURE_CAUSE_DEPENDENCY_DOWN" => Some(Self::DependencyDown),
             "FAILURE_CAUSE_ROLLED_BACK" => Some(Self::RolledBack),
+            "FAILURE_CAUSE_LOGIN_UNCONFIRMED" => Some(Self::LoginUnconfirmed),
             _ => None,
         }
     }

@@ -70,11 +70,18 @@ mod slow {
             w.host(2).stop()?;
             deploy(&cluster, FIRST.htpasswd)?
                 .refused_naming(&[code::FAILED], &["h2", "without the login"])?;
+            let history = cluster.ctl("stack history --format json shop")?.ok()?;
+            ensure!(history.contains("login-unconfirmed"), "{history}");
             w.host(2).start()?;
             cluster
                 .ctl("stack rollback shop")?
                 .refused_naming(&[code::FAILED], &["remove the login", "--to 1"])?;
-            eventually("the node has the login", || ensure_status(&cluster, "", 401))
+            deploy(&cluster, FIRST.htpasswd)?.ok()?;
+            ensure_status(&cluster, "", 401)?;
+
+            // A node that has confirmed the login may be away.
+            w.host(2).stop()?;
+            deploy(&cluster, FIRST.htpasswd)?.ok().map(drop)
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Decides what a wait for routes prints, and when it ends.
 //!
 //! The cluster has judged the rollout already, so a route that does not work is a warning, unless its tasks were not probed.
-//! A new login that an edge node has not confirmed is an error, because the route may still be open there.
+//! A release also waits for its logins. A service's rollback is no release, so its unconfirmed login is an error here.
 
 use crate::render::plain;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,8 +30,8 @@ pub struct Progress {
     only_reports: bool,
     /// The URLs whose certificate was being ordered during this wait.
     ordered: BTreeSet<String>,
-    /// The names of the services whose logins every edge node has to confirm.
-    stricter_logins: BTreeSet<String>,
+    /// True if every edge node has to confirm the logins.
+    requires_logins: bool,
     /// The last line of each route, by URL.
     last_lines: BTreeMap<String, String>,
     messages: BTreeSet<String>,
@@ -44,12 +44,12 @@ impl Progress {
         Self { only_reports: true, ..Self::default() }
     }
 
-    pub fn awaiting_logins(stricter_logins: BTreeSet<String>) -> Self {
-        Self { stricter_logins, ..Self::default() }
+    pub fn awaiting_logins() -> Self {
+        Self { requires_logins: true, ..Self::default() }
     }
 
     fn awaits_login(&self, route: &v1::RouteCheck) -> bool {
-        !route.unconfirmed_login.is_empty() && self.stricter_logins.contains(&route.service_name)
+        !route.unconfirmed_login.is_empty() && self.requires_logins
     }
 
     /// The lines that earlier responses have not produced.
@@ -178,8 +178,8 @@ mod tests {
     fn unconfirmed_login_is_awaited_and_an_error_only_if_it_became_stricter() {
         let routes =
             [v1::RouteCheck { service_name: "web".into(), unconfirmed_login: "h2".into(), ..route(Works) }];
-        for (service, is_error, start) in [("web", true, "error: "), ("other", false, "warning: ")] {
-            let mut progress = Progress::awaiting_logins([service.into()].into());
+        for (is_error, start) in [(true, "error: "), (false, "warning: ")] {
+            let mut progress = Progress { requires_logins: is_error, ..Progress::default() };
             assert_eq!(progress.is_over(&routes, Duration::ZERO), !is_error);
             assert!(progress.is_over(&routes, UNREACHABLE_TIMEOUT));
             assert_eq!(progress.is_error(&routes[0]), is_error);

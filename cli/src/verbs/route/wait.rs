@@ -21,19 +21,18 @@ pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result
 
 /// Also fails unless every edge node confirms the logins of these services.
 pub async fn until_routes_and_logins_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
-    wait(client, names.clone(), &[], Progress::awaiting_logins(names.into_iter().collect())).await
+    wait(client, names, &[], Progress::awaiting_logins()).await
 }
 
 /// Waits for the routes of the services that the plan has changed, and for certificates that are being ordered. Only reports on the rest.
 pub async fn until_planned_routes_work(client: &Client, stack: &Stack, plan: &Plan) -> Result<(), CliError> {
     let writes = |action: &Action| matches!(action, Action::CreateService(_) | Action::UpdateService { .. });
     let is_changed = |name: &String| {
-        plan.stricter_logins.contains(name)
-            || plan.all_steps().any(|step| step.name.eq_ignore_ascii_case(name) && writes(&step.action))
+        plan.all_steps().any(|step| step.name.eq_ignore_ascii_case(name) && writes(&step.action))
     };
     let routed = stack.services.iter().filter(|service| service.has_routes());
     let (changed, kept): (Vec<_>, Vec<_>) = routed.map(|service| service.name.clone()).partition(is_changed);
-    wait(client, changed.clone(), &changed, Progress::awaiting_logins(plan.stricter_logins.clone())).await?;
+    wait(client, changed.clone(), &changed, Progress::default()).await?;
     wait(client, kept.clone(), &kept, Progress::without_wait()).await
 }
 

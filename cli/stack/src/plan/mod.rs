@@ -34,7 +34,7 @@ pub use data::services_to_inspect;
 pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
-pub use logins::{has_stricter_login, lost_login_warnings, opened_route};
+pub use logins::{has_stricter_login, opened_route};
 pub use outline::PlannedStep;
 pub(crate) use services::files_of;
 pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};
@@ -57,8 +57,6 @@ pub struct Plan {
     pub cleanup: Vec<Step>,
     /// The services that get a route while another one still serves it.
     pub route_takers: BTreeSet<String>,
-    /// The services with a route that is served already, and gets a login or other users. Without changes, all that have a login.
-    pub stricter_logins: BTreeSet<String>,
     /// Services of the stack that are no longer in the files, and stay because the deploy does not prune.
     pub orphans: Vec<String>,
     /// For each service that needs a port or route of an orphan, the name of that orphan.
@@ -176,14 +174,12 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
         .filter(|name| deployed.services.contains_key(*name))
         .cloned()
         .collect();
-    let is_unchanged = steps.iter().chain(&cleanup).all(|step| step.action == Action::KeepService);
     Ok(Plan {
         stack: name.into(),
         restores: stack.restores,
         steps,
         cleanup,
         route_takers,
-        stricter_logins: logins::find_stricter(stack, deployed, is_unchanged),
         blocking_orphans: orphans::blocking(&orphans, stack, deployed),
         orphans,
         inactive,

@@ -132,28 +132,24 @@ fn routes_are_rejected_below_their_feature_level() {
 const WITH_LOGIN: &str = "{host: a.test, target: 80, basic_auth: tls}";
 
 #[test]
-fn plan_names_a_changed_login_and_awaits_only_a_stricter_one() {
-    for (before, now, expected, is_stricter) in [
-        ("'a.test:80'", WITH_LOGIN, "add login to a.test", true),
-        (WITH_LOGIN, "'a.test:80'", "remove login from a.test", false),
-        ("'b.test:80'", WITH_LOGIN, "remove route b.test, add route a.test, add login to a.test", false),
+fn plan_names_a_changed_login() {
+    for (before, now, expected) in [
+        ("'a.test:80'", WITH_LOGIN, "add login to a.test"),
+        (WITH_LOGIN, "'a.test:80'", "remove login from a.test"),
+        ("'b.test:80'", WITH_LOGIN, "remove route b.test, add route a.test, add login to a.test"),
     ] {
         let plan = plan_for(&web(now), &cluster_with(&web(before)));
         assert_eq!(plan.lines().pop().unwrap(), format!("~ service shop_web: {expected} (keeps the tasks)"));
-        assert_eq!(plan.stricter_logins.contains("shop_web"), is_stricter);
     }
 }
 
 #[test]
-fn new_users_update_only_the_secret_and_are_awaited() {
+fn new_users_update_only_the_secret() {
     let file = web(WITH_LOGIN);
     let mut deployed = cluster_with(&file);
-    assert!(plan_for(&file, &deployed).stricter_logins.contains("shop_web"), "a retry must not pass");
-    assert!(plan_for(&file.replace("image: w", "image: x"), &deployed).stricter_logins.is_empty());
     deployed.files.values_mut().for_each(|secret| secret.data = Comparison::Different);
     let plan = plan_for(&file, &deployed);
     assert_eq!(plan.lines(), ["~ secret shop_tls: data"]);
-    assert!(plan.stricter_logins.contains("shop_web"));
 }
 
 #[test]
@@ -190,7 +186,5 @@ fn route_is_opened_only_if_it_is_still_served() {
     let deployed = cluster_with(&web(WITH_LOGIN));
     for (routes, opened) in [("'a.test:80'", Some("a.test")), ("'b.test:80'", None), (WITH_LOGIN, None)] {
         assert_eq!(opened_route("shop", &one(&web(routes)), &deployed).as_deref(), opened);
-        let [wanted, current] = [WITH_LOGIN, routes].map(|routes| one(&web(routes)).services.remove(0).spec);
-        assert_eq!(lost_login_warnings(&wanted, &current).is_empty(), opened.is_none());
     }
 }

@@ -14,8 +14,15 @@ use swarm_services::TaskTemplate;
 use swarm_state::State;
 
 pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) -> StackFacts {
-    let mut facts =
-        StackFacts { is_scheduling_paused: state.is_scheduling_paused(), ..StackFacts::default() };
+    let mut facts = StackFacts {
+        is_scheduling_paused: state.is_scheduling_paused(),
+        behind_on_logins: state
+            .nodes_behind_on_logins(stack)
+            .iter()
+            .map(|node| node.hostname.clone())
+            .collect(),
+        ..StackFacts::default()
+    };
     for step in run.steps.iter().filter(|step| step.kind != StepKind::Provide) {
         let predecessors = step.takeover.iter().flat_map(|takeover| &takeover.predecessors);
         for name in predecessors.chain([&step.name]) {

@@ -76,6 +76,19 @@ fn only(action: Action) -> Next {
 }
 
 #[test]
+fn release_fails_if_a_login_stays_unconfirmed_after_its_steps() {
+    let mut stack = Stack::default();
+    stack.facts.behind_on_logins.push("h2".into());
+    stack.add("web", Deploy, Pending);
+    assert_eq!(stack.at(0), only(Action::Take(0)));
+    stack.steps[0].state = Done;
+    assert_eq!([stack.at(60_000), stack.at(89_999)], [Next::Watch, Next::Watch]);
+    assert!(matches!(stack.at(90_000), Next::End(ReleaseResult::Failed(error)) if error.ends_with("on h2")));
+    stack.facts.behind_on_logins.clear();
+    assert_eq!(stack.at(90_000), Next::End(ReleaseResult::Succeeded));
+}
+
+#[test]
 fn dependency_holds_through_a_kept_service() {
     let mut stack = Stack::default();
     stack.add("web", Deploy, Running);

@@ -90,7 +90,11 @@ fn apply_entry(state: &mut State, index: Revision, entry: &Entry, is_of_release:
     closing_networks::remove_vacated(&mut step);
     releases::follow(&mut step, &entry.command, &reply);
     let mut events = step.events;
+    let former_edge = state.edge().cloned();
     state.refresh_edge(&mut events);
+    if events.contains(&Event::EdgeChanged) {
+        releases::note_stricter_logins(state, former_edge.as_deref());
+    }
     // The leader repeats an outdated check, and proposes the command again with the same request ID.
     if let Some(request) = entry.request
         && reply != Reply::Refused(Refusal::CheckOutdated)

@@ -25,7 +25,10 @@ impl State {
                 }
                 HistoryChange::Commit(commit) => check_text("stack", &history.stack)
                     .and_then(|()| check_text("message", &commit.release.message)),
-                HistoryChange::Stage(_) | HistoryChange::Fail { .. } | HistoryChange::Remove { .. } => Ok(()),
+                HistoryChange::Stage(_)
+                | HistoryChange::Fail { .. }
+                | HistoryChange::Remove { .. }
+                | HistoryChange::ConfirmLogins { .. } => Ok(()),
             },
             // The other commands have no free text except names, and the messages that managers write about a node. These
             // messages must not be rejected, because the record of a lost node would then still say that it is ready.

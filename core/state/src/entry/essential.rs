@@ -53,7 +53,9 @@ impl Command {
                 RunChange::Stop | RunChange::End { .. } => true,
                 RunChange::Start | RunChange::Advance { .. } => false,
             },
-            Self::ChangeHistory(history) => matches!(history.change, HistoryChange::Fail { .. }),
+            Self::ChangeHistory(history) => {
+                matches!(history.change, HistoryChange::Fail { .. } | HistoryChange::ConfirmLogins { .. })
+            }
             Self::UpdateService(update) => update.change == ServiceChange::Back,
             Self::Confined(confined) => confined.command.is_essential(),
             // These begin new work, or can wait.

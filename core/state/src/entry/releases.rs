@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    DnsName, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, ReleaseResult, ReleaseStep, ReleaseWait, RequestId,
+    DnsName, NodeId, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, ReleaseResult, ReleaseStep, ReleaseWait, RequestId,
     Reversal, Revision, SecretOrConfigId, ServiceId, StepState, StepWait, UserId, highest_level,
 };
 
@@ -28,6 +28,8 @@ pub enum HistoryChange {
     Stage(StageSteps),
     /// → `Release`, which is the open one if it does the same; `Done` if there is nothing to change and nothing to wait for.
     Commit(Box<CommitRelease>),
+    /// The proxies of these nodes have the logins of revision `seen`. → `Done`. Since `LOGIN_LEVEL`.
+    ConfirmLogins { nodes: Vec<NodeId>, seen: Revision },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,9 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{HttpRoute, LOGIN_LEVEL, Node, RouteAction, Scheme, SecretOrConfig, Service, StoredSpec};
+use swarm_model::{
+    HttpRoute, LOGIN_LEVEL, Node, Release, RouteAction, Scheme, SecretOrConfig, Service, StoredSpec,
+};
 
 impl State {
     /// The secrets that routes name in `basic_auth`, also queued routes and those of outgoing tasks.
@@ -29,6 +31,27 @@ impl State {
 
     pub fn edge_nodes_without_logins(&self) -> impl Iterator<Item = &Node> {
         self.edge_nodes().filter(|node| node.features < LOGIN_LEVEL)
+    }
+
+    /// The edge nodes that may admit users whom the stack has locked out. Only a stack with releases keeps track of them.
+    pub fn nodes_behind_on_logins(&self, stack: &str) -> Vec<&Node> {
+        let has_login = |service: &Service| {
+            service.stack.as_deref() == Some(stack) && logins_of(&service.spec).next().is_some()
+        };
+        let recorded = self.history(stack).into_iter().flat_map(|history| history.unconfirmed_logins.keys());
+        let nodes = recorded.filter_map(|id| self.node(id)).filter(|node| self.is_edge_node(node));
+        nodes.filter(|_| self.routed_services().any(has_login)).collect()
+    }
+
+    /// The names of the routes that have a login in the release, and that their services now forward without one.
+    pub fn routes_opened_since(&self, release: &Release) -> Vec<String> {
+        let mut names = Vec::new();
+        for released in release.services.values() {
+            let Some(service) = self.service(&released.id) else { continue };
+            let opened = logins_of(&released.spec).filter(|route| self.becomes_open(route, &service.spec));
+            names.extend(opened.map(HttpRoute::name));
+        }
+        names
     }
 
     /// `before` has the routes of the spec that `spec` replaces.

@@ -29,6 +29,7 @@ mod ports;
 mod properties;
 mod quota;
 mod readiness;
+mod release_logins;
 mod release_runs;
 mod releases;
 mod roles;

@@ -241,26 +241,3 @@ fn removed_service_returns_with_its_id_and_secret_after_a_failed_fix() {
     }
     assert_eq!(log.state.service(&id(3)).unwrap().spec, spec);
 }
-
-#[test]
-fn release_records_the_new_data_of_a_secret_that_only_a_route_uses() {
-    let mut log = stack();
-    let Command::CreateFile(users) = file(5, SecretOrConfigKind::Secret, "users", 1) else { panic!() };
-    let document = format!(r#"{{"Labels":{{"{STACK_LABEL}":"stack0"}}}}"#);
-    log.ask(Command::CreateFile(CreateFile { document: document.as_str().into(), ..users }));
-    let routes = vec!["host=a.test,target=80,basic_auth=users".parse().unwrap()];
-    log.ask(change(1, StoredSpec { routes, ..app(1, 1) }));
-    let data = Some(SecretOrConfigData(b"new".into()).into());
-    let update =
-        UpdateFile { file: id(5), document: document.into(), data, if_revision: None, deferred: Vec::new() };
-    let step = ReleaseStep::new("users".to_string(), StepKind::Provide);
-    log.ask(log.planned(
-        1,
-        vec![StagedStep { step, command: Some(Command::UpdateFile(update)), ..keep(1) }, keep(1)],
-    ));
-    log.ask(log.taking(0));
-    let history = log.state.history("stack0").unwrap();
-    let current = [(id(5), log.state.file(&id(5)).unwrap().version)];
-    assert_eq!(history.releases[0].services.values().next().unwrap().files, current);
-    assert_eq!(Vec::from_iter(history.files.iter().map(ReleasedFile::key)), current);
-}

@@ -6,7 +6,7 @@ use crate::access::Authorized;
 use crate::replica::release_status;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
-use swarm_model::{ReleaseRun, ServiceProgress};
+use swarm_model::{ReleaseResult, ReleaseRun, ServiceProgress};
 use swarm_os::now_ms;
 use swarm_planner::stack_facts;
 use swarm_proto::v1;
@@ -33,12 +33,18 @@ fn read(
     let release =
         release.ok_or_else(|| Refusal::ReleaseNotFound { stack: stack.clone(), number: *number })?;
     let has_details = permit.spec_view() == SpecView::Whole;
-    let mut services = Vec::new();
-    if let Some(run) = &release.run {
-        let lines = swarm_release::progress(&run.steps, &stack_facts(state, stack, run, now_ms()));
-        services.extend(lines.into_iter().map(|line| line_message(state, stack, run, line, has_details)));
+    let status = release_status(state, stack, release, now_ms());
+    let mut progress = v1::ReleaseProgress { release: Some(status), ..Default::default() };
+    let Some(run) = &release.run else { return Ok(progress) };
+    let facts = stack_facts(state, stack, run, now_ms());
+    let lines = swarm_release::progress(&run.steps, &facts).into_iter();
+    progress.services = lines.map(|line| line_message(state, stack, run, line, has_details)).collect();
+    match release.result {
+        None if run.has_passed_steps() => progress.awaited_nodes = facts.behind_on_logins,
+        Some(ReleaseResult::Failed(_)) => progress.opened_routes = state.routes_opened_since(release),
+        _ => {}
     }
-    Ok(v1::ReleaseProgress { release: Some(release_status(state, stack, release, now_ms())), services })
+    Ok(progress)
 }
 
 fn line_message(

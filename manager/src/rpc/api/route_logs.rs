@@ -7,13 +7,11 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use swarm_deployer::StackScope;
 use swarm_health::name_some;
-use swarm_model::{Node, Service, SiteName};
+use swarm_model::{Node, REQUEST_LOG_LEVEL, Service, SiteName};
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{State, slot_in_endpoint_name};
 use tonic::{Code, Status};
 
-/// The first feature level at which proxies log requests.
-const REQUEST_LOG_LEVEL: u32 = 12;
 /// The edge nodes share this limit for failed requests, and again for the others.
 const MAX_REQUESTS: u32 = 10_000;
 const NODE_DEADLINE_MS: u64 = 3_000;

@@ -4,6 +4,7 @@ mod probes;
 mod records;
 
 use crate::rpc::ManagerContext;
+pub use probes::current_edge_nodes;
 use probes::{ask_edge_nodes, check_names, try_ports};
 pub use records::read_certificates;
 use records::read_facts;

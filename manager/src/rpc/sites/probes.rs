@@ -56,6 +56,18 @@ pub(super) async fn ask_edge_nodes(
     add_statuses(facts, &statuses.into_iter().flatten().collect());
 }
 
+/// Those of `nodes` whose proxies serve the routes of `revision`.
+pub async fn current_edge_nodes(
+    ctx: &ManagerContext,
+    nodes: &BTreeSet<NodeId>,
+    revision: Revision,
+) -> BTreeSet<NodeId> {
+    let check = v1::CheckEdge::default();
+    let requests = nodes.iter().map(|node| ask_edge_node(ctx, *node, Some(revision), &check)).collect();
+    let statuses = run_probes(requests, ALL_NODES).await.into_iter().flatten();
+    statuses.filter(|(_, status)| report_of(status) == EdgeReport::Serves).map(|(node, _)| node).collect()
+}
+
 async fn ask_edge_node(
     ctx: &ManagerContext,
     node: NodeId,

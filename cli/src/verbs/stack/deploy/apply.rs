@@ -12,14 +12,13 @@ use crate::render::gates::last_hook;
 use crate::stdio::{print_error, print_warnings, say};
 use crate::verbs::image::{claim, keep_alive};
 use crate::verbs::route::wait::until_planned_routes_work;
-use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::follow::{Display, Follower, Report, Snapshot, announce};
 use std::collections::BTreeSet;
 use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_proto::v1::{self, ReleaseState, ServicePhase};
 use swarm_stack::Stack;
-use swarm_stack::plan::{Deployed, Plan, lost_login_warnings, plan};
+use swarm_stack::plan::{Deployed, Plan, plan};
 
 /// The arguments that both commands have.
 pub struct Options<'o> {
@@ -169,9 +168,6 @@ impl Deployment<'_> {
         }
         anonymous::print_notices(plan, snapshot, warnings);
         self.warn_of_closed_ports(plan, &progress, snapshot);
-        if progress.release.as_ref().is_some_and(|release| release.state() == ReleaseState::Failed) {
-            self.warn_of_lost_logins(snapshot);
-        }
         Report {
             command: client.command(),
             stack: &plan.stack,
@@ -197,15 +193,6 @@ impl Deployment<'_> {
             say(&format!("total time: {:.1} s", invocation.began.elapsed().as_secs_f64()));
         }
         Ok(())
-    }
-
-    fn warn_of_lost_logins(&self, snapshot: &Snapshot) {
-        for service in &self.stack.services {
-            let Some(Ok(current)) = snapshot.services.get(&service.name).map(spec_of) else { continue };
-            for warning in lost_login_warnings(&service.spec, &current) {
-                say(&format!("warning: {warning}"));
-            }
-        }
     }
 
     async fn is_outdated(&self) -> Result<bool, CliError> {

@@ -89,7 +89,11 @@ impl<'d> Driver<'d> {
             };
             if let Some(mut release) = self.obey(decision, &snapshot).await? {
                 release.culprit = culprit.unwrap_or_default();
-                return Ok(Some(v1::ReleaseProgress { release: Some(release), services }));
+                return Ok(Some(v1::ReleaseProgress {
+                    release: Some(release),
+                    services,
+                    ..Default::default()
+                }));
             }
         }
         Ok(None)

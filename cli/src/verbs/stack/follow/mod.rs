@@ -14,7 +14,7 @@ use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
 use crate::signals::Signals;
 use crate::stdio::say;
-use crate::verbs::route::wait::until_routes_and_logins_work;
+use crate::verbs::route::wait::until_routes_work;
 use std::time::Duration;
 use swarm_proto::v1::{self, ReleaseState, ReleaseWait};
 use tokio::time::{Instant, sleep, timeout};
@@ -60,20 +60,23 @@ impl Follower<'_> {
         let snapshot = &Snapshot::read_or_warn(client, stack).await;
         Report { command: client.command(), stack, progress, snapshot, display: &display }.print()?;
         let routed = snapshot.services.values().filter(|service| !service.urls.is_empty());
-        // Without the plan, any login may be new.
-        match until_routes_and_logins_work(client, routed.map(|service| service.name.clone()).collect()).await
-        {
+        match until_routes_work(client, routed.map(|service| service.name.clone()).collect()).await {
             Err(error) if error.exit_code() == exit::NOT_PERMITTED => Ok(()),
             result => result,
         }
     }
 
     pub async fn until_verdict(&self, display: &mut Display) -> Result<v1::ReleaseProgress, CliError> {
+        let mut awaited_nodes = Vec::new();
         loop {
             let progress = display.during(self.progress()).await?;
             display.show(self.client, &progress.services).await?;
             if progress.release.as_ref().is_none_or(has_verdict) {
                 return Ok(progress);
+            }
+            if !progress.awaited_nodes.is_empty() && progress.awaited_nodes != awaited_nodes {
+                awaited_nodes = progress.awaited_nodes;
+                say(&format!("waiting for {} to confirm the logins", awaited_nodes.join(", ")));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -113,7 +116,7 @@ impl Follower<'_> {
         }
         let release = client.releases(stack).await?.into_iter().find(|release| release.number == number);
         let removed = || CliError::NotFound(format!("release {number} of stack \"{stack}\" was removed"));
-        Ok(v1::ReleaseProgress { release: Some(release.ok_or_else(removed)?), services: Vec::new() })
+        Ok(v1::ReleaseProgress { release: Some(release.ok_or_else(removed)?), ..Default::default() })
     }
 }
 

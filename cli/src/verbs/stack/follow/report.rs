@@ -8,6 +8,8 @@ use crate::verbs::service::wait::help::{after_failed_hook, for_missing_volume, n
 use crate::verbs::service::wait::{note_promotion, warn_of_running_step, warn_of_tasks};
 use swarm_proto::v1::{self, FailureCause, ReleaseState, ReleaseWait, ServicePhase};
 
+const NODE_HELP: &str = "bring that node back, or shut it down and remove it\nthen deploy again";
+
 pub struct Report<'r> {
     /// The start of a command for the same cluster.
     pub command: &'r str,
@@ -39,13 +41,23 @@ impl Report<'_> {
         for line in progress.services.iter().filter(|line| !line.handback.is_empty()) {
             say(&format!("note: service \"{}\" {}", line.name, line.handback));
         }
+        for route in &progress.opened_routes {
+            say(&format!(
+                "warning: route \"{route}\" loses its login with the failed release, so anybody can reach it"
+            ));
+        }
         let Some(release) = &progress.release else { return Ok(()) };
         match release.state() {
             ReleaseState::Succeeded => {}
             ReleaseState::Failed if !failed.is_empty() => return Err(CliError::Reported(exit::FAILED)),
             ReleaseState::Failed | ReleaseState::Unspecified => {
-                return Err(CliError::Failed(format!("the release failed: {}", release.error))
-                    .with_help(self.tasks_help()));
+                let help = match release.cause() {
+                    FailureCause::LoginUnconfirmed => format!("`{command} doctor` shows why; {NODE_HELP}"),
+                    _ => self.tasks_help(),
+                };
+                return Err(
+                    CliError::Failed(format!("the release failed: {}", release.error)).with_help(help)
+                );
             }
             ReleaseState::Superseded => return Err(self.superseded(release)),
             _ if release.wait() == ReleaseWait::SchedulingPaused => {
@@ -122,9 +134,7 @@ impl Report<'_> {
                 "the cluster or your rights have changed since the validation, so deploy again".into()
             }
             FailureCause::RolledBack => "deploy again to repeat the update".into(),
-            FailureCause::NodeDown => {
-                "bring that node back, or shut it down and remove it\nthen deploy again".into()
-            }
+            FailureCause::NodeDown => NODE_HELP.into(),
             FailureCause::NoSuitableNode => {
                 format!(
                     "compare the service's constraints, reservations and ports with the nodes in `{command} node ls`"

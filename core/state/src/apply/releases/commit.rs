@@ -114,7 +114,8 @@ pub fn commit(step: &mut Step<'_>, stack: &str, commit: &CommitRelease) -> Resul
     Ok(Reply::Release(number))
 }
 
-/// After a success, only a rollout in progress makes a release without changes wait. That success has left the other services alone too.
+/// After a success, a release without changes waits only for a rollout in progress or a new login. That success has left the other
+/// services alone too.
 fn is_needless(state: &State, history: &StackHistory, run: &ReleaseRun) -> bool {
     let mut awaited = run.steps.iter().filter(|step| step.state != StepState::Unchanged);
     let Some(latest) = history.releases.last() else { return awaited.next().is_none() };
@@ -122,6 +123,7 @@ fn is_needless(state: &State, history: &StackHistory, run: &ReleaseRun) -> bool 
         state.service_of_stack(&history.stack, &step.name).is_some_and(Service::is_in_update)
     };
     latest.result == Some(ReleaseResult::Succeeded)
+        && state.nodes_behind_on_logins(&history.stack).is_empty()
         && awaited.all(|step| step.kind == StepKind::Keep && !is_updating(step))
 }
 

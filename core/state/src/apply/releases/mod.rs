@@ -8,6 +8,7 @@ mod commit;
 mod handback;
 mod inheritance;
 mod interference;
+mod logins;
 mod promotion;
 mod record;
 mod result;
@@ -15,12 +16,13 @@ mod trim;
 
 pub use advance::advance;
 pub use interference::{check_change, check_not_superseded, check_rollback, note_change, note_removal};
+pub use logins::note_stricter_logins;
 pub use promotion::promote;
 
 use super::Step;
 use crate::limits::MAX_SERVICES;
 use crate::{ChangeHistory, Command, Event, HistoryChange, NewRelease, Refusal, Reply, RunStep, State, size};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -42,6 +44,7 @@ fn change(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal
         HistoryChange::Begin(new) => return begin(step, stack, new),
         HistoryChange::Stage(steps) => return commit::stage(step, stack, steps),
         HistoryChange::Commit(release) => return commit::commit(step, stack, release),
+        HistoryChange::ConfirmLogins { nodes, seen } => logins::confirm(step.state, stack, nodes, *seen),
         HistoryChange::Fail { number, reason } => {
             // The release may have been removed while its deploy ran.
             let Some(mut history) = stored else { return Ok(Reply::Done) };
@@ -98,6 +101,7 @@ fn history_for(state: &State, stack: &str, new: &NewRelease) -> Result<StackHist
         files: Vec::new(),
         bytes: 0,
         confirmed_ms: None,
+        unconfirmed_logins: BTreeMap::new(),
     }))
 }
 
