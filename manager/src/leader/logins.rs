@@ -21,8 +21,11 @@ pub async fn confirm_logins(ctx: Arc<ManagerContext>, stop: CancellationToken) {
 async fn run(ctx: &ManagerContext) {
     loop {
         sleep(INTERVAL).await;
+        if leader_now(&ctx.raft) != Leader::Here {
+            continue;
+        }
         let (seen, awaited) = ctx.replica.read(|state| (state.revision(), awaited_nodes(state)));
-        if awaited.is_empty() || leader_now(&ctx.raft) != Leader::Here {
+        if awaited.is_empty() {
             continue;
         }
         let current = current_edge_nodes(ctx, &awaited, seen).await;

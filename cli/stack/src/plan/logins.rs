@@ -21,15 +21,11 @@ pub fn opened_route(name: &str, stack: &Stack, deployed: &Deployed) -> Option<St
             // An unlisted service keeps its route or is removed with its pages, unless the route moves.
             if route
                 .served_by(&next)
-                .is_some_and(|next| is_open(next) && (is_listed || next.has_same_match(&route)))
+                .is_some_and(|next| next.is_open() && (is_listed || next.has_same_match(&route)))
             {
                 return Some(route.name());
             }
         }
     }
     None
-}
-
-fn is_open(route: &HttpRoute) -> bool {
-    route.target().is_some() && route.basic_auth.is_none()
 }

@@ -111,7 +111,7 @@ impl RouteMove<'_> {
         let next =
             route_labels::of_labels(&self.taker.spec.labels).find(|next| next.has_same_match(&self.route))?;
         let text = format!("route \"{}\" loses its login, so anybody can reach it", next.name());
-        (next.basic_auth.is_none() && next.target().is_some()).then(|| Problem::new(self.taker.at, text))
+        next.is_open().then(|| Problem::new(self.taker.at, text))
     }
 
     pub fn warn_of_gap(&self) -> Problem {

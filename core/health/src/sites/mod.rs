@@ -71,7 +71,7 @@ impl SiteFacts {
             let status = status(self.settings.url_of(route), service, &problems);
             statuses.push(RouteStatus {
                 is_ordering,
-                unconfirmed_login: self.unconfirmed_login(route),
+                unconfirmed_login: self.unconfirmed_login(route).filter(|_| !service.has_confirmed_logins),
                 ..status
             });
         }

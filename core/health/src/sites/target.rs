@@ -23,6 +23,8 @@ pub struct RoutedService {
     pub ready: Vec<ReadyTask>,
     /// True if one of its networks is encrypted, and `ingress` is not.
     pub has_clear_text_hop: bool,
+    /// True if its stack has recorded that all edge nodes have its logins, also those that are down now.
+    pub has_confirmed_logins: bool,
 }
 
 #[derive(Debug, Clone)]

@@ -48,6 +48,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         wanted: 1,
         ready: vec![ReadyTask { endpoint, slot: 1, node: node(2), failures: BTreeMap::new() }],
         has_clear_text_hop: false,
+        has_confirmed_logins: false,
     };
     SiteFacts {
         now_ms: TODAY * DAY_MS,
@@ -121,6 +122,8 @@ fn login_is_unconfirmed_until_every_edge_node_serves() {
     }
     facts.edges[1].report = EdgeReport::Down;
     assert_eq!(codes(&facts), ["route-login-unconfirmed"]);
+    facts.services[0].has_confirmed_logins = true;
+    assert_eq!(first(&facts).unconfirmed_login, None);
 }
 
 #[test]

@@ -15,6 +15,11 @@ pub fn significant_segments(path: &str) -> impl Iterator<Item = &str> {
 }
 
 impl HttpRoute {
+    /// True if the route forwards requests without a login.
+    pub fn is_open(&self) -> bool {
+        self.target().is_some() && self.basic_auth.is_none()
+    }
+
     /// True if these [`significant_segments`] begin with the route's path, in any case.
     pub fn covers<'p>(&self, mut segments: impl Iterator<Item = &'p str>) -> bool {
         significant_segments(&self.path)

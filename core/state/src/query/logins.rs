@@ -38,9 +38,17 @@ impl State {
         let has_login = |service: &Service| {
             service.stack.as_deref() == Some(stack) && logins_of(&service.spec).next().is_some()
         };
-        let recorded = self.history(stack).into_iter().flat_map(|history| history.unconfirmed_logins.keys());
-        let nodes = recorded.filter_map(|id| self.node(id)).filter(|node| self.is_edge_node(node));
-        nodes.filter(|_| self.routed_services().any(has_login)).collect()
+        let Some(history) = self.history(stack) else { return Vec::new() };
+        if history.unconfirmed_logins.is_empty() || !self.routed_services().any(has_login) {
+            return Vec::new();
+        }
+        let nodes = history.unconfirmed_logins.keys().filter_map(|id| self.node(id));
+        nodes.filter(|node| self.is_edge_node(node)).collect()
+    }
+
+    /// False for a stack without releases, because nothing records its confirmations.
+    pub fn has_confirmed_logins(&self, stack: &str) -> bool {
+        self.history(stack).is_some() && self.nodes_behind_on_logins(stack).is_empty()
     }
 
     /// The names of the routes that have a login in the release, and that their services now forward without one.
@@ -81,10 +89,7 @@ impl State {
         let others = self.routed_services().filter(|other| other.spec.name != spec.name);
         let is_moving = others.flat_map(|other| &other.spec.routes).any(|other| other.has_same_match(route));
         // The plan of a deploy warns about a route that moves.
-        !is_moving
-            && route
-                .served_by(&spec.routes)
-                .is_some_and(|next| next.target().is_some() && next.basic_auth.is_none())
+        !is_moving && route.served_by(&spec.routes).is_some_and(HttpRoute::is_open)
     }
 }
 

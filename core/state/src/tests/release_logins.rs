@@ -1,4 +1,4 @@
-//! What a stack's history records about the logins of its routes.
+//! Tests what a stack's history records about the logins of its routes.
 
 use super::builders::*;
 use super::release_runs::{deploy, keep, stack};

@@ -21,13 +21,8 @@ pub async fn check(
     }
     let facts = facts_for_deploy(ctx, &services).await;
     let probed = ctx.replica.read(|state| probed_names(state, &services));
-    let confirmed = ctx.replica.read(names_with_confirmed_logins);
-    let mut statuses = facts.route_statuses();
-    for status in statuses.iter_mut().filter(|status| confirmed.contains(&status.service)) {
-        status.unconfirmed_login = None;
-    }
     Ok(v1::CheckRoutesResponse {
-        routes: statuses.into_iter().map(|status| route_check(status, &probed)).collect(),
+        routes: facts.route_statuses().into_iter().map(|status| route_check(status, &probed)).collect(),
         terms: ctx.replica.read(|state| terms(state, &facts)).unwrap_or_default(),
     })
 }
@@ -50,15 +45,6 @@ fn select_services(
 fn terms(state: &State, facts: &SiteFacts) -> Option<String> {
     let account = state.acme_account().filter(|account| account.directory == facts.directory)?;
     facts.has_first_order().then(|| account.terms.clone())
-}
-
-/// An edge node that is down now had the logins of these services before.
-fn names_with_confirmed_logins(state: &State) -> BTreeSet<String> {
-    let is_confirmed =
-        |stack| state.history(stack).is_some() && state.nodes_behind_on_logins(stack).is_empty();
-    let services =
-        state.routed_services().filter(|service| service.stack.as_deref().is_some_and(is_confirmed));
-    services.map(|service| service.spec.name.to_string()).collect()
 }
 
 fn probed_names(state: &State, services: &BTreeSet<ServiceId>) -> BTreeSet<String> {

@@ -138,6 +138,7 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
         wanted: count_wanted(state, service, now_ms),
         ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task, now_ms)).collect(),
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
+        has_confirmed_logins: service.stack.as_deref().is_some_and(|stack| state.has_confirmed_logins(stack)),
     }
 }
 
