@@ -85,6 +85,11 @@ macro_rules! control_rpcs {
                 action: "create users",
                 handler: |call| user::create(call.ctx, call.permit).await,
             }
+            RenewUser renew_user(RenewUserRequest) -> CreateUserResponse {
+                roles: Admins, deployer: Denied, audit: always, freshness: Current,
+                action: "renew users",
+                handler: |call| user::renew(call.ctx, call.permit, &call.object).await,
+            }
             ListUsers list_users(ListUsersRequest) -> ListUsersResponse {
                 roles: Viewers, deployer: Denied, audit: denials, freshness: CurrentOrStale,
                 action: "list users",

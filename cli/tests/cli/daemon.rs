@@ -649,6 +649,7 @@ answers! {
     };
     create_user(CreateUserRequest) -> CreateUserResponse =
         |daemon, _| control_answer(daemon, v1::CreateUserResponse { user: data::users().pop(), certificate_chain: String::new() });
+    renew_user(RenewUserRequest) -> CreateUserResponse = |_, request| not_found("user", &request.reference);
     list_users(ListUsersRequest) -> ListUsersResponse =
         |daemon, _| control_answer(daemon, v1::ListUsersResponse { users: data::users() });
     remove_user(RemoveUserRequest) -> RemoveUserResponse = |daemon, request| match request.reference.as_str() {

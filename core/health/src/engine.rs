@@ -8,11 +8,17 @@ use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
-use swarm_model::GATEWAY_NETWORK;
+use swarm_model::{GATEWAY_NETWORK, Node};
 
 /// The instructions for an operator about an engine in swarm mode.
 pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own swarm mode, which uses the same ports as swarmd (2377, 7946 and \
     4789). It must leave that swarm, which stops the swarm's tasks on this host";
+
+/// A note and no finding, because a cluster may serve only Podman, virtual machines or host processes.
+pub fn no_engine_note<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<String> {
+    let note = "no node offers a Docker engine, so services cannot run; install and start Docker, and check `services` in swarmd.toml";
+    nodes.all(|node| node.engine.is_none()).then(|| note.into())
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EngineTrouble {

@@ -57,7 +57,7 @@ pub use cluster::{
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;
-pub use engine::{EngineTrouble, IN_SWARM_MODE, PausedTask};
+pub use engine::{EngineTrouble, IN_SWARM_MODE, PausedTask, no_engine_note};
 pub use examination::{ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, PRESENCE_MS, Unanswered};
 pub use interface::Interface;
 pub use listing::name_some;

@@ -42,7 +42,7 @@ pub struct Release {
     /// From 1.
     pub number: u32,
     pub started_ms: u64,
-    /// The user's name, or `local uid N`.
+    /// The user's name, or `LOGIN (local uid N)`.
     pub user: String,
     pub message: String,
     /// The release to which this one has rolled back.

@@ -246,7 +246,7 @@ pub enum Refusal {
     #[error("a user with ID {0} already exists")]
     UserExists(UserId),
     #[error(
-        "user \"{0}\" already exists; remove it first with `swarmctl user rm {0}`, or choose another name"
+        "user \"{0}\" already exists; get a new identity with `swarmctl user renew {0}`, or choose another name"
     )]
     UserNameTaken(String),
     #[error(

@@ -35,7 +35,8 @@ pub fn calls(daemon: &Arc<Daemon>) -> CallTasks {
 pub async fn serve(socket: JoinHandle<UnixListener>, calls: CallTasks, stop: CancellationToken) {
     let Some(Ok(socket)) = stop.run_until_cancelled(socket).await else { return };
     let callers = listener::accept_connections(socket, listener::LIMITS);
-    let server = swarm_identity::local_server();
+    // A caller that comes through ssh uploads one window per round trip.
+    let server = swarm_identity::local_server().initial_stream_window_size(swarm_identity::BULK_WINDOW);
     if let Err(error) = server.serve_with_incoming_shutdown(calls, callers, stop.cancelled()).await {
         tracing::error!(%error, "stopped serving the local socket");
     }

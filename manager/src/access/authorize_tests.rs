@@ -160,12 +160,18 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (27, 35, 67));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (27, 35, 68));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
     );
-    let shows_a_secret = [Method::GetJoinToken, Method::CreateJoinToken, Method::CreateUser, Method::Backup];
+    let shows_a_secret = [
+        Method::GetJoinToken,
+        Method::CreateJoinToken,
+        Method::CreateUser,
+        Method::RenewUser,
+        Method::Backup,
+    ];
     assert!(shows_a_secret.iter().all(|method| !operator.contains(method) && admin.contains(method)));
     let asks = |question| CallerRole::ALL.map(|caller_role| permits_question(&question, caller_role));
     // In the order of `CallerRole::ALL`: local operator, manager, worker, anonymous, viewer, operator, admin.

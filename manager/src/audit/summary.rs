@@ -208,6 +208,12 @@ impl AuditSummary for v1::CreateUserRequest {
     }
 }
 
+impl AuditSummary for v1::RenewUserRequest {
+    fn audit_summary(&self) -> String {
+        format!("user {}", self.reference)
+    }
+}
+
 impl AuditSummary for v1::RemoveUserRequest {
     fn audit_summary(&self) -> String {
         format!("user {}", self.reference)

@@ -4378,6 +4378,19 @@ pub struct CreateUserResponse {
     #[prost(string, tag = "2")]
     pub certificate_chain: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewUserRequest {
+    /// name or full id
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    /// this and the next field as in CreateUserRequest
+    #[prost(uint64, tag = "2")]
+    pub expiry_ms: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub csr_der: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8849,6 +8862,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "CreateUser"));
             self.inner.unary(req, path, codec).await
         }
+        /// Issues a further certificate. The earlier ones stay valid until they expire. Since feature level 12.
+        pub async fn renew_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RenewUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RenewUser"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
@@ -9417,6 +9455,14 @@ pub mod control_server {
         async fn create_user(
             &self,
             request: tonic::Request<super::CreateUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateUserResponse>,
+            tonic::Status,
+        >;
+        /// Issues a further certificate. The earlier ones stay valid until they expire. Since feature level 12.
+        async fn renew_user(
+            &self,
+            request: tonic::Request<super::RenewUserRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
@@ -12208,6 +12254,49 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RenewUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewUserSvc<T: Control>(pub Arc<T>);
+                    impl<T: Control> tonic::server::UnaryService<super::RenewUserRequest>
+                    for RenewUserSvc<T> {
+                        type Response = super::CreateUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::renew_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewUserSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

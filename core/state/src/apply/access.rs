@@ -176,6 +176,20 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
     Ok(Reply::User(user))
 }
 
+/// A record cannot tell its certificates apart, so all of them must come from one root CA.
+pub fn renew_user(step: &mut Step<'_>, id: UserId, expires_ms: u64) -> Result<Reply, Refusal> {
+    let is_rotating = step.state.cluster().is_some_and(|cluster| cluster.rotation.is_some());
+    let user = step.state.tables.users.get_mut(&id).ok_or_else(|| Refusal::UserNotFound(id.to_string()))?;
+    if is_rotating || user.outdated_ms.is_some() {
+        return Err(Refusal::Invalid(alloc::format!(
+            "user \"{}\" cannot be renewed across a rotation of the root CA; create a new user with `swarmctl user create`",
+            user.name
+        )));
+    }
+    Arc::make_mut(user).expires_ms = expires_ms.max(user.expires_ms);
+    Ok(Reply::User(Arc::clone(user)))
+}
+
 pub fn remove_user(step: &mut Step<'_>, id: UserId) -> Result<Reply, Refusal> {
     let user = step.state.tables.users.remove(&id).ok_or_else(|| Refusal::UserNotFound(id.to_string()))?;
     if let Some(grants) = &user.grants

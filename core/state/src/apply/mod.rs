@@ -159,6 +159,7 @@ impl Step<'_> {
             Command::RevokeToken { token } => access::revoke_token(self, *token),
             Command::AdmitByToken(admit) => access::admit_by_token(self, admit),
             Command::CreateUser(create) => access::create_user(self, create),
+            Command::RenewUser { user, expires_ms } => access::renew_user(self, *user, *expires_ms),
             Command::RemoveUser { user } => access::remove_user(self, *user),
             Command::AddKeyGeneration(new) => key_generations::add(self, new),
             Command::NoteIncarnation(note) => node::note_incarnation(self, note),

@@ -78,6 +78,7 @@ impl Command {
             | Self::AdmitByToken(_)
             | Self::CreateUser(_)
             | Self::RemoveUser { .. }
+            | Self::RenewUser { .. }
             | Self::AddKeyGeneration(_)
             | Self::CreateService(_)
             | Self::CreateFile(_)

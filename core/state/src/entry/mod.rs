@@ -270,6 +270,11 @@ pub enum Command {
         node: NodeId,
         is_cut_off: bool,
     },
+    /// Since `USER_RENEWAL_LEVEL`: the user gets a further certificate, and the earlier ones stay valid. → `Reply::User`.
+    RenewUser {
+        user: UserId,
+        expires_ms: u64,
+    },
 }
 
 impl Command {

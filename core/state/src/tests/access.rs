@@ -160,6 +160,26 @@ fn an_expired_user_can_be_replaced() {
 }
 
 #[test]
+fn renewed_user_lasts_as_long_as_its_latest_certificate() {
+    let mut log = Log::new();
+    let end = log.now_ms + HOUR;
+    let name = "anna".into();
+    log.ask(Command::CreateUser(CreateUser {
+        user: id(1),
+        name,
+        role: UserRole::Admin,
+        expires_ms: end,
+        grants: None,
+    }));
+    for expires_ms in [end + HOUR, end] {
+        log.ask(Command::RenewUser { user: id(1), expires_ms });
+        assert_eq!(log.state.user(&id(1)).unwrap().expires_ms, end + HOUR);
+    }
+    let unknown = Command::RenewUser { user: id(2), expires_ms: end };
+    assert!(matches!(log.refused(unknown), Refusal::UserNotFound(_)));
+}
+
+#[test]
 fn user_names_are_unique() {
     let mut log = Log::new();
     assert!(matches!(log.ask(user(1, "anna")), Reply::User(_)));

@@ -16,7 +16,7 @@ use std::time::Duration;
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    two_managers,
+    no_engine_note, two_managers,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
@@ -73,6 +73,7 @@ pub async fn examine(
     let Results { reports, not_possible, kept_volumes, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
+    notes.extend(ctx.replica.read(|state| no_engine_note(state.nodes())));
     notes.extend(ctx.replica.read(|state| release_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));

@@ -1,6 +1,7 @@
 //! Serves the control API as the table `control_rpcs` declares it. The handlers are in one file for each kind of object.
 
 mod backup;
+mod caller_name;
 pub mod catalog;
 mod certificate_secrets;
 pub(crate) mod certificates;
@@ -53,6 +54,7 @@ use crate::access::{ApiListener, Authorized, Method};
 use crate::audit::{AuditObject, AuditRule};
 use crate::rpc::{ManagerContext, Records};
 use backup::BackupStream;
+use caller_name::CallerName;
 use events::EventStream;
 use freshness::{Freshness, Staleness};
 use std::sync::Arc;
@@ -76,8 +78,7 @@ struct Call<'a, R> {
     ctx: &'a Arc<ManagerContext>,
     permit: Authorized<R>,
     object: AuditObject,
-    /// As in the audit log.
-    caller_name: String,
+    caller_name: CallerName,
 }
 
 impl ControlService {
@@ -118,7 +119,8 @@ macro_rules! serve {
             $(async fn $function(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 let rule = AuditRule::$audit(request.get_ref());
                 let record = self.ctx.audit.open_with(self.listener, Method::$method, &request, rule);
-                let (object, caller_name) = (record.object(), record.caller_name());
+                let object = record.object();
+                let caller_name = CallerName::new(record.caller_name(), &request);
                 let respond = async {
                     let (permit, staleness) = self.admit(Method::$method, Freshness::$freshness, request).await?;
                     let $call = Call { ctx: &self.ctx, permit, object, caller_name };

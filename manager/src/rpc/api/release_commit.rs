@@ -1,7 +1,8 @@
 //! Receives a whole release, tries it on a copy of the state, and commits its commands for the leader to carry out.
 
+use super::caller_name::CallerName;
 use super::certificates::retry_failed_orders;
-use super::releases::{required_stack, user_name};
+use super::releases::required_stack;
 use super::state_copy::{DEADLINE, StateCopy, limit_for};
 use super::volume::{VolumeSearch, record_imports};
 use crate::access::Authorized;
@@ -32,7 +33,7 @@ pub async fn commit(
     ctx: &ManagerContext,
     permit: Authorized<Requests>,
     object: &AuditObject,
-    audit_name: &str,
+    caller_name: &CallerName,
 ) -> Result<v1::CommitReleaseResponse, Status> {
     let (permit, mut requests) = permit.split();
     let first = timeout(DEADLINE, requests.message()).await.map_err(|_| too_slow())??;
@@ -41,7 +42,8 @@ pub async fn commit(
     let stack = required_stack(&header.stack)?;
     object.set("stack", stack);
     ctx.replica.read(|state| permit.scope().history(state, stack).map(drop)).map_err(|e| refusal(&e))?;
-    let mut commit = read_header(&header, user_name(ctx, permit.caller(), audit_name))?;
+    let user_name = caller_name.for_history(ctx, permit.caller()).await;
+    let mut commit = read_header(&header, user_name)?;
     commit.user = permit.caller().user();
     if let Some(number) = ctx.replica.read(|state| state.committed_by(stack, commit.request)) {
         return Ok(v1::CommitReleaseResponse { number, warnings: Vec::new() });

@@ -1,6 +1,7 @@
 //! Changes and lists the history of a stack.
 
-use crate::access::{Authorized, Caller};
+use super::caller_name::CallerName;
+use crate::access::Authorized;
 use crate::replica::release_status;
 use crate::rpc::failure::{refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
@@ -12,9 +13,9 @@ use tonic::Status;
 pub async fn begin(
     ctx: &ManagerContext,
     permit: Authorized<v1::BeginReleaseRequest>,
-    audit_name: &str,
+    caller_name: &CallerName,
 ) -> Result<v1::BeginReleaseResponse, Status> {
-    let user = user_name(ctx, permit.caller(), audit_name);
+    let user = caller_name.for_history(ctx, permit.caller()).await;
     let (permit, params) = permit.split();
     let names = |field: &str, given: &[String]| parse_all::<DnsName>(field, given, "the name of a service");
     let records_orphans = ctx.replica.read(State::feature_level) >= ORPHANS_LEVEL;
@@ -37,12 +38,6 @@ pub async fn begin(
         Reply::Release(number) => Ok(v1::BeginReleaseResponse { number }),
         other => Err(unexpected(&other)),
     }
-}
-
-/// `audit_name` stands for a caller that is not a user. The manager that has authenticated the caller names it, also if another one leads.
-pub fn user_name(ctx: &ManagerContext, caller: &Caller, audit_name: &str) -> String {
-    let name = caller.user().and_then(|id| ctx.replica.read(|state| Some(state.user(&id)?.name.clone())));
-    name.unwrap_or_else(|| audit_name.to_owned())
 }
 
 pub async fn fail(

@@ -1,4 +1,4 @@
-//! Creates, lists and removes users. A user is a record and a certificate; the certificate is worthless once the
+//! Creates, renews, lists and removes users. A user is a record and a certificate; the certificate is worthless once the
 //! record is gone.
 
 use crate::access::Authorized;
@@ -37,17 +37,42 @@ pub async fn create(
     Ok(v1::CreateUserResponse { user: Some(v1::User::at(&user, now_ms())), certificate_chain })
 }
 
-fn to_command(params: &v1::CreateUserRequest, cluster: &Cluster) -> Result<CreateUser, Status> {
-    let expiry_ms = match params.expiry_ms {
+pub async fn renew(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::RenewUserRequest>,
+    object: &AuditObject,
+) -> Result<v1::CreateUserResponse, Status> {
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
+    let (user, name) = resolve(ctx, &params.reference)?;
+    object.set(&name, user.as_str());
+    let cluster = ctx.replica.read(|state| state.cluster().cloned()).ok_or_else(no_cluster)?;
+    let expires_ms = expiry_time(params.expiry_ms, &cluster)?;
+    let certificate_chain = sign(&cluster, user, &params.csr_der, expires_ms)?;
+    match ctx.proposer.propose(permit.map(|_| Command::RenewUser { user, expires_ms }), request).await?.reply
+    {
+        Reply::User(user) => {
+            Ok(v1::CreateUserResponse { user: Some(v1::User::at(&user, now_ms())), certificate_chain })
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn expiry_time(requested_ms: u64, cluster: &Cluster) -> Result<u64, Status> {
+    let expiry_ms = match requested_ms {
         0 => cluster.settings.cert_expiry_ms,
         expiry if User::EXPIRY_MS.contains(&expiry) => expiry,
         _ => return Err(Status::invalid_argument("the expiry must be between 1m and 10 years")),
     };
+    Ok(now_ms().saturating_add(expiry_ms))
+}
+
+fn to_command(params: &v1::CreateUserRequest, cluster: &Cluster) -> Result<CreateUser, Status> {
     Ok(CreateUser {
         user: random::new_id(),
         name: params.name.clone(),
         role: enum_field("role", params.role)?,
-        expires_ms: now_ms().saturating_add(expiry_ms),
+        expires_ms: expiry_time(params.expiry_ms, cluster)?,
         grants: read_grants(params)?.map(Arc::new),
     })
 }

@@ -5,6 +5,7 @@
 //! without asking, so waiting would free nothing: a stream that cannot pay ends with an error.
 //!
 //! The large window of a transfer is paid in advance instead, so that a transfer without room can still begin with a small one.
+//! Callers on the local socket have a larger window than they pay for. They control this host anyway.
 
 use crate::access::{Caller, CallerRole, permits_details, permits_host_access};
 use futures::StreamExt;
