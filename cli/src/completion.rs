@@ -115,6 +115,7 @@ fn context_candidates(typed: &OsStr) -> Vec<CompletionCandidate> {
 
 async fn names(kind: &Kind) -> Result<BTreeSet<String>, CliError> {
     let Some(selection) = selection() else { return Ok(BTreeSet::new()) };
+    crate::client::ssh::forbid_prompts();
     let client = Client::connect(&Target::resolve(selection)?).await?;
     let services = async || client.services("").await;
     Ok(match kind {

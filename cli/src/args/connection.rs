@@ -8,6 +8,7 @@ use clap::{ArgMatches, Args};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
+use swarm_hosts::SshDestination;
 use swarm_identity::typed_path;
 
 /// The local daemon's socket.
@@ -20,9 +21,9 @@ pub const VARIABLES: [(&str, &str); 3] =
 
 #[derive(Debug, Args)]
 pub struct ConnectionArgs {
-    /// Daemon socket, or one or more managers separated by commas, to connect to (tcp:// requires `--identity`) [default: the current context, or unix:///run/swarmd/swarmd.sock]
+    /// Where to connect: unix://PATH, ssh://USER@HOST, or tcp://HOST:PORT with `--identity`; separate several managers with commas [default: the current context, or unix:///run/swarmd/swarmd.sock]
     #[arg(
-        short = 'H', long, global = true, env = "SWARM_HOST", value_name = "unix://PATH|tcp://HOST:PORT", hide_env_values = true,
+        short = 'H', long, global = true, env = "SWARM_HOST", value_name = "ADDRESS", hide_env_values = true,
         display_order = 900, value_parser = host
     )]
     host: Vec<Host>,
@@ -51,6 +52,8 @@ pub enum Host {
     Socket(PathBuf),
     /// One or more managers of one cluster, each as `HOST:PORT`.
     Managers(Vec<String>),
+    /// One or more hosts of one cluster, whose local sockets are reached through ssh.
+    Ssh(Vec<SshDestination>),
 }
 
 /// The cluster and the identity that the flags and the environment select.
@@ -80,6 +83,7 @@ impl Selection {
             (Destination::Host(host @ Host::Managers(_)), Some(file)) => {
                 format!("swarmctl -H {host} --identity {}", file.display())
             }
+            (Destination::Host(host @ Host::Ssh(_)), _) => format!("swarmctl -H {host}"),
             (Destination::Host(_) | Destination::Selected, _) => "swarmctl".into(),
         }
     }
@@ -111,8 +115,8 @@ impl ConnectionArgs {
     }
 }
 
-/// Reads `unix:///path/to/socket`, or a list of `tcp://HOST[:PORT]` with commas. The scheme may be left out if the rest is clearly a
-/// path or an address, and after the first manager.
+/// Reads `unix:///path/to/socket`, or a list of `tcp://HOST[:PORT]` or `ssh://[USER@]HOST[:PORT]` with commas. The scheme may be left
+/// out if the rest is clearly a path or an address, and after the first manager.
 pub fn host(given: &str) -> Result<Host, String> {
     let text = given.trim().trim_matches(['"', '\'']);
     let (scheme, rest) =
@@ -122,14 +126,18 @@ pub fn host(given: &str) -> Result<Host, String> {
     match scheme.to_ascii_lowercase().as_str() {
         "" | "unix" if is_path && !rest.contains("://") => Ok(Host::Socket(typed_path(rest.into()))),
         "tcp" | "http" | "https" => managers(text),
+        "ssh" => Ok(Host::Ssh(without_repeats(words(text).map(str::parse).collect::<Result<_, _>>()?))),
         "" if is_address => managers(text),
-        _ => Err("expected unix://PATH with an absolute path, or tcp://HOST:PORT".into()),
+        _ => Err("expected unix://PATH with an absolute path, ssh://USER@HOST or tcp://HOST:PORT".into()),
     }
 }
 
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split(|c: char| c == ',' || c.is_whitespace()).filter(|word| !word.is_empty())
+}
+
 fn managers(list: &str) -> Result<Host, String> {
-    let words = list.split(|c: char| c == ',' || c.is_whitespace()).filter(|word| !word.is_empty());
-    let addresses: Vec<String> = words.map(manager).collect::<Result<_, _>>()?;
+    let addresses: Vec<String> = words(list).map(manager).collect::<Result<_, _>>()?;
     if addresses.is_empty() {
         return Err("expected tcp://HOST:PORT".into());
     }
@@ -150,22 +158,26 @@ fn manager(word: &str) -> Result<String, String> {
 }
 
 /// Joins the values of a repeated `-H`.
-fn combine(mut hosts: Vec<Host>) -> Result<Option<Host>, String> {
-    if hosts.len() <= 1 {
-        return Ok(hosts.pop());
-    }
-    let mut all = Vec::new();
-    for host in hosts {
-        match host {
-            Host::Managers(addresses) => all.extend(addresses),
-            Host::Socket(_) => return Err("`-H` can be repeated for managers, but not for a socket".into()),
+fn combine(hosts: Vec<Host>) -> Result<Option<Host>, String> {
+    let mut hosts = hosts.into_iter();
+    hosts.next().map(|first| hosts.try_fold(first, join)).transpose()
+}
+
+fn join(first: Host, second: Host) -> Result<Host, String> {
+    match (first, second) {
+        (Host::Managers(first), Host::Managers(second)) => {
+            Ok(Host::Managers(without_repeats([first, second].concat())))
         }
+        (Host::Ssh(first), Host::Ssh(second)) => Ok(Host::Ssh(without_repeats([first, second].concat()))),
+        (Host::Socket(_), _) | (_, Host::Socket(_)) => {
+            Err("`-H` can be repeated for managers, but not for a socket".into())
+        }
+        _ => Err("`-H` cannot mix ssh:// and tcp://".into()),
     }
-    Ok(Some(Host::Managers(without_repeats(all))))
 }
 
 /// Keeps the first occurrence of each address.
-pub fn without_repeats(mut addresses: Vec<String>) -> Vec<String> {
+pub fn without_repeats<T: Clone + Ord>(mut addresses: Vec<T>) -> Vec<T> {
     let mut seen = std::collections::BTreeSet::new();
     addresses.retain(|address| seen.insert(address.clone()));
     addresses
@@ -177,6 +189,9 @@ impl fmt::Display for Host {
         match self {
             Self::Socket(path) => write!(f, "unix://{}", path.display()),
             Self::Managers(addresses) => write!(f, "tcp://{}", addresses.join(",tcp://")),
+            Self::Ssh(hosts) => {
+                f.write_str(&hosts.iter().map(SshDestination::url).collect::<Vec<_>>().join(","))
+            }
         }
     }
 }
@@ -205,7 +220,17 @@ mod tests {
         ] {
             assert_eq!(host(given), Ok(list(&[addr])), "{given}");
         }
-        for bad in ["", "unix://", "unix://x", "tcp://", "tcp://m:0", "ssh://m1", "m1", "swarmd.sock"] {
+        for bad in [
+            "",
+            "unix://",
+            "unix://x",
+            "tcp://",
+            "tcp://m:0",
+            "ssh://",
+            "ssh://a,tcp://b",
+            "m1",
+            "swarmd.sock",
+        ] {
             assert!(host(bad).is_err(), "{bad:?} was accepted");
         }
     }

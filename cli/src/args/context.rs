@@ -13,6 +13,8 @@ pub enum ContextCommand {
         after_help = "Example: swarmctl context create prod -H tcp://manager1 --identity alice.swarm-identity"
     )]
     Create(ContextCreateArgs),
+    /// Replace the addresses of a context with those from `-H`, or its identity with `--identity`
+    Update(ContextUseArgs),
     /// Select the context for later commands; `default` is the local daemon
     Use(ContextUseArgs),
     /// List contexts

@@ -9,7 +9,7 @@ use std::fmt::Write;
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Applications", &["stack", "service", "job", "image", "route", "certificate", "secret", "config", "volume", "network", "policy"]),
     ("Cluster", &[
-        "context", "node", "init", "join", "join-token", "leave", "rejoin", "update", "backup", "restore", "unlock", "unlock-key", "ca", "user",
+        "host", "context", "node", "init", "join", "join-token", "leave", "rejoin", "update", "backup", "restore", "unlock", "unlock-key", "ca", "user",
     ]),
     ("Diagnosis", &["info", "doctor", "events", "trace", "top", "ui"]),
     ("Other", &["sandbox", "completion"]),

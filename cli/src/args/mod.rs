@@ -9,6 +9,7 @@ pub mod doctor;
 pub mod events;
 pub mod filter;
 pub mod groups;
+pub mod host;
 pub mod image;
 pub mod job;
 pub mod network;
@@ -114,6 +115,9 @@ pub enum Command {
     /// List and test network policies
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Set up, add, remove and upgrade servers over ssh
+    #[command(subcommand)]
+    Host(host::HostCommand),
     /// Manage nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
@@ -168,6 +172,12 @@ pub enum Command {
     /// Generate man pages, for packaging
     #[command(hide = true)]
     Man(shell::ManArgs),
+    /// Connect standard input and output to the local daemon, for `-H ssh://`
+    #[command(hide = true)]
+    DialStdio,
+    /// Check the ports between hosts, for `host init` and `host add`
+    #[command(hide = true)]
+    ProbePorts(host::ProbePortsArgs),
 }
 
 #[cfg(test)]

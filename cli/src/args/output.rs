@@ -76,7 +76,7 @@ pub struct PrettyInspectOutput {
 }
 
 /// For `info`, `doctor` and `trace`, which print text by default.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct OneOutput {
     #[arg(short, long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP, long_help = FORMAT_LONG)]
     pub format: Option<Format>,

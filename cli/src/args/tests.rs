@@ -146,7 +146,7 @@ fn invalid_command_lines_are_usage_errors() {
         "join --token a --token-file f 10.0.0.1:2377",
         "join-token",
         "join-token boss",
-        "-H ssh://10.0.0.1 info",
+        "-H ftp://10.0.0.1 info",
         "node ls --format yaml",
         "node ls -q --format json",
         "node inspect",

@@ -11,6 +11,8 @@ use swarm_model::{DnsName, PortRange, SiteName};
 pub enum UserCommand {
     /// Create a user and an identity file for remote access to managers
     Create(UserCreateArgs),
+    /// Issue a new identity for a user; the old one works until it expires
+    Renew(UserRenewArgs),
     /// List users
     #[command(visible_alias = "list")]
     Ls(UserLsArgs),
@@ -42,6 +44,15 @@ pub struct UserCreateArgs {
     /// Allow the deployer to mount this volume, which the stack did not create (repeatable)
     #[arg(long, requires = "stack", value_name = "VOLUME", value_delimiter = ',', value_parser = reference)]
     pub allow_volume: Vec<String>,
+    #[command(flatten)]
+    pub identity_file: IdentityFileArgs,
+    /// User name (letters, digits, '.', '_', '@' and '-')
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct IdentityFileArgs {
     /// Validity period of the user's certificate, 1m to 10 years [default: same as node certificates]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub expiry: Option<u64>,
@@ -51,9 +62,15 @@ pub struct UserCreateArgs {
     /// Overwrite the file if it exists
     #[arg(short, long)]
     pub force: bool,
-    /// User name (letters, digits, '.', '_', '@' and '-')
-    #[arg(value_name = "NAME", value_parser = reference)]
-    pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct UserRenewArgs {
+    #[command(flatten)]
+    pub identity_file: IdentityFileArgs,
+    /// User name or ID [default: you; without `--output`, your context gets the new identity]
+    #[arg(value_name = "USER", value_parser = reference)]
+    pub name: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -73,6 +90,9 @@ pub struct UserLsArgs {
 
 #[derive(Debug, Args)]
 pub struct UserRmArgs {
+    /// Also remove your own user if it is the last admin
+    #[arg(long)]
+    pub force: bool,
     /// User names or IDs
     #[arg(value_name = "USER", required = true, value_parser = reference)]
     pub users: Vec<String>,

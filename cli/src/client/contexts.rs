@@ -2,7 +2,7 @@
 //!
 //! | File | Contents |
 //! | --- | --- |
-//! | `contexts/NAME.json` | the addresses as typed, and the identity with its private key |
+//! | `contexts/NAME.json` | the addresses as typed, and the identity with its private key; for ssh, the cluster's ID and the nodes' names |
 //! | `contexts/NAME.managers` | the managers that the cluster last named, one per line, with the last used one first |
 //! | `current-context` | the name from `context use` |
 //!
@@ -13,12 +13,14 @@ use crate::args::connection::{Host, LOCAL_SOCKET, host, without_repeats};
 use crate::args::context::ContextName;
 use crate::error::{CliError, list_help};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use swarm_hosts::SshDestination;
 use swarm_identity::{UserIdentity, read_text};
 use swarm_os::write_atomically;
 
@@ -28,8 +30,17 @@ const PRIVATE_DIRECTORY: u32 = 0o700;
 #[derive(Debug, Clone)]
 pub struct Context {
     pub host: Host,
-    /// `None` for a socket.
+    /// Only for tcp.
     pub identity: Option<Arc<UserIdentity>>,
+    /// Only for ssh, where no certificate keeps a command from reaching a host that has moved to another cluster.
+    pub cluster: Option<String>,
+    pub node_names: BTreeMap<SshDestination, String>,
+}
+
+impl Context {
+    pub fn of_host(host: Host) -> Self {
+        Self { host, identity: None, cluster: None, node_names: BTreeMap::new() }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,6 +49,10 @@ struct ContextFile {
     host: String,
     /// PEM, as in an identity file.
     identity: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    node_names: BTreeMap<SshDestination, String>,
 }
 
 #[derive(Debug, Clone)]
@@ -85,7 +100,7 @@ impl Contexts {
 
     pub fn load(&self, name: &ContextName) -> Result<Context, CliError> {
         if name.is_default() {
-            return Ok(Context { host: Host::Socket(LOCAL_SOCKET.into()), identity: None });
+            return Ok(Context::of_host(Host::Socket(LOCAL_SOCKET.into())));
         }
         if !self.is_stored(name) {
             return Err(not_found(name));
@@ -98,12 +113,22 @@ impl Contexts {
     }
 
     pub fn save(&self, name: &ContextName, context: &Context) -> Result<(), CliError> {
+        // The replaced context may belong to another cluster.
+        remove_if_present(&self.managers_path(name)?)?;
+        self.update(name, context)
+    }
+
+    /// Keeps the remembered managers.
+    pub fn update(&self, name: &ContextName, context: &Context) -> Result<(), CliError> {
         let path = self.context_path(name)?;
         let pem = context.identity.as_ref().map(|identity| identity.to_pem()).transpose();
         let identity = pem.map_err(|e| failed("write", &path, &e))?.map(|pem| pem.to_string());
-        let text = serde_json::to_string_pretty(&ContextFile { host: context.host.to_string(), identity });
-        // The replaced context may belong to another cluster.
-        remove_if_present(&self.managers_path(name)?)?;
+        let text = serde_json::to_string_pretty(&ContextFile {
+            host: context.host.to_string(),
+            identity,
+            cluster: context.cluster.clone(),
+            node_names: context.node_names.clone(),
+        });
         write(&path, &text.map_err(|e| failed("write", &path, &e))?)
     }
 
@@ -116,6 +141,14 @@ impl Contexts {
     /// advertise addresses that the user cannot reach.
     pub fn managers(&self, name: &ContextName, given: &[String]) -> Vec<String> {
         without_repeats([&self.remembered_managers(name), given].concat())
+    }
+
+    /// The last used host comes first.
+    pub fn ssh_hosts(&self, name: &ContextName, given: &[SshDestination]) -> Vec<SshDestination> {
+        let remembered = self.remembered_managers(name);
+        let mut hosts = given.to_vec();
+        hosts.sort_by_key(|host| !remembered.contains(&host.url()));
+        hosts
     }
 
     pub fn remember_managers(&self, name: &ContextName, managers: &[String]) -> Result<(), CliError> {
@@ -157,7 +190,12 @@ pub fn not_found(name: &ContextName) -> CliError {
 fn parse(text: &str) -> Result<Context, String> {
     let file: ContextFile = serde_json::from_str(text).map_err(|e| e.to_string())?;
     let identity = file.identity.as_deref().map(UserIdentity::from_pem).transpose();
-    Ok(Context { host: host(&file.host)?, identity: identity.map_err(|e| e.to_string())?.map(Arc::new) })
+    Ok(Context {
+        host: host(&file.host)?,
+        identity: identity.map_err(|e| e.to_string())?.map(Arc::new),
+        cluster: file.cluster,
+        node_names: file.node_names,
+    })
 }
 
 fn stored_names(directory: &Path) -> io::Result<Vec<ContextName>> {

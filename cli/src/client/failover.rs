@@ -5,19 +5,23 @@
 
 use super::{call, identity};
 use crate::args::connection::without_repeats;
+use crate::args::context::ContextName;
 use crate::error::CliError;
+use crate::stdio::{print_help, say};
+use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{DialError, DialErrorKind, UserIdentity};
 use swarm_proto::v1::{self, control_client::ControlClient};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 
 /// The other managers are dialed after this time, so that usually only the first gets a connection.
 const HEAD_START: Duration = Duration::from_millis(300);
 /// How long to wait for a better manager after one without a leader has responded.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
+const REACH_DEADLINE: Duration = Duration::from_secs(3);
 
 pub struct Connection {
     pub address: String,
@@ -27,6 +31,10 @@ pub struct Connection {
 }
 
 impl Connection {
+    pub fn into_current(self) -> (Channel, Option<String>) {
+        (self.channel, Some(self.address))
+    }
+
     /// The addresses for the next command, which starts with the one that has worked. An older manager names none, and must not erase
     /// what a newer one has said.
     pub fn addresses_to_remember(&self) -> Option<Vec<String>> {
@@ -57,6 +65,41 @@ pub async fn connect(identity: &Arc<UserIdentity>, addresses: &[String]) -> Resu
     Err(all_failed(&failures))
 }
 
+/// Warns if fewer addresses respond than the cluster has managers. Managers often advertise private addresses, which a laptop cannot
+/// reach. `given` has the addresses that the user has typed.
+pub async fn warn_without_failover(
+    identity: &UserIdentity,
+    context: &ContextName,
+    given: &[String],
+    advertised: &[String],
+) {
+    if advertised.len() < 2 {
+        return;
+    }
+    let (silent, silent_given) =
+        tokio::join!(unreachable(identity, advertised), unreachable(identity, given));
+    if !silent.is_empty() && given.len() - silent_given.len() < advertised.len() {
+        say(&format!(
+            "warning: context \"{context}\" cannot fail over to managers that this host does not reach: {}",
+            silent.join(", ")
+        ));
+        print_help(&format!(
+            "if they have other addresses, run `swarmctl context update {context} -H tcp://HOST1,tcp://HOST2,…`"
+        ));
+    }
+}
+
+async fn unreachable(identity: &UserIdentity, addresses: &[String]) -> Vec<String> {
+    let results =
+        join_all(addresses.iter().map(|address| timeout(REACH_DEADLINE, identity.channel(address)))).await;
+    addresses
+        .iter()
+        .zip(results)
+        .filter(|(_, result)| !matches!(result, Ok(Ok(_))))
+        .map(|(address, _)| address.clone())
+        .collect()
+}
+
 /// An address, and why no connection was made.
 type Failure = (String, DialError);
 
@@ -73,7 +116,7 @@ async fn attempt(
     Ok(Connection { address, channel, managers })
 }
 
-fn has_leader(cluster: &v1::GetClusterResponse) -> bool {
+pub fn has_leader(cluster: &v1::GetClusterResponse) -> bool {
     cluster.quorum.as_ref().is_some_and(|quorum| !quorum.leader.is_empty())
 }
 

@@ -48,8 +48,7 @@ fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
         return None;
     }
     Some(format!(
-        "warning: this identity expires at {}; ask an admin for a new one before then (`swarmctl user rm` and \
-         `user create`)",
+        "warning: this identity expires at {}; an admin can renew it with `swarmctl user renew`",
         rfc3339(validity.until_ms)
     ))
 }
@@ -109,7 +108,7 @@ mod tests {
         let validity = Validity::starting(made_ms, 90 * DAY_MS);
         assert_eq!(expiry_warning(validity, made_ms + 71 * DAY_MS), None);
         let said = expiry_warning(validity, made_ms + 73 * DAY_MS).unwrap();
-        assert!(said.contains(&rfc3339(validity.until_ms)) && said.contains("user create"), "{said}");
+        assert!(said.contains(&rfc3339(validity.until_ms)) && said.contains("user renew"), "{said}");
         // An expired certificate gives no warning here, because connecting fails with an error.
         assert_eq!(expiry_warning(validity, made_ms + 91 * DAY_MS), None);
     }

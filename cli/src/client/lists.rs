@@ -52,6 +52,14 @@ impl Client {
         all_pages(request, fetch).await.map_err(with_service_help)
     }
 
+    pub async fn overview(&self) -> Result<v1::GetClusterResponse, CliError> {
+        self.read(
+            v1::GetClusterRequest {},
+            |request| async move { self.control().get_cluster(request).await },
+        )
+        .await
+    }
+
     pub async fn nodes(&self) -> Result<Vec<v1::Node>, CliError> {
         let list = |request| async move { self.control().list_nodes(request).await };
         Ok(self.read(v1::ListNodesRequest {}, list).await?.nodes)

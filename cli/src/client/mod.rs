@@ -5,13 +5,16 @@ mod failover;
 mod identity;
 mod lists;
 mod outage;
+pub mod ssh;
 mod target;
 
+pub use failover::warn_without_failover;
 pub use identity::Identity;
 pub use outage::OUTAGE_TIMEOUT;
 pub use target::Target;
 
 use crate::args::connection::{Host, LOCAL_SOCKET};
+use crate::args::context::ContextName;
 use crate::error::{CliError, OUTCOME_UNKNOWN_HELP};
 use crate::stdio::say;
 use contexts::Contexts;
@@ -22,11 +25,14 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
+use swarm_hosts::SshDestination;
+use swarm_identity::UserIdentity;
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{StreamOpen, StreamOpened};
 use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -60,10 +66,8 @@ impl Client {
         let target = target.with_loaded_identity()?;
         let (channel, manager) = match &target.host {
             Host::Socket(socket) => (local(socket).await?, None),
-            Host::Managers(given) => {
-                let connection = remote(&target, given).await?;
-                (connection.channel, Some(connection.address))
-            }
+            Host::Managers(given) => over_tcp(&target, given).await?.into_current(),
+            Host::Ssh(given) => over_ssh(&target, given).await?.into_current(),
         };
         Ok(Self { current: Arc::new(Mutex::new((channel, manager))), target, accepts_stale: false })
     }
@@ -81,11 +85,14 @@ impl Client {
 
     /// `None` if there is no choice, or if no manager responds.
     async fn choose_again(&self) -> Option<Connection> {
-        let Host::Managers(given) = &self.target.host else { return None };
-        if self.target.context.is_none() && given.len() == 1 {
-            return None;
+        match &self.target.host {
+            Host::Socket(_) => None,
+            Host::Managers(given) if self.target.context.is_none() && given.len() == 1 => None,
+            Host::Managers(given) => over_tcp(&self.target, given).await.ok(),
+            Host::Ssh(given) => {
+                ssh::choose(&self.target.ssh_order(given), self.target.cluster.as_deref()).await.ok()
+            }
         }
-        remote(&self.target, given).await.ok()
     }
 
     /// Chooses a manager again, after a request has found the present one unavailable. Returns false if none is better.
@@ -93,7 +100,7 @@ impl Client {
         let Some(connection) = self.choose_again().await else { return false };
         let mut current = self.current();
         let is_better = connection.managers.is_some() || current.1.as_ref() != Some(&connection.address);
-        *current = (connection.channel, Some(connection.address));
+        *current = connection.into_current();
         is_better
     }
 
@@ -123,17 +130,35 @@ impl Client {
         }
     }
 
-    /// `None` for the local socket, and if the manager accepts no further connection.
+    /// `None` without an identity, and if the manager accepts no further connection.
     async fn transfer_channel(&self) -> Option<Channel> {
         let manager = self.manager()?;
-        let identity = self.target.identity.as_ref()?.load().ok()?;
-        identity.transfer_channel(&manager).await.ok()
+        self.identity()?.transfer_channel(&manager).await.ok()
+    }
+
+    /// `None` for the local socket and for ssh.
+    pub fn identity(&self) -> Option<Arc<UserIdentity>> {
+        self.target.identity.as_ref()?.load().ok()
+    }
+
+    pub fn target(&self) -> &Target {
+        &self.target
+    }
+
+    /// Like [`Self::local`], for a host's membership. That can also be changed through ssh.
+    pub fn membership(&self) -> Result<LocalClient<Channel>, CliError> {
+        if self.target.is_one_daemon() { Ok(self.daemon()) } else { Err(self.target.local_only_error()) }
+    }
+
+    /// Fails on a connection that uses an identity, and may reach any manager through ssh.
+    pub fn daemon(&self) -> LocalClient<Channel> {
+        LocalClient::new(self.channel()).max_decoding_message_size(MAX_WHOLE_BYTES)
     }
 
     /// The API that only the local daemon serves.
     pub fn local(&self) -> Result<LocalClient<Channel>, CliError> {
         match self.manager() {
-            None => Ok(LocalClient::new(self.channel()).max_decoding_message_size(MAX_WHOLE_BYTES)),
+            None => Ok(self.daemon()),
             Some(_) => Err(self.target.local_only_error()),
         }
     }
@@ -150,7 +175,7 @@ impl Client {
 }
 
 /// Connects to one of the `given` managers, or to one that the target's context remembers.
-async fn remote(target: &Target, given: &[String]) -> Result<Connection, CliError> {
+async fn over_tcp(target: &Target, given: &[String]) -> Result<Connection, CliError> {
     let Some(identity) = &target.identity else {
         return Err(CliError::Usage("connecting to a manager at tcp:// requires a certificate".into())
             .with_help("pass `--identity FILE` with a file from `swarmctl user create`"));
@@ -164,16 +189,37 @@ async fn remote(target: &Target, given: &[String]) -> Result<Connection, CliErro
         }
         (None, _) => failover::connect(&identity, given).await,
         (Some(name), _) => {
-            let contexts = Contexts::of_user();
-            let connection = failover::connect(&identity, &contexts.managers(name, given)).await?;
-            // The command can work without the list, for example in a read-only home directory.
-            if let Some(addresses) = connection.addresses_to_remember()
-                && let Err(error) = contexts.remember_managers(name, &addresses)
+            let known = Contexts::of_user().managers(name, given);
+            let connection = failover::connect(&identity, &known).await?;
+            if let Some(advertised) =
+                connection.managers.as_ref().filter(|all| all.iter().any(|one| !known.contains(one)))
             {
-                say(&format!("warning: context \"{name}\" cannot remember the managers: {error}"));
+                warn_without_failover(&identity, name, given, advertised).await;
+            }
+            if let Some(addresses) = connection.addresses_to_remember() {
+                remember(name, &addresses);
             }
             Ok(connection)
         }
+    }
+}
+
+/// A single host need not be a manager, so that `join` and `unlock` can reach it.
+async fn over_ssh(target: &Target, given: &[SshDestination]) -> Result<Connection, CliError> {
+    if let ([only], None) = (given, &target.cluster) {
+        return Ok(Connection { address: only.url(), channel: ssh::channel(only).await?, managers: None });
+    }
+    let connection = ssh::choose(&target.ssh_order(given), target.cluster.as_deref()).await?;
+    if let Some(name) = &target.context {
+        remember(name, std::slice::from_ref(&connection.address));
+    }
+    Ok(connection)
+}
+
+/// The command can work without the list, for example in a read-only home directory.
+fn remember(context: &ContextName, managers: &[String]) {
+    if let Err(error) = Contexts::of_user().remember_managers(context, managers) {
+        say(&format!("warning: context \"{context}\" cannot remember the managers: {error}"));
     }
 }
 
@@ -181,19 +227,23 @@ async fn local(socket: &Path) -> Result<Channel, CliError> {
     let connected = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket))
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let stream = Mutex::new(Some(connected.map_err(|e| unreachable(socket, &e))?));
+    channel_over(connected.map_err(|e| socket_error(socket, &e))?).await.ok_or_else(|| {
+        CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
+    })
+}
+
+async fn channel_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Option<Channel> {
+    let stream = Mutex::new(Some(stream));
     // tonic calls the connector again to reconnect. A command uses a single connection, so a second call of the connector fails.
     let connector = tower::service_fn(move |_: http::Uri| {
         let taken = stream.lock().ok().and_then(|mut stream| stream.take());
         std::future::ready(taken.map(TokioIo::new).ok_or(io::Error::from(io::ErrorKind::NotConnected)))
     });
     let endpoint = swarm_identity::client_endpoint("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
-    endpoint.connect_with_connector(connector).await.map_err(|_| {
-        CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
-    })
+    endpoint.connect_with_connector(connector).await.ok()
 }
 
-fn unreachable(socket: &Path, error: &io::Error) -> CliError {
+pub fn socket_error(socket: &Path, error: &io::Error) -> CliError {
     let at = socket.display();
     let cause = format!("cannot reach swarmd at {at}: {error}");
     let no_daemon = CliError::Unavailable(cause)
@@ -204,9 +254,19 @@ fn unreachable(socket: &Path, error: &io::Error) -> CliError {
                 .with_help("run as root or as a member of the \"swarm\" group")
         }
         io::ErrorKind::NotFound if socket == Path::new(LOCAL_SOCKET) => {
-            no_daemon.with_help("for a remote cluster, pass `-H`, or see `swarmctl context --help`")
+            no_daemon.with_help(remote_cluster_help())
         }
         _ => no_daemon,
+    }
+}
+
+fn remote_cluster_help() -> String {
+    match Contexts::of_user().names().unwrap_or_default().as_slice() {
+        [_default, only] => format!("to use the context \"{only}\", run `swarmctl context use {only}`"),
+        [_default, _, ..] => {
+            "for a remote cluster, select one of `swarmctl context ls` with `swarmctl context use`".into()
+        }
+        _ => "for a remote cluster, pass `-H`, or see `swarmctl context --help`".into(),
     }
 }
 
@@ -307,7 +367,7 @@ mod tests {
 
     #[test]
     fn forbidden_and_missing_sockets_have_different_exit_codes() {
-        let said = |kind: io::ErrorKind| unreachable(Path::new("/x.sock"), &kind.into());
+        let said = |kind: io::ErrorKind| socket_error(Path::new("/x.sock"), &kind.into());
         let refused = said(io::ErrorKind::PermissionDenied);
         assert_eq!(refused.exit_code(), 5);
         assert!(refused.to_string().contains("\"swarm\" group"));

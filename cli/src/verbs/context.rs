@@ -1,16 +1,17 @@
-//! `context …`: creates, selects, lists and removes the stored connections to clusters.
+//! `context …`: creates, updates, selects, lists and removes the stored connections to clusters.
 
 use crate::args::connection::{Destination, Host, Selection};
 use crate::args::context::{
     ContextCommand, ContextCreateArgs, ContextInspectArgs, ContextLsArgs, ContextName, ContextRmArgs,
 };
 use crate::client::contexts::{Context, Contexts, not_found};
-use crate::client::{Client, Identity, Target, call};
+use crate::client::{Client, Identity, Target, call, warn_without_failover};
 use crate::error::CliError;
 use crate::render::Printer;
 use crate::render::context::ContextView;
 use crate::stdio::{ErrorReport, print, say};
 use crate::verbs::filter;
+use swarm_hosts::SshDestination;
 use swarm_model::rfc3339;
 use swarm_proto::v1;
 
@@ -18,6 +19,7 @@ pub async fn dispatch(selection: Selection, command: ContextCommand) -> Result<(
     let contexts = Contexts::of_user();
     match command {
         ContextCommand::Create(args) => create(&contexts, selection, &args).await,
+        ContextCommand::Update(args) => update(&contexts, selection, &args.name).await,
         ContextCommand::Use(args) => select(&contexts, &selection, &args.name),
         ContextCommand::Ls(args) => list(&contexts, &selection, &args),
         ContextCommand::Inspect(args) => inspect(&contexts, &selection, args),
@@ -30,37 +32,91 @@ async fn create(contexts: &Contexts, selection: Selection, args: &ContextCreateA
     check_not_default(name)?;
     if !matches!(selection.destination, Destination::Host(_)) {
         return Err(CliError::Usage("`context create` requires an address".into())
-            .with_help("pass `-H tcp://HOST --identity FILE`"));
+            .with_help("pass `-H ssh://USER@HOST`, or `-H tcp://HOST --identity FILE`"));
     }
     if contexts.is_stored(name) && !args.force {
         return Err(CliError::Failed(format!("context \"{name}\" already exists"))
             .with_help("choose another name, or use `--force` to replace it"));
     }
-    let target = Target::resolve(selection)?.with_loaded_identity()?;
-    let identity = target.identity.as_ref().map(Identity::load).transpose()?;
-    let managers = ask_for_managers(&target)
-        .await
-        .map_err(|e| e.with_help("the context was not stored; it needs one manager that responds"))?;
-    contexts.save(name, &Context { host: target.host.clone(), identity })?;
-    if !managers.is_empty() {
-        contexts.remember_managers(name, &managers)?;
-    }
-    print(&format!("{name}\n"))?;
+    store(contexts, name, &Target::resolve(selection)?, None).await?;
     if contexts.selected().ok().as_ref() != Some(name) {
         say(&format!("To select it, run: swarmctl context use {name}"));
     }
     Ok(())
 }
 
-/// Checks that the address and the identity work. Returns the address that responded, then those of all managers.
-async fn ask_for_managers(target: &Target) -> Result<Vec<String>, CliError> {
-    let client = Client::connect(target).await?;
-    let Some(used) = client.manager() else { return Ok(Vec::new()) };
-    let cluster = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
-    if cluster.manager_addresses.is_empty() {
-        say("warning: this manager is too old to name the others; to fail over, pass all managers to `-H`");
+async fn update(contexts: &Contexts, mut selection: Selection, name: &ContextName) -> Result<(), CliError> {
+    check_not_default(name)?;
+    let before = contexts.load(name)?;
+    selection.identity = selection.identity.filter(|_| selection.has_identity_flag);
+    if !matches!(selection.destination, Destination::Host(_)) {
+        if !selection.has_identity_flag {
+            return Err(CliError::Usage("nothing to change".into()).with_help("pass `-H` or `--identity`"));
+        }
+        selection.destination = Destination::Context(name.clone());
     }
-    Ok([used].into_iter().chain(cluster.manager_addresses).collect())
+    let mut target = Target::resolve(selection)?;
+    target.identity = target.identity.or(before.identity.clone().map(Identity::Loaded));
+    store(contexts, name, &target, Some(before)).await
+}
+
+/// Checks first that the target works. With `before`, it must still be the same cluster.
+async fn store(
+    contexts: &Contexts,
+    name: &ContextName,
+    target: &Target,
+    before: Option<Context>,
+) -> Result<(), CliError> {
+    let not_stored =
+        |error: CliError| error.with_help("the context was not stored; it needs one manager that responds");
+    let client = Client::connect(&target.with_loaded_identity()?).await.map_err(not_stored)?;
+    let mut context = Context { identity: client.identity(), ..Context::of_host(target.host.clone()) };
+    let mut managers = Vec::from_iter(client.manager());
+    if target.is_remote() {
+        let overview =
+            call(client.control().get_cluster(v1::GetClusterRequest {})).await.map_err(not_stored)?;
+        let cluster = overview.cluster.unwrap_or_default().id;
+        check_same_cluster(name, before.as_ref(), &cluster)?;
+        warn_about_failover(name, &context, &overview.manager_addresses).await;
+        match target.host {
+            Host::Ssh(_) => context.cluster = Some(cluster),
+            _ => managers.extend(overview.manager_addresses),
+        }
+    }
+    context.node_names = before.map(|before| before.node_names).unwrap_or_default();
+    contexts.save(name, &context)?;
+    contexts.remember_managers(name, &managers)?;
+    print(&format!("{name}\n"))
+}
+
+fn check_same_cluster(name: &ContextName, before: Option<&Context>, cluster: &str) -> Result<(), CliError> {
+    let Some(before) = before else { return Ok(()) };
+    let of_identity = before.identity.as_ref().map(|identity| identity.user().cluster.to_string());
+    if of_identity.or(before.cluster.clone()).is_some_and(|known| known != cluster) {
+        return Err(CliError::Failed(format!("context \"{name}\" belongs to another cluster"))
+            .with_help("to replace it, use `swarmctl context create --force`"));
+    }
+    Ok(())
+}
+
+async fn warn_about_failover(name: &ContextName, context: &Context, advertised: &[String]) {
+    match (&context.host, &context.identity) {
+        (Host::Ssh(given), _) if given.len() < advertised.len() => {
+            say(&format!(
+                "warning: the cluster has {} managers; to fail over, pass all of them to `-H`",
+                advertised.len()
+            ));
+        }
+        (Host::Managers(_), _) if advertised.is_empty() => {
+            say(
+                "warning: this manager is too old to name the others; to fail over, pass all managers to `-H`",
+            );
+        }
+        (Host::Managers(given), Some(identity)) => {
+            warn_without_failover(identity, name, given, advertised).await
+        }
+        _ => {}
+    }
 }
 
 fn select(contexts: &Contexts, selection: &Selection, name: &ContextName) -> Result<(), CliError> {
@@ -169,6 +225,7 @@ fn view(
         managers: match &context.host {
             Host::Socket(_) => Vec::new(),
             Host::Managers(given) => contexts.managers(name, given),
+            Host::Ssh(given) => contexts.ssh_hosts(name, given).iter().map(SshDestination::url).collect(),
         },
         user_id: user.map(|user| user.user.to_string()).unwrap_or_default(),
         expires_at: user.map(|user| rfc3339(user.expires_ms)).unwrap_or_default(),

@@ -1,9 +1,11 @@
 //! Runs the commands: each sends its requests and prints the response.
 
 mod certificate;
+mod confirm;
 mod context;
 mod doctor;
 mod filter;
+mod host;
 mod image;
 mod input;
 mod job;
@@ -35,36 +37,35 @@ use crate::error::CliError;
 use swarm_model::Driver;
 use swarm_proto::v1::SecretOrConfigKind;
 
-/// True for commands that only the local daemon can serve.
-fn needs_local_daemon(command: &Command) -> bool {
-    if let Command::Network(NetworkCommand::Create(args)) = command {
-        return args.driver != Driver::Overlay;
-    }
+/// Some commands need one host's daemon, and those about sandboxes must also run on that host.
+fn can_serve(target: &Target, command: &Command) -> bool {
     use Command::{Init, Join, Leave, Network, Rejoin, Restore, Sandbox, SandboxAlias, Unlock};
-    matches!(
-        command,
-        Init(_)
-            | Join(_)
-            | Leave(_)
-            | Rejoin(_)
-            | Restore(_)
-            | Unlock(_)
-            | Sandbox(_)
-            | SandboxAlias(_)
-            | Network(NetworkCommand::Connect(_) | NetworkCommand::Disconnect(_))
-    )
+    match command {
+        Init(_) | Join(_) | Leave(_) | Rejoin(_) | Restore(_) | Unlock(_) => target.is_one_daemon(),
+        Network(NetworkCommand::Create(args)) => args.driver == Driver::Overlay || !target.is_remote(),
+        Sandbox(_)
+        | SandboxAlias(_)
+        | Network(NetworkCommand::Connect(_) | NetworkCommand::Disconnect(_)) => !target.is_remote(),
+        _ => true,
+    }
 }
 
-pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliError> {
-    let target = &match command {
+fn target_for(selection: &Selection, command: &Command) -> Result<Target, CliError> {
+    use Command::{Completion, Context, DialStdio, Host, Man, ProbePorts};
+    let target = match command {
         // These must work when the selected context is missing or damaged.
-        Command::Context(_) | Command::Completion(_) | Command::Man(_) => Target::local(),
+        Context(_) | Host(_) | Completion(_) | Man(_) | DialStdio | ProbePorts(_) => Target::local(),
         _ => Target::resolve(selection.clone())?,
     };
     // Checked first, so that no file is read for a command that cannot work.
-    if target.is_remote() && needs_local_daemon(&command) {
-        return Err(service_hint::add(target.local_only_error(), &command));
+    if !can_serve(&target, command) {
+        return Err(service_hint::add(target.local_only_error(), command));
     }
+    Ok(target)
+}
+
+pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliError> {
+    let target = &target_for(&selection, &command)?;
     match command {
         Command::Init(args) => swarm::init::run(target, args).await,
         Command::Join(args) => swarm::join::run(target, args).await,
@@ -84,6 +85,9 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
         Command::Ui(args) => crate::ui::run(target, &args).await,
         Command::User(command) => user::dispatch(target, command).await,
         Command::Context(command) => context::dispatch(selection, command).await,
+        Command::Host(command) => Box::pin(host::dispatch(selection, command)).await,
+        Command::DialStdio => host::dial_stdio::run(&selection).await,
+        Command::ProbePorts(args) => host::probe_ports::run(&args).await,
         Command::Info(args) => swarm::info::run(target, args).await,
         Command::Node(command) => node::dispatch(target, command).await,
         Command::Network(command) => network::dispatch(target, command).await,

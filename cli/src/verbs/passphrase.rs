@@ -92,12 +92,17 @@ fn unlock_key(text: &str) -> Result<String, CliError> {
 
 async fn ask(secret: &Prompt, label: &str) -> Result<String, CliError> {
     let Prompt { name, flag, .. } = secret;
-    let no_terminal = |_| {
+    let no_terminal = || {
         CliError::Usage(format!("cannot prompt for the {name}: no terminal"))
             .with_help(format!("use `{flag} FILE`, or `{flag} -` for standard input"))
     };
-    let failed = |error: io::Error| CliError::Failed(format!("cannot prompt for the {name}: {error}"));
-    let mut terminal = File::options().read(true).write(true).open("/dev/tty").map_err(no_terminal)?;
+    (secret.find)(&ask_hidden(label).await?.ok_or_else(no_terminal)?)
+}
+
+/// Reads a line without echoing it. `None` without a terminal.
+pub async fn ask_hidden(label: &str) -> Result<Option<String>, CliError> {
+    let failed = |error: io::Error| CliError::Failed(format!("cannot prompt at the terminal: {error}"));
+    let Ok(mut terminal) = File::options().read(true).write(true).open("/dev/tty") else { return Ok(None) };
     let reader = terminal.try_clone().map_err(failed)?;
     let _hidden = HiddenInput::new(terminal.try_clone().map_err(failed)?).map_err(failed)?;
     terminal.write_all(label.as_bytes()).map_err(failed)?;
@@ -116,7 +121,7 @@ async fn ask(secret: &Prompt, label: &str) -> Result<String, CliError> {
         }
     };
     let _ = terminal.write_all(b"\n");
-    (secret.find)(&typed.map_err(failed)?)
+    typed.map(Some).map_err(failed)
 }
 
 /// Turns off the terminal's echo until this value is dropped.

@@ -4,6 +4,7 @@ mod archive;
 mod bundle;
 
 use crate::args::doctor::DoctorArgs;
+use crate::args::output::OneOutput;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
 use crate::error::{CliError, exit};
 use crate::render::Printer;
@@ -37,15 +38,33 @@ pub async fn run(target: &Target, args: DoctorArgs) -> Result<(), CliError> {
     for node in &args.nodes {
         references.push(resolve(&client, node).await?);
     }
-    let Examination { findings, notes, scope } = examine(&client, references).await?;
+    match show(examine(&client, references).await?, &printer)? {
+        Some(all_clear) => {
+            say(&format!("{all_clear} {HINT}"));
+            Ok(())
+        }
+        None => {
+            say(HINT);
+            Err(CliError::Reported(exit::FAILED))
+        }
+    }
+}
+
+/// For the end of another command, which does not fail because of the findings.
+pub async fn summarize(client: &Client) -> Result<(), CliError> {
+    let printer = Printer::one(&OneOutput::default())?;
+    show(examine(client, Vec::new()).await?, &printer)?.as_deref().into_iter().for_each(say);
+    Ok(())
+}
+
+/// Prints the notes and findings. Without findings, it returns the sentence that says so.
+fn show(examination: Examination, printer: &Printer<FindingObject>) -> Result<Option<String>, CliError> {
+    let Examination { findings, notes, scope } = examination;
     notes.iter().for_each(|note| say(&format!("note: {note}")));
     if findings.is_empty() {
-        say(&format!("No problems found on {scope}. {HINT}"));
-        return Ok(());
+        return Ok(Some(format!("No problems found on {scope}.")));
     }
-    print(&printer.each(&FindingObject::all(findings))?)?;
-    say(HINT);
-    Err(CliError::Reported(exit::FAILED))
+    print(&printer.each(&FindingObject::all(findings))?).map(|()| None)
 }
 
 async fn write_bundle(target: &Target, path: &Path, force: bool) -> Result<(), CliError> {

@@ -23,7 +23,7 @@ pub async fn run(target: &Target, args: CniConfigArgs) -> Result<(), CliError> {
     let name = name(&client, args.network).await?;
     let socket = match &target.host {
         Host::Socket(socket) if socket != Path::new(SOCKET) => Some(socket.as_path()),
-        Host::Socket(_) | Host::Managers(_) => None,
+        Host::Socket(_) | Host::Managers(_) | Host::Ssh(_) => None,
     };
     let text = swarm_model::escape_json(&format!("{:#}\n", list(&name, socket, args.bandwidth)));
     let Some(path) = args.output else { return print(&text) };

@@ -31,11 +31,16 @@ async fn read(client: &Client, node: &v1::Node) -> Result<Vec<String>, CliError>
     Ok([volume_lines(node, &volumes), bind_lines(node, &templates)].concat())
 }
 
-fn volume_lines(node: &v1::Node, volumes: &[v1::Volume]) -> Vec<String> {
+/// The volumes whose current data is on the node with this ID.
+pub fn volume_names(node: &str, volumes: &[v1::Volume]) -> BTreeSet<String> {
     let has_data = |volume: &&v1::Volume| {
-        volume.node == node.id && !matches!(volume.status(), VolumeStatus::Reserved | VolumeStatus::Outdated)
+        volume.node == node && !matches!(volume.status(), VolumeStatus::Reserved | VolumeStatus::Outdated)
     };
-    let names: BTreeSet<&str> = volumes.iter().filter(has_data).map(|volume| volume.name.as_str()).collect();
+    volumes.iter().filter(has_data).map(|volume| volume.name.clone()).collect()
+}
+
+fn volume_lines(node: &v1::Node, volumes: &[v1::Volume]) -> Vec<String> {
+    let names = volume_names(&node.id, volumes);
     if names.is_empty() {
         return Vec::new();
     }

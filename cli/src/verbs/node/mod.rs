@@ -1,7 +1,7 @@
 //! Commands about nodes.
 
-mod drain;
-mod held_data;
+pub mod drain;
+pub mod held_data;
 mod inspect;
 mod ls;
 mod ps;

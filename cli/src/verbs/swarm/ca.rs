@@ -8,6 +8,7 @@ use crate::error::CliError;
 use crate::error::exit::INTERRUPTED;
 use crate::render::words;
 use crate::stdio::{print, say};
+use crate::verbs::confirm;
 use std::path::Path;
 use std::time::Duration;
 use swarm_identity::{FileError, GivenFile, NodeKey, certificate_alone};
@@ -21,6 +22,7 @@ pub async fn run(target: &Target, args: CaArgs) -> Result<(), CliError> {
     check(&SettingsChange { cert_expiry_ms: args.cert_expiry, ..SettingsChange::default() })?;
     let client = Client::connect(target).await?;
     if args.rotate {
+        confirm_loss_of_access(&client).await?;
         let request = v1::RotateRootRequest {
             ca_cert: args.ca_cert.as_deref().map(certificate).transpose()?.unwrap_or_default(),
             ca_key: args.ca_key.as_deref().map(key).transpose()?.unwrap_or_default(),
@@ -38,12 +40,23 @@ pub async fn run(target: &Target, args: CaArgs) -> Result<(), CliError> {
         follow(&client, args.quiet).await?;
         describe_invalidated(&client).await?.lines().for_each(say);
     }
-    let response = get_cluster(&client).await?;
+    let response = client.overview().await?;
     if let Some(rotation) = &response.rotation {
         say(&format!("Root rotation {}", words::rotation_progress(rotation)));
     }
     // A manager of an older release may send the key too. Only the certificates are printed.
     print(&certificates(&response.cluster.unwrap_or_default().root_ca_cert))
+}
+
+/// Scripts are only warned.
+async fn confirm_loss_of_access(client: &Client) -> Result<(), CliError> {
+    if client.identity().is_none() {
+        return Ok(());
+    }
+    say(
+        "warning: the rotation ends every identity, including yours; to create a new one, you need a login on a manager's host",
+    );
+    if confirm::is_possible() { confirm::to_continue().await } else { Ok(()) }
 }
 
 /// Describes the join tokens and users that became invalid with the old root CA.
@@ -73,12 +86,6 @@ fn invalidated_message(tokens: usize, users: usize) -> String {
     format!("{join_commands_line}{tokens_line}{users_line}")
 }
 
-async fn get_cluster(client: &Client) -> Result<v1::GetClusterResponse, CliError> {
-    client
-        .read(v1::GetClusterRequest {}, |request| async move { client.control().get_cluster(request).await })
-        .await
-}
-
 /// Waits until the old root CA is gone. Ends early on Ctrl-C, or without a terminal when there is no progress.
 async fn follow(client: &Client, quiet: bool) -> Result<(), CliError> {
     let mut progress = Progress::new(quiet);
@@ -92,7 +99,7 @@ async fn follow(client: &Client, quiet: bool) -> Result<(), CliError> {
 
 async fn watch(client: &Client, progress: &mut Progress) -> Result<(), CliError> {
     loop {
-        match get_cluster(client).await?.rotation {
+        match client.overview().await?.rotation {
             None => {
                 progress.done();
                 return Ok(());

@@ -15,11 +15,11 @@ const CLUSTER_DEADLINE: Duration = Duration::from_secs(3);
 pub async fn run(target: &Target, args: InfoArgs) -> Result<(), CliError> {
     let printer = Printer::<InfoObject>::one(&args.output)?;
     let client = Client::connect(target).await?;
-    if client.manager().is_some() {
+    if !target.is_one_daemon() {
         let cluster = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
         return print(&printer.object(InfoObject::of_cluster(cluster))?);
     }
-    let info = call(client.local()?.info(v1::InfoRequest {})).await?;
+    let info = call(client.membership()?.info(v1::InfoRequest {})).await?;
     if !is_manager(info.state, info.role) {
         return print(&printer.object(InfoObject::new(info, None))?);
     }

@@ -14,7 +14,7 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     let request = request(args)?;
     let client = Client::connect(target).await?;
     let deadline = if recovering { RECOVERY_DEADLINE } else { DEADLINE };
-    let response = call_as_typed_within(deadline, client.local()?.init(request)).await?;
+    let response = call_as_typed_within(deadline, client.membership()?.init(request)).await?;
     print_warnings(&response.warnings);
     print(&if recovering { recovery_message(&response) } else { init_message(&response) })?;
     if autolock {

@@ -25,7 +25,7 @@ pub async fn run(target: &Target, args: JoinArgs) -> Result<(), CliError> {
         labels: args.addresses.labels.into_iter().collect(),
     };
     let client = Client::connect(target).await?;
-    let mut local = client.local()?;
+    let mut local = client.membership()?;
     let response = wait_with_notice(call_as_typed(local.join(request))).await?;
     if response.pending {
         return Err(pending(&response.message));

@@ -49,10 +49,10 @@ async fn token(client: &Client, role: RoleArg, rotate: bool) -> Result<String, C
 
 /// The address for the `join` command: that of the manager that serves this request.
 async fn address(client: &Client) -> Result<String, CliError> {
-    if let Some(manager) = client.manager() {
+    if let Some(manager) = client.manager().filter(|_| client.identity().is_some()) {
         return Ok(manager);
     }
-    let info = call(client.local()?.info(v1::InfoRequest {})).await?;
+    let info = call(client.daemon().info(v1::InfoRequest {})).await?;
     let own = info.managers.iter().find(|manager| manager.node == info.node);
     Ok(own.or(info.managers.first()).map_or("HOST:2377", |manager| manager.addr.as_str()).to_owned())
 }

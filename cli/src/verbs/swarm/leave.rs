@@ -10,7 +10,7 @@ use swarm_proto::{LeaveNotice, v1};
 pub async fn run(target: &Target, args: LeaveArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let request = v1::LeaveRequest { force: args.force };
-    let response = within(LEAVE_DEADLINE, client.local()?.leave(request)).await?.into_inner();
+    let response = within(LEAVE_DEADLINE, client.membership()?.leave(request)).await?.into_inner();
     if !response.warning.is_empty() {
         say(&format!("warning: {}", response.warning));
     }

@@ -15,7 +15,7 @@ pub async fn run(target: &Target, args: RejoinArgs) -> Result<(), CliError> {
         data_path_advertise_addr: args.data_path_advertise_addr.unwrap_or_default(),
         remote_addrs: args.managers,
     };
-    let found = call_as_typed(client.local()?.rejoin(request)).await?;
+    let found = call_as_typed(client.membership()?.rejoin(request)).await?;
     let manager = if found.hostname.is_empty() { &found.manager } else { &found.hostname };
     print(&format!(
         "Manager {manager} is reachable at {}; other nodes reach this node at {}.\n",

@@ -39,7 +39,7 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     };
     let client = Client::connect(target).await?;
     let (parts, read_error) = parts(begin, file);
-    let response = within(DEADLINE, client.local()?.restore(parts)).await;
+    let response = within(DEADLINE, client.membership()?.restore(parts)).await;
     // If reading the file failed, that is the error to report, not the daemon's about an incomplete backup.
     if let Ok(error) = read_error.try_recv() {
         return Err(CliError::Failed(format!(

@@ -1,0 +1,169 @@
+//! Reads the cluster for the planners, and changes its nodes. Each request outlasts an election.
+
+use super::report::progress;
+use crate::client::{Client, DEADLINE, call, call_if_known, request_id};
+use crate::error::{CliError, exit};
+use crate::verbs::node::held_data::volume_names;
+use crate::verbs::poller::Poller;
+use std::time::Duration;
+use swarm_hosts::{Cluster, Member, Ports, Voter};
+use swarm_model::NodeState;
+use swarm_proto::{enum_field, v1};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub const HEALTH_WAIT: Duration = Duration::from_secs(90);
+/// A new manager copies the state, and one that is demoted hands over its images.
+const ROLE_WAIT: Duration = Duration::from_secs(600);
+/// How long the nodes may take to settle after an interrupted command, or to notice a dead host.
+const SETTLE_WAIT: Duration = Duration::from_secs(15);
+
+/// Repeats `attempt` until it succeeds, and returns its last error after `limit`.
+pub async fn eventually<T>(
+    limit: Duration,
+    attempt: impl AsyncFn() -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let poller = Poller::every(POLL_INTERVAL);
+    loop {
+        match attempt().await {
+            Err(_) if poller.waited() < limit => poller.pause().await,
+            result => return result,
+        }
+    }
+}
+
+/// Without the members' volumes. Fails without a quorum.
+pub async fn read(client: &Client) -> Result<Cluster, CliError> {
+    let members = client.nodes().await?.into_iter().map(member).collect::<Option<_>>();
+    let overview = client.overview().await?;
+    let cluster = overview.cluster.unwrap_or_default();
+    let settings = cluster.settings.unwrap_or_default();
+    let invalid = || CliError::Failed("invalid response from the manager".into());
+    Ok(Cluster {
+        id: cluster.id,
+        members: members.ok_or_else(invalid)?,
+        ports: ports(&settings).ok_or_else(invalid)?,
+        is_locked: settings.autolock,
+        raft_applied: overview.quorum.unwrap_or_default().applied,
+    })
+}
+
+pub async fn read_for_plan(client: &Client) -> Result<Cluster, CliError> {
+    let is_settled = |member: &Member| match member.state {
+        NodeState::Ready => member.is_manager() == member.is_working_manager(),
+        state => state != NodeState::Unknown,
+    };
+    let poller = Poller::every(POLL_INTERVAL);
+    let mut cluster = loop {
+        match read(client).await {
+            Ok(cluster) if cluster.members.iter().all(is_settled) => break cluster,
+            result if poller.waited() > SETTLE_WAIT => break result?,
+            _ => poller.pause().await,
+        }
+    };
+    let request = v1::ListVolumesRequest { with_sizes: false };
+    let volumes =
+        call_if_known(DEADLINE, client.control().list_volumes(request)).await?.unwrap_or_default().volumes;
+    for member in &mut cluster.members {
+        member.volumes = volume_names(&member.id, &volumes);
+    }
+    Ok(cluster)
+}
+
+fn ports(settings: &v1::ClusterSettings) -> Option<Ports> {
+    let web = match &settings.http {
+        Some(http) => [http.http_port.try_into().ok()?, http.https_port.try_into().ok()?],
+        None => Ports::default().web,
+    };
+    Some(Ports { data_path: settings.data_path_port.try_into().ok()?, web })
+}
+
+fn member(node: v1::Node) -> Option<Member> {
+    let address = node.addr.parse().ok()?;
+    Some(Member {
+        id: node.id,
+        name: node.hostname,
+        address,
+        data_address: node.data_path_addr.parse().unwrap_or(address),
+        state: enum_field("state", node.status?.state).ok()?,
+        availability: enum_field("availability", node.availability).ok()?,
+        role: enum_field("role", node.role).ok()?,
+        voter: node.manager.as_ref().and_then(voter),
+        version: node.version.parse().unwrap_or_default(),
+        labels: node.labels.into_iter().collect(),
+        volumes: Default::default(),
+    })
+}
+
+fn voter(manager: &v1::ManagerInfo) -> Option<Voter> {
+    let is_leader = manager.reachability() == v1::Reachability::Leader;
+    let is_reachable = is_leader || manager.reachability() == v1::Reachability::Reachable;
+    (manager.member() == v1::MemberState::Voter).then_some(Voter {
+        address: manager.addr.parse().ok()?,
+        is_reachable,
+        is_leader,
+    })
+}
+
+/// `unmet` completes the error's sentence about the node.
+async fn wait_for(
+    client: &Client,
+    id: &str,
+    limit: Duration,
+    unmet: &str,
+    holds: fn(&Member) -> bool,
+) -> Result<(), CliError> {
+    let check = async || match read(client).await?.member(id) {
+        Some(member) if holds(member) => Ok(()),
+        member => Err(CliError::Unavailable(format!(
+            "node \"{}\" {unmet}",
+            member.map_or(id, |member| &member.name)
+        ))),
+    };
+    eventually(limit, check).await.map_err(|error| error.with_help("`swarmctl doctor` shows the cause"))
+}
+
+pub async fn wait_until_ready(client: &Client, id: &str) -> Result<(), CliError> {
+    let is_ready = |member: &Member| member.is_ready() && member.is_manager() == member.is_working_manager();
+    wait_for(client, id, HEALTH_WAIT, "is not ready", is_ready).await
+}
+
+pub async fn update(client: &Client, id: &str, change: v1::UpdateNodeRequest) -> Result<(), CliError> {
+    let request = v1::UpdateNodeRequest { reference: id.to_owned(), request_id: request_id()?, ..change };
+    client.persist(|| async { call(client.control().update_node(request.clone())).await }).await.map(drop)
+}
+
+pub async fn promote(client: &Client, member: &Member) -> Result<(), CliError> {
+    progress(&member.name, "become a manager");
+    update(
+        client,
+        &member.id,
+        v1::UpdateNodeRequest { role: v1::Role::Manager.into(), ..Default::default() },
+    )
+    .await?;
+    wait_for(client, &member.id, ROLE_WAIT, "has not become a manager", Member::is_working_manager).await
+}
+
+/// `client` must use other managers.
+pub async fn demote(client: &Client, member: &Member) -> Result<(), CliError> {
+    if !member.is_manager() {
+        return Ok(());
+    }
+    progress(&member.name, "stop being a manager");
+    update(client, &member.id, v1::UpdateNodeRequest { role: v1::Role::Worker.into(), ..Default::default() })
+        .await?;
+    wait_for(client, &member.id, ROLE_WAIT, "is still a manager", |member| !member.is_manager()).await
+}
+
+/// A demotion or a leave may take a moment to be recorded. Without `force`, the cluster refuses a node that has come back since the plan.
+pub async fn remove(client: &Client, member: &Member, force: bool) -> Result<(), CliError> {
+    progress(&member.name, "delete its node");
+    eventually(SETTLE_WAIT, async || try_to_remove(client, member, force).await).await
+}
+
+async fn try_to_remove(client: &Client, member: &Member, force: bool) -> Result<(), CliError> {
+    let request = v1::RemoveNodeRequest { reference: member.id.clone(), force, request_id: request_id()? };
+    match client.persist(|| async { call(client.control().remove_node(request.clone())).await }).await {
+        Err(error) if error.exit_code() != exit::NOT_FOUND => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,39 @@
+//! `host …`: sets up, removes and upgrades hosts over ssh. `core/hosts` makes the plans.
+
+mod cluster;
+pub mod dial_stdio;
+mod fleet;
+mod inventory;
+mod network;
+mod packages;
+pub mod probe_ports;
+mod remove;
+mod report;
+mod session;
+mod setup;
+mod upgrade;
+
+use crate::args::connection::Selection;
+use crate::args::host::HostCommand;
+use crate::error::{CliError, exit};
+use crate::stdio::say;
+
+pub async fn dispatch(selection: Selection, command: HostCommand) -> Result<(), CliError> {
+    tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => {
+            say("Interrupted. Each host finishes its current step. Repeat the command to continue.");
+            Err(CliError::Ended(exit::INTERRUPTED))
+        }
+        result = run(selection, command) => result,
+    }
+}
+
+async fn run(selection: Selection, command: HostCommand) -> Result<(), CliError> {
+    match command {
+        HostCommand::Init(args) => setup::init(selection, &args).await,
+        HostCommand::Add(args) => setup::add(selection, &args).await,
+        HostCommand::Rm(args) => remove::run(selection, &args).await,
+        HostCommand::Upgrade(args) => upgrade::run(selection, &args).await,
+    }
+}

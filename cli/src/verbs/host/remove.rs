@@ -1,0 +1,161 @@
+//! `host rm`: drains, demotes and removes one host. The context forgets it last, so that a repeated command still finds it.
+
+use super::fleet::{Fleet, node_info};
+use super::report::{self, progress};
+use super::session::Session;
+use super::{cluster, network};
+use crate::args::connection::Selection;
+use crate::args::host::HostRmArgs;
+use crate::client::{Client, DEADLINE, call_if_known, ssh};
+use crate::error::{CliError, exit, list_help};
+use crate::stdio::{print, say};
+use crate::verbs::node::drain::Drain;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use swarm_hosts::removal::{self, Leaver, Plan, Request};
+use swarm_hosts::{Cluster, Member, Membership};
+use swarm_proto::v1;
+
+pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError> {
+    let mut fleet = Fleet::of_selection(selection, args.approval).await?;
+    let (client, cluster) = fleet.read_cluster().await.map_err(|error| fleet.give_up([error]))?;
+    let leaver = find(&fleet, &cluster, &args.node).map_err(|error| fleet.give_up([error]))?;
+    let drain_problems = match leaver.member.as_ref().filter(|member| member.is_ready()) {
+        Some(member) => Drain::read(&client, &member.id).await?.problems_besides_volumes(),
+        None => Vec::new(),
+    };
+    let ssh_addresses = match &leaver.destination {
+        Some(destination) => network::resolve(&ssh::real_host(destination).await).await,
+        None => BTreeSet::new(),
+    };
+    let plan = fleet.accept(removal::plan(&Request {
+        leaver: &leaver,
+        hosts: &fleet.hosts,
+        cluster: &cluster,
+        drain_problems: &drain_problems,
+        sites: &sites(&client).await?,
+        ssh_addresses: &ssh_addresses,
+        is_forced: args.force,
+    }))?;
+    if !report::approve(&plan.outline, args.approval).await? {
+        return Ok(());
+    }
+    fleet.remember_members(&cluster)?;
+    let mut removal = Removal { fleet, leaver: &leaver, plan: &plan, is_forced: args.force };
+    removal.take_out(&client).await.map_err(report::resumable)?;
+    removal.clean_up(&cluster).await.map_err(report::resumable)?;
+    print(&format!("{} is removed.\n", leaver.name))
+}
+
+fn find(fleet: &Fleet, cluster: &Cluster, reference: &str) -> Result<Leaver, CliError> {
+    match removal::find(reference, &fleet.inventory.hosts, &fleet.hosts, cluster).as_slice() {
+        [leaver] => Ok(leaver.clone()),
+        [] => Err(CliError::NotFound(format!("host \"{reference}\" not found")).with_help(list_help::NODES)),
+        _ => Err(CliError::Failed(format!("\"{reference}\" can mean several hosts"))
+            .with_help("use the node's ID from `swarmctl node ls`")),
+    }
+}
+
+async fn sites(client: &Client) -> Result<BTreeMap<String, BTreeSet<IpAddr>>, CliError> {
+    let routes = call_if_known(DEADLINE, client.control().list_routes(v1::ListRoutesRequest {}))
+        .await?
+        .unwrap_or_default()
+        .routes;
+    let names: BTreeSet<String> = routes
+        .iter()
+        .filter_map(|route| Some(route.url.parse::<http::Uri>().ok()?.host()?.to_owned()))
+        .collect();
+    let addresses = join_all(names.iter().map(|name| network::resolve(name))).await;
+    Ok(names.into_iter().zip(addresses).collect())
+}
+
+struct Removal<'a> {
+    fleet: Fleet,
+    leaver: &'a Leaver,
+    plan: &'a Plan,
+    is_forced: bool,
+}
+
+impl Removal<'_> {
+    async fn take_out(&mut self, client: &Client) -> Result<(), CliError> {
+        let Some(member) = &self.leaver.member else { return self.leave().await };
+        if let Some(successor) = &self.plan.successor {
+            cluster::promote(client, successor).await?;
+            self.fleet.refresh().await?;
+        }
+        let client = &self.fleet.connect(Some(&member.id)).await?;
+        if self.plan.drains {
+            self.drain(client, member).await?;
+        }
+        cluster::demote(client, member).await?;
+        self.leave().await?;
+        cluster::remove(client, member, self.is_forced).await
+    }
+
+    async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
+        let set_availability = |to: v1::Availability| {
+            cluster::update(
+                client,
+                &member.id,
+                v1::UpdateNodeRequest { availability: to.into(), ..Default::default() },
+            )
+        };
+        // A deploy may have put data here while the plan waited for approval.
+        let now = cluster::read_for_plan(client).await?;
+        if now.member(&member.id).is_some_and(|now| !now.volumes.is_subset(&member.volumes)) {
+            return Err(CliError::Failed(format!(
+                "{} has got another volume since the plan was made",
+                member.name
+            )));
+        }
+        progress(&member.name, "move its tasks to other nodes");
+        let drain = Drain::read(client, &member.id).await?;
+        set_availability(v1::Availability::Drain).await?;
+        match drain.wait(client, None).await {
+            Err(error) if error.exit_code() != exit::FAILED => Err(error),
+            Err(error) if self.is_forced => {
+                say(&format!("warning: {}", error.without_help()));
+                Ok(())
+            }
+            Err(error) => {
+                progress(&member.name, "take tasks again, because the drain has failed");
+                set_availability(member.availability.into()).await?;
+                Err(error
+                    .without_help()
+                    .with_help("fix the causes above, or give up these tasks with `--force`"))
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    async fn leave(&self) -> Result<(), CliError> {
+        let Some(position) = self.leaver.host.filter(|_| self.plan.leaves) else { return Ok(()) };
+        let (_, session) = self.fleet.at(position)?;
+        progress(&self.leaver.name, "leave the cluster");
+        // A connected manager refuses until it has learned of its demotion. One that is cut off never learns of it.
+        let flag = (!self.plan.drains).then_some("--force");
+        cluster::eventually(cluster::HEALTH_WAIT, async || try_to_leave(session, flag).await).await
+    }
+
+    async fn clean_up(&mut self, cluster: &Cluster) -> Result<(), CliError> {
+        if let Some((host, session)) = self.leaver.host.map(|position| self.fleet.at(position)).transpose()?
+            && let Some(firewall) = host.facts.firewall.as_ref().filter(|firewall| firewall.has_web_rule)
+        {
+            network::change_web_rule(session, &firewall.program, "close", cluster.ports.web).await?;
+        }
+        network::set_firewalls(&mut self.fleet, &self.plan.firewalls, cluster).await?;
+        self.fleet
+            .inventory
+            .hosts
+            .retain(|destination, _| Some(destination) != self.leaver.destination.as_ref());
+        self.fleet.inventory.save()
+    }
+}
+
+async fn try_to_leave(session: &Session, flag: Option<&str>) -> Result<(), CliError> {
+    match node_info(session).await? {
+        Some(node) if node.membership == Membership::Inactive => Ok(()),
+        _ => session.call_with(&["ctl", "leave"], flag).await.map(drop),
+    }
+}

@@ -1,0 +1,61 @@
+//! Prints obstacles, plans and progress, and asks for approval.
+
+use crate::args::host::Approval;
+use crate::error::{CliError, exit};
+use crate::stdio::{ErrorReport, print, print_warnings};
+use crate::verbs::confirm;
+use std::fmt::Display;
+use std::sync::LazyLock;
+use swarm_hosts::{Obstacle, Outline};
+use swarm_model::Escaped;
+use tokio::time::Instant;
+
+pub fn error_of(obstacle: Obstacle) -> CliError {
+    CliError::Failed(format!("{}: {}", obstacle.subject, obstacle.cause))
+        .with_help(Escaped(&obstacle.help).to_string())
+}
+
+/// Prints every error, and not only the first.
+pub fn all<T>(results: impl IntoIterator<Item = Result<T, CliError>>) -> Result<Vec<T>, CliError> {
+    let mut report = ErrorReport::default();
+    let values = results.into_iter().filter_map(|result| report.ok(result)).collect();
+    report.finish().map(|()| values)
+}
+
+pub fn all_errors(errors: impl IntoIterator<Item = CliError>) -> CliError {
+    all::<()>(errors.into_iter().map(Err)).err().unwrap_or(CliError::Reported(exit::FAILED))
+}
+
+/// Returns false for a dry run.
+pub async fn approve(outline: &Outline, approval: Approval) -> Result<bool, CliError> {
+    let width = outline.steps.iter().map(|(host, _)| host.len()).max().unwrap_or(0);
+    let mut previous = "";
+    for (host, step) in &outline.steps {
+        let shown = if std::mem::replace(&mut previous, host) == host { "" } else { host };
+        print(&format!("{shown:width$}   {step}\n"))?;
+    }
+    print_warnings(&outline.warnings);
+    if outline.steps.is_empty() {
+        print("No host needs a change.\n")?;
+    } else if approval.dry_run {
+        print("dry run: nothing was changed\n")?;
+    } else if !approval.yes && !confirm::is_possible() {
+        return Err(
+            CliError::Usage("there is no terminal to confirm this plan".into()).with_help("pass `--yes`")
+        );
+    } else if !approval.yes {
+        confirm::to_continue().await?;
+    }
+    Ok(!approval.dry_run)
+}
+
+/// Announces a step. A failure to print must not stop the work halfway.
+pub fn progress(host: &str, step: impl Display) {
+    static FIRST_STEP: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let _ = print(&format!("{:>4}s  {host}: {step}\n", FIRST_STEP.elapsed().as_secs()));
+}
+
+/// For an error after the first change.
+pub fn resumable(error: CliError) -> CliError {
+    error.with_help("repeat the command to continue where it stopped")
+}

@@ -1,0 +1,239 @@
+//! `host init` and `host add`: prepare the hosts in parallel, find their network, join them, and promote some.
+
+use super::fleet::Fleet;
+use super::inventory::Inventory;
+use super::packages::{self, Contents};
+use super::report::{self, progress};
+use super::{cluster, network};
+use crate::args::connection::Selection;
+use crate::args::host::{HostAddArgs, HostSetupArgs};
+use crate::args::swarm::RoleArg;
+use crate::client::contexts::Contexts;
+use crate::client::{Client, call, request_id, ssh};
+use crate::error::CliError;
+use crate::stdio::{print, say};
+use crate::verbs::doctor;
+use futures::future::join_all;
+use std::net::IpAddr;
+use std::time::Duration;
+use swarm_hosts::setup::{self, Entry, HostPlan, Plan, Preparation, Request, Roles};
+use swarm_hosts::{Cluster, Host, Member, Network, PackageChoice};
+use swarm_model::Role;
+use swarm_proto::v1;
+
+const TOKEN_TTL_MS: u64 = 10 * 60_000;
+/// A node that has just joined may still be setting up its network.
+const FINDINGS_WAIT: Duration = Duration::from_secs(15);
+
+pub async fn init(selection: Selection, args: &HostSetupArgs) -> Result<(), CliError> {
+    let chosen = Inventory::chosen_name(selection)?;
+    let offered = packages::list(&args.packages)?;
+    let mut fleet = Fleet::new(Inventory::default(), args.approval);
+    fleet.inspect(&args.destinations).await?;
+    fleet.identify_cluster()?;
+    match Inventory::for_init(chosen, fleet.inventory.cluster.as_deref()) {
+        Ok(inventory) => fleet.inventory = inventory,
+        Err(error) => fleet.errors.push(error),
+    }
+    fleet.inspect(&[]).await?;
+    run(&mut fleet, args, &offered, Roles::Automatic).await
+}
+
+pub async fn add(selection: Selection, args: &HostAddArgs) -> Result<(), CliError> {
+    let offered = packages::list(&args.setup.packages)?;
+    let mut fleet = Fleet::new(Inventory::selected(selection)?, args.setup.approval);
+    fleet.inspect(&args.setup.destinations).await?;
+    fleet.identify_cluster()?;
+    let role = args.role.map(|role| if role == RoleArg::Manager { Role::Manager } else { Role::Worker });
+    run(&mut fleet, &args.setup, &offered, Roles::Given(role)).await
+}
+
+async fn run(
+    fleet: &mut Fleet,
+    args: &HostSetupArgs,
+    packages: &[PackageChoice],
+    roles: Roles,
+) -> Result<(), CliError> {
+    let is_init = roles == Roles::Automatic;
+    let cluster = match fleet.inventory.cluster {
+        None if is_init => Cluster::default(),
+        _ => fleet.read_cluster().await.map_err(|error| fleet.give_up([error]))?.1,
+    };
+    let request = Request {
+        hosts: &fleet.hosts,
+        cluster: &cluster,
+        packages,
+        roles,
+        interface: args.interface.as_deref(),
+    };
+    let plan = fleet.accept(setup::plan(&request))?;
+    let contents = Contents::load(fleet, plan.packages()).await?;
+    if !report::approve(&plan.outline(&fleet.hosts), args.approval).await? {
+        return Ok(());
+    }
+    let client = enter(fleet, &plan, &contents).await.map_err(report::resumable)?;
+    let cluster = client.persist(|| cluster::read(&client)).await.map_err(report::resumable)?;
+    fleet.remember_members(&cluster)?;
+    if let Some(name) = fleet.inventory.context.as_ref().filter(|_| is_init) {
+        Contexts::of_user().select(name)?;
+        say(&format!("The context \"{name}\" is selected."));
+    }
+    finish(fleet, &plan, &client, &cluster).await.map_err(report::resumable)?;
+    print_addresses(&fleet.hosts).await
+}
+
+/// Afterward, every host of the plan is a member.
+async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Client, CliError> {
+    report::all(
+        join_all(plan.hosts.iter().map(|(position, steps)| prepare(fleet, *position, steps, contents))).await,
+    )?;
+    for (position, host) in fleet.hosts.iter_mut().enumerate() {
+        if plan.hosts.contains_key(&position) && !host.facts.login.can_use_socket && !host.is_stopped_node() {
+            ssh::log_in_again(&host.destination).await?;
+            host.facts.login.can_use_socket = true;
+        }
+    }
+    let network = network::choose(fleet, plan).await?;
+    for (position, _, address) in entering(plan, network, Entry::Found) {
+        let (host, session) = fleet.at(position)?;
+        progress(host.name(), format!("create the cluster at {address}"));
+        session.run(&["ctl", "init", "--advertise-addr", &address.to_string()]).await?;
+        fleet.refresh().await?;
+        fleet.identify_cluster()?;
+    }
+    let client = fleet.connect(None).await?;
+    for former in plan.hosts.values().flat_map(|steps| &steps.replaces) {
+        cluster::demote(&client, former).await?;
+        cluster::remove(&client, former, false).await?;
+    }
+    let joins = entering(plan, network, Entry::Join)
+        .map(|(position, steps, address)| join(fleet, &client, position, steps, address));
+    report::all(join_all(joins).await)?;
+    fleet.refresh().await?;
+    Ok(client)
+}
+
+fn entering<'p>(
+    plan: &'p Plan,
+    network: &Network,
+    entry: Entry,
+) -> impl Iterator<Item = (usize, &'p HostPlan, IpAddr)> {
+    let hosts = plan.hosts.iter().filter(move |(_, steps)| steps.entry == Some(entry));
+    hosts.filter_map(|(position, steps)| Some((*position, steps, *network.addresses.get(position)?)))
+}
+
+async fn prepare(
+    fleet: &Fleet,
+    position: usize,
+    steps: &HostPlan,
+    contents: &Contents,
+) -> Result<(), CliError> {
+    let (host, session) = fleet.at(position)?;
+    for preparation in &steps.preparations {
+        if let Preparation::Install(choice) = preparation {
+            contents.upload(&choice.package, host, session).await?;
+        }
+        progress(host.name(), preparation);
+        match preparation {
+            Preparation::CancelJoin => session.run(&["ctl", "leave"]).await?,
+            Preparation::InstallDocker => session.run(&["install_docker"]).await?,
+            Preparation::StartDocker => session.run(&["start_docker"]).await?,
+            Preparation::Install(choice) => packages::install(&choice.package, session).await?,
+            Preparation::SetName(name) => session.run(&["set_name", name]).await?,
+            Preparation::GrantAccess { user } => session.run(&["grant_access", user]).await?,
+            Preparation::OpenWeb { firewall, ports } => {
+                network::change_web_rule(session, firewall, "open", *ports).await?
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn join(
+    fleet: &Fleet,
+    client: &Client,
+    position: usize,
+    steps: &HostPlan,
+    address: IpAddr,
+) -> Result<(), CliError> {
+    let (host, session) = fleet.at(position)?;
+    progress(host.name(), format!("join at {address}"));
+    let token = client.persist(|| create_token(client, &steps.replaces)).await?;
+    let cluster = client.persist(|| cluster::read(client)).await?;
+    let managers =
+        cluster.members.iter().filter_map(|member| member.voter).filter(|voter| voter.is_reachable);
+    let command =
+        ["with_secret", &token, "join", "--token-file", "-", "--advertise-addr", &address.to_string()];
+    session.call_with(&command, managers.map(|voter| voter.address)).await.map(drop)
+}
+
+async fn create_token(client: &Client, replaced: &[Member]) -> Result<String, CliError> {
+    let request = v1::CreateJoinTokenRequest {
+        role: v1::Role::Worker.into(),
+        ttl_ms: TOKEN_TTL_MS,
+        uses: 1,
+        labels: replaced.iter().flat_map(|former| former.labels.clone()).collect(),
+        request_id: request_id()?,
+    };
+    Ok(call(client.control().create_join_token(request)).await?.token)
+}
+
+/// Promotes only after the daemons' own checks have passed, which also cover VXLAN and gossip toward the members.
+async fn finish(fleet: &Fleet, plan: &Plan, client: &Client, cluster: &Cluster) -> Result<(), CliError> {
+    let mut ids = Vec::new();
+    let mut promoted = Vec::new();
+    for (position, host) in fleet.hosts.iter().enumerate().filter(|(_, host)| host.is_given) {
+        let member = cluster
+            .member_on(host)
+            .ok_or_else(|| CliError::Failed(format!("{} has not joined", host.destination)))?;
+        cluster::wait_until_ready(client, &member.id).await?;
+        ids.push(member.id.clone());
+        promoted.extend(plan.hosts.get(&position).is_some_and(|steps| steps.is_promoted).then_some(member));
+    }
+    let health = cluster::eventually(FINDINGS_WAIT, async || check_health(client, &ids).await).await;
+    for member in promoted.into_iter().filter(|_| health.is_ok()) {
+        cluster::promote(client, member).await?;
+    }
+    client.persist(|| doctor::summarize(client)).await?;
+    health
+}
+
+/// Problems of the whole cluster, such as a failing service, say nothing about these nodes.
+async fn check_health(client: &Client, ids: &[String]) -> Result<(), CliError> {
+    let request = v1::ExamineRequest { references: ids.to_vec() };
+    let findings =
+        client.read(request, |request| async { client.control().examine(request).await }).await?.findings;
+    match findings
+        .into_iter()
+        .find(|finding| finding.node.is_some() && finding.severity() == v1::Severity::Broken)
+    {
+        Some(finding) => {
+            Err(CliError::Failed(format!("the hosts have joined, but do not work yet: {}", finding.what)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Behind NAT, a host does not know its public address, so the one that ssh uses is shown.
+async fn print_addresses(hosts: &[Host]) -> Result<(), CliError> {
+    print("Point the DNS records of your sites at these addresses:\n")?;
+    let width = hosts.iter().map(|host| host.name().len()).max().unwrap_or(0);
+    for host in hosts.iter().filter(|host| host.is_given) {
+        let mut addresses = host.public_addresses();
+        if !addresses.iter().any(IpAddr::is_ipv4) {
+            addresses.extend(
+                network::resolve(&ssh::real_host(&host.destination).await)
+                    .await
+                    .into_iter()
+                    .filter(IpAddr::is_ipv4),
+            );
+        }
+        let shown: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
+        print(&format!(
+            "  {:width$}   {}\n",
+            host.name(),
+            if shown.is_empty() { "(unknown)".into() } else { shown.join(", ") }
+        ))?;
+    }
+    Ok(())
+}

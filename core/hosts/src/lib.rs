@@ -1,0 +1,39 @@
+//! Plans `swarmctl host init`, `add`, `rm` and `upgrade`.
+//!
+//! A plan follows from what the hosts and the cluster report, and nothing records how far a command got. So a repeated command plans only
+//! what is still missing. Each planner returns either all obstacles, or steps that `swarmctl` carries out over ssh.
+//!
+//! Entry points:
+//!
+//! - `facts.rs`, `host.rs` and `cluster.rs`: the inputs
+//! - `setup.rs`: `init` and `add`, with `requirements.rs`, `network.rs`, `firewall.rs` and `package.rs`
+//! - `removal.rs` and `upgrade.rs`: the other two commands
+#![no_std]
+
+extern crate alloc;
+
+mod cluster;
+mod destination;
+mod facts;
+mod firewall;
+mod host;
+mod network;
+mod outline;
+mod package;
+pub mod removal;
+mod requirements;
+pub mod setup;
+#[cfg(test)]
+mod tests;
+pub mod upgrade;
+mod version;
+
+pub use cluster::{Cluster, Member, Ports, Voter};
+pub use destination::{NamedDestination, SshDestination};
+pub use facts::Facts;
+pub use firewall::{Firewall, FirewallChange};
+pub use host::{Host, Membership, NodeInfo};
+pub use network::{Network, Probe, ProbeResult, ProbeVerdict};
+pub use outline::{Obstacle, Outline};
+pub use package::{Package, PackageChoice, PackageSource};
+pub use version::Version;

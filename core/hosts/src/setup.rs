@@ -1,0 +1,353 @@
+//! Plans `host init` and `host add`, which differ only in who becomes a manager.
+//!
+//! Every host but the founder joins as a worker, so that one that the others cannot reach never counts toward the quorum.
+
+use crate::cluster::{Cluster, Member};
+use crate::facts::DockerState;
+use crate::host::{Host, Membership};
+use crate::network::{self, Network};
+use crate::outline::{Obstacle, Outline, listed};
+use crate::package::{self, PackageChoice, PackageSource};
+use crate::requirements;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use swarm_model::{Role, is_dns_name, is_localhost};
+
+pub struct Request<'a> {
+    pub hosts: &'a [Host],
+    pub cluster: &'a Cluster,
+    /// Those of the client.
+    pub packages: &'a [PackageChoice],
+    pub roles: Roles,
+    pub interface: Option<&'a str>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Roles {
+    /// The first hosts become managers until there are three. Of two nodes only one does, because two survive no failure either.
+    Automatic,
+    /// Without a role, a new host is a worker, and one that replaces a node gets that node's role.
+    Given(Option<Role>),
+}
+
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// By the host's position. Hosts of the context that are no longer members are left alone, and have no entry.
+    pub hosts: BTreeMap<usize, HostPlan>,
+    /// Never empty. The first one that passes the probes is used.
+    pub networks: Vec<Network>,
+    /// The cluster without the records that are replaced.
+    pub staying: Cluster,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct HostPlan {
+    pub preparations: Vec<Preparation>,
+    /// `None` for a member.
+    pub entry: Option<Entry>,
+    /// Records of the host from before it was reinstalled, or left.
+    pub replaces: Vec<Member>,
+    pub is_promoted: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entry {
+    Found,
+    Join,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Preparation {
+    CancelJoin,
+    InstallDocker,
+    StartDocker,
+    Install(PackageChoice),
+    SetName(String),
+    GrantAccess { user: String },
+    OpenWeb { firewall: String, ports: [u16; 2] },
+}
+
+impl fmt::Display for Preparation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CancelJoin => f.write_str("cancel its unfinished join"),
+            Self::InstallDocker => f.write_str("install Docker"),
+            Self::StartDocker => f.write_str("start Docker, now and at every boot"),
+            Self::Install(choice) => write!(f, "install {}", choice.package),
+            Self::SetName(name) => write!(f, "name the node \"{name}\""),
+            Self::GrantAccess { user } => {
+                write!(f, "add {user} to the group swarm, which has the power of root")
+            }
+            Self::OpenWeb { firewall, ports: [http, https] } => {
+                write!(f, "open ports {http} and {https} to everyone ({firewall})")
+            }
+        }
+    }
+}
+
+/// The cluster that some of the hosts are in.
+pub fn common_cluster(hosts: &[Host]) -> Result<Option<&str>, Obstacle> {
+    let mut ids: BTreeSet<&str> = hosts.iter().filter_map(Host::cluster_id).collect();
+    if ids.len() <= 1 {
+        return Ok(ids.pop_first());
+    }
+    let members = hosts
+        .iter()
+        .filter_map(|host| Some(format!("{} (cluster {})", host.destination, host.cluster_id()?)));
+    Err(Obstacle::new(
+        listed(members),
+        "these hosts are in different clusters",
+        "name only hosts of one cluster, and empty ones",
+    ))
+}
+
+pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
+    let mut obstacles = Vec::new();
+    let mut hosts = BTreeMap::new();
+    let mut new = Vec::new();
+    for (position, host) in request.hosts.iter().enumerate() {
+        if let Some(member) = request.cluster.member_on(host) {
+            obstacles.extend(request.member_obstacle(host, member));
+            hosts.insert(
+                position,
+                HostPlan { preparations: Vec::from_iter(access(host)), ..HostPlan::default() },
+            );
+        } else if !host.is_given {
+            continue;
+        } else if let Some(obstacle) = request.foreign_membership(host) {
+            obstacles.push(obstacle);
+        } else {
+            let entry =
+                if new.is_empty() && request.cluster.members.is_empty() { Entry::Found } else { Entry::Join };
+            hosts.insert(position, request.plan_new_host(host, entry, &mut obstacles));
+            new.push((position, host));
+        }
+    }
+    let mut staying = request.cluster.clone();
+    staying.members.retain(|member| !hosts.values().any(|plan| plan.replaces.contains(member)));
+    obstacles.extend(name_obstacles(&new, &staying));
+    request.choose_managers(&mut hosts, &staying);
+    match network::candidates(&new, &staying, request.interface) {
+        Ok(networks) if obstacles.is_empty() => Ok(Plan { hosts, networks, staying }),
+        networks => Err(obstacles.into_iter().chain(networks.err()).collect()),
+    }
+}
+
+fn access(host: &Host) -> Option<Preparation> {
+    let login = &host.facts.login;
+    (!login.can_use_socket).then(|| Preparation::GrantAccess { user: login.user.clone() })
+}
+
+impl Request<'_> {
+    fn member_obstacle(&self, host: &Host, member: &Member) -> Option<Obstacle> {
+        let (cause, help) = if !host.is_given {
+            return None;
+        } else if host.is_stopped_node() {
+            return Some(stopped(host));
+        } else if host.membership() == Some(Membership::Locked) {
+            ("the manager is locked".into(), format!("run `swarmctl -H {} unlock`", host.destination.url()))
+        } else if host.given_name.as_ref().is_some_and(|name| *name != member.name) {
+            (format!("it is already the node \"{}\"", member.name), "leave out the name".into())
+        } else if self.roles == Roles::Given(Some(Role::Worker)) && member.role == Role::Manager {
+            ("it is already a manager".into(), format!("run `swarmctl node demote {}`", member.name))
+        } else {
+            return None;
+        };
+        Some(Obstacle::new(&host.destination, cause, help))
+    }
+
+    /// For a host that the cluster does not list.
+    fn foreign_membership(&self, host: &Host) -> Option<Obstacle> {
+        if host.is_stopped_node() {
+            return Some(stopped(host));
+        }
+        let cause = match host.cluster_id()? == self.cluster.id {
+            true => "it was removed from the cluster, but has not left",
+            false => "it is in another cluster",
+        };
+        let help =
+            format!("to stop its tasks and free it, run `swarmctl -H {} leave`", host.destination.url());
+        Some(Obstacle::new(&host.destination, cause, help))
+    }
+
+    fn plan_new_host(&self, host: &Host, entry: Entry, obstacles: &mut Vec<Obstacle>) -> HostPlan {
+        obstacles.extend(requirements::of_new_host(host, self.cluster.ports));
+        obstacles.extend(requirements::of_clock(host, self.hosts, self.cluster));
+        let mut preparations = Vec::new();
+        preparations
+            .extend((host.membership() == Some(Membership::Pending)).then_some(Preparation::CancelJoin));
+        match host.facts.docker.state {
+            DockerState::Missing => preparations.push(Preparation::InstallDocker),
+            DockerState::Stopped | DockerState::Disabled => preparations.push(Preparation::StartDocker),
+            DockerState::Running => {}
+        }
+        match self.choose_package(host) {
+            Ok(choice) if choice.package.runs_on(host) && host.kept_package.is_some() => {}
+            Ok(choice) => preparations.push(Preparation::Install(choice)),
+            Err(obstacle) => obstacles.push(obstacle),
+        }
+        preparations.extend(
+            host.given_name.clone().filter(|name| name != host.present_name()).map(Preparation::SetName),
+        );
+        preparations.extend(access(host));
+        if let Some(firewall) = host.facts.firewall.as_ref().filter(|firewall| !firewall.has_web_rule) {
+            preparations.push(Preparation::OpenWeb {
+                firewall: firewall.program.clone(),
+                ports: self.cluster.ports.web,
+            });
+        }
+        let former =
+            self.cluster.members.iter().filter(|member| member.is_gone() && host.has_address(member.address));
+        HostPlan { preparations, entry: Some(entry), replaces: former.cloned().collect(), is_promoted: false }
+    }
+
+    /// Prefers the build that the members run, and then the client's copy of it.
+    fn choose_package(&self, host: &Host) -> Result<PackageChoice, Obstacle> {
+        let members =
+            self.hosts.iter().enumerate().filter(|(_, host)| self.cluster.member_on(host).is_some());
+        let kept = |(position, member): (usize, &Host)| {
+            Some(PackageChoice {
+                package: member.kept_package.clone()?,
+                source: PackageSource::Host(position),
+            })
+        };
+        let mut offered: Vec<_> =
+            self.packages.iter().cloned().chain(members.clone().filter_map(kept)).collect();
+        offered.sort_by_key(|choice| !members.clone().any(|(_, member)| choice.package.runs_on(member)));
+        package::choose(&offered, self.cluster.version().or(package::newest(self.packages)), host)
+    }
+
+    fn choose_managers(&self, plans: &mut BTreeMap<usize, HostPlan>, staying: &Cluster) {
+        let nodes = staying.present().count() + plans.values().filter(|plan| plan.entry.is_some()).count();
+        let wanted: usize = if nodes >= 3 { 3 } else { 1 };
+        let mut vacancies = wanted.saturating_sub(staying.managers().count().max(1));
+        for (position, host) in self.hosts.iter().enumerate().filter(|(_, host)| host.is_given) {
+            let Some(plan) = plans.get_mut(&position) else { continue };
+            if plan.entry == Some(Entry::Found) || staying.member_on(host).is_some_and(Member::is_manager) {
+                continue;
+            }
+            let was_manager = plan.replaces.iter().any(Member::is_manager);
+            plan.is_promoted = match self.roles {
+                Roles::Automatic => was_manager || vacancies > 0,
+                Roles::Given(role) => role.map_or(was_manager, |role| role == Role::Manager),
+            };
+            vacancies = vacancies.saturating_sub(plan.is_promoted.into());
+        }
+    }
+}
+
+fn stopped(host: &Host) -> Obstacle {
+    Obstacle::new(
+        &host.destination,
+        "it has a node's state, but swarmd is not running",
+        "run `systemctl start swarmd` there",
+    )
+}
+
+fn name_obstacles(new: &[(usize, &Host)], staying: &Cluster) -> Vec<Obstacle> {
+    let mut taken: BTreeSet<String> =
+        staying.members.iter().map(|member| member.name.to_lowercase()).collect();
+    let mut obstacles = Vec::new();
+    for (_, host) in new {
+        let name = host.name();
+        let mut help = format!("give it a name, as in `NAME={}`", host.destination);
+        if staying.members.iter().any(|member| member.is_gone() && member.name.eq_ignore_ascii_case(name)) {
+            help += &format!(", or remove the node that is down with `swarmctl host rm {name}`");
+        }
+        if !is_dns_name(name) || is_localhost(name) || name.starts_with("localhost.") {
+            obstacles.push(Obstacle::new(
+                &host.destination,
+                format!("its hostname {name:?} cannot name a node"),
+                help,
+            ));
+        } else if !taken.insert(name.to_lowercase()) {
+            obstacles.push(Obstacle::new(
+                &host.destination,
+                format!("another node is also called \"{name}\""),
+                help,
+            ));
+        }
+    }
+    obstacles
+}
+
+impl Plan {
+    pub fn packages(&self) -> impl Iterator<Item = &PackageChoice> {
+        let preparations = self.hosts.values().flat_map(|host| &host.preparations);
+        preparations
+            .filter_map(|step| if let Preparation::Install(choice) = step { Some(choice) } else { None })
+    }
+
+    pub fn outline(&self, hosts: &[Host]) -> Outline {
+        let mut outline = Outline::default();
+        let Some(best) = self.networks.first() else { return outline };
+        for (position, host) in hosts.iter().enumerate() {
+            let Some(plan) = self.hosts.get(&position) else {
+                outline
+                    .warnings
+                    .push(format!("{} is in the context, but not in the cluster", host.destination));
+                continue;
+            };
+            for preparation in &plan.preparations {
+                outline.add(host.name(), preparation);
+            }
+            outline.add_firewall(&best.all_addresses(&self.staying), host);
+            self.describe_entry(position, host, plan, &mut outline);
+        }
+        outline.warnings.extend(best.clear_text_warning(&self.staying));
+        let unreached = self.staying.present().filter(|member| self.staying.host_of(member, hosts).is_none());
+        outline.warnings.extend(unreached.map(firewall_warning));
+        outline
+    }
+
+    fn describe_entry(&self, position: usize, host: &Host, plan: &HostPlan, outline: &mut Outline) {
+        let name = host.name();
+        for former in &plan.replaces {
+            outline.add(
+                name,
+                format!(
+                    "replace the record of \"{}\", which had this address, and keep its labels",
+                    former.name
+                ),
+            );
+            outline.warnings.extend(lost_volumes_warning(former));
+        }
+        let Some(entry) = plan.entry else {
+            if plan.is_promoted {
+                outline.add(name, "become a manager");
+            }
+            return;
+        };
+        let verb = match entry {
+            Entry::Found => "create the cluster",
+            Entry::Join if plan.is_promoted => "join as a manager",
+            Entry::Join => "join as a worker",
+        };
+        let mut addresses = self.networks.iter().filter_map(|network| network.addresses.get(&position));
+        let best = listed(addresses.next());
+        match listed(addresses) {
+            others if others.is_empty() || self.hosts.len() == 1 => {
+                outline.add(name, format!("{verb} at {best}"))
+            }
+            others => outline.add(name, format!("{verb} at {best} (if that network fails: {others})")),
+        }
+        outline.warnings.extend(requirements::web_port_warnings(host, self.staying.ports));
+    }
+}
+
+pub(crate) fn lost_volumes_warning(member: &Member) -> Option<String> {
+    let volumes = listed(&member.volumes);
+    let consequence = "Their tasks wait until you run `swarmctl volume import`, `adopt` or `forget`";
+    (!volumes.is_empty())
+        .then(|| format!("the cluster loses the volumes of \"{}\": {volumes}. {consequence}", member.name))
+}
+
+pub(crate) fn firewall_warning(member: &Member) -> String {
+    format!(
+        "ssh does not reach the node \"{}\", so its firewall is not updated; to do that later, pass it to `swarmctl host add`",
+        member.name
+    )
+}

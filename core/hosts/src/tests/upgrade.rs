@@ -1,0 +1,83 @@
+//! Tests the plans of `host upgrade`.
+
+use super::*;
+use crate::host::Replica;
+use crate::upgrade::{Request, check_recovery, plan};
+
+fn request<'a>(hosts: &'a [Host], cluster: &'a Cluster) -> Request<'a> {
+    Request { hosts, cluster: Some(cluster), packages: &[], only: &[], broken_routes: &[] }
+}
+
+/// The positions of the hosts that get build 2.
+fn order(request: Request<'_>) -> Result<Vec<usize>, Vec<Obstacle>> {
+    Ok(plan(&Request { packages: &[package(VERSION, 2)], ..request })?
+        .steps
+        .iter()
+        .map(|step| step.host)
+        .collect())
+}
+
+fn upgrade(host: &mut Host) {
+    host.facts.swarmd.running_build = Some(package(VERSION, 2).package.build);
+}
+
+#[test]
+fn leader_is_last_and_a_host_with_the_build_is_skipped() {
+    let (mut hosts, cluster) = cluster(3, 1);
+    upgrade(&mut hosts[1]);
+    assert_eq!(order(request(&hosts, &cluster)).unwrap(), [3, 2, 0]);
+}
+
+#[test]
+fn downgrade_and_a_lost_manager_are_refused() {
+    let (hosts, mut cluster) = cluster(3, 0);
+    cluster.members[0].version = Version(0, 13, 0);
+    cluster.members[2].state = NodeState::Down;
+    assert_obstacles(
+        order(request(&hosts[..2], &cluster)),
+        &["h3: ssh", "downgrade", "h3: this manager is down"],
+    );
+}
+
+#[test]
+fn unreached_worker_is_skipped_only_if_the_others_are_named() {
+    let (hosts, cluster) = cluster(1, 1);
+    assert_obstacles(order(request(&hosts[..1], &cluster)), &["h2: ssh"]);
+    assert_eq!(order(Request { only: &["server1".into()], ..request(&hosts[..1], &cluster) }).unwrap(), [0]);
+    assert_obstacles(order(Request { only: &["typo".into()], ..request(&hosts, &cluster) }), &["typo"]);
+}
+
+#[test]
+fn stopped_daemon_is_repaired_first_and_also_without_a_quorum() {
+    let (mut hosts, mut cluster) = cluster(3, 1);
+    assert_obstacles(order(Request { cluster: None, ..request(&hosts, &cluster) }), &["quorum"]);
+    hosts[2].node = None;
+    cluster.members[2].state = NodeState::Down;
+    assert_eq!(order(request(&hosts, &cluster)).unwrap(), [2, 3, 1, 0]);
+    assert_eq!(order(Request { cluster: None, ..request(&hosts, &cluster) }).unwrap()[0], 2);
+}
+
+#[test]
+fn repeated_upgrade_does_not_skip_the_failure_of_the_first() {
+    let (mut hosts, mut cluster) = cluster(1, 1);
+    let broken_routes = &["https://shop.test".into()];
+    assert_obstacles(order(Request { broken_routes, ..request(&hosts, &cluster) }), &[]);
+    upgrade(&mut hosts[1]);
+    assert_obstacles(order(Request { broken_routes, ..request(&hosts, &cluster) }), &["shop.test"]);
+    cluster.members[1].state = NodeState::Down;
+    assert_obstacles(order(request(&hosts, &cluster)), &["not Ready"]);
+}
+
+#[test]
+fn manager_has_recovered_only_with_a_session_and_a_current_log() {
+    let (hosts, mut cluster) = cluster(3, 0);
+    cluster.raft_applied = 9;
+    let at =
+        |raft_applied| NodeInfo { replica: Some(Replica { raft_applied }), ..hosts[1].node.clone().unwrap() };
+    assert_eq!(check_recovery(&hosts[1], &cluster, &at(9)), Ok(()));
+    assert_eq!(check_recovery(&hosts[1], &cluster, &at(8)), Err("its Raft log is not current"));
+    assert_eq!(
+        check_recovery(&hosts[1], &cluster, &NodeInfo { session_manager: String::new(), ..at(9) }),
+        Err("it is not Ready")
+    );
+}
