@@ -10,6 +10,8 @@ PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
 PACKAGES += $(if $(shell command -v npm),,npm)
 FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev postgresql testssl.sh nginx
+# For the servers on which `swarmctl host` is tested.
+FULL_PACKAGES += debootstrap debian-archive-keyring dpkg-dev openssh-client
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
@@ -35,9 +37,9 @@ FUZZ := target/tools/bin/cargo-fuzz
 FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_file netlink_reply gossip_frame machine_frame path_frame stack_file schedule volume_archive http_request http_wire route_label htpasswd image_archive image_config image_blob
 
 # They build without tonic and openraft, whose users take minutes to compile.
-CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-stack swarm-http
+CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-hosts swarm-stack swarm-http
 
-.PHONY: help proto bpf build package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
+.PHONY: help proto bpf build install package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -51,6 +53,9 @@ bpf: ## compile the program of the fast path again (needs Debian's clang, llvm a
 
 build: ## build the release programs: target/release/swarmd, swarmctl and swarm-cni
 	cargo build --release --locked $(PROGRAMS)
+
+install: ## install swarmctl for this user, with the packages that `swarmctl host` uploads; MACHINE=aarch64 for ARM servers
+	deploy/install.sh
 
 package: ## make .deb, .rpm and .tar.gz packages in target/package
 	deploy/package/build.sh
@@ -87,7 +92,8 @@ advisories: $(DENY) ## list known vulnerabilities of dependencies, except those 
 
 # The checks that need Debian packages.
 lint-scripts: packages
-	shellcheck --shell=bash --severity=warning scripts/*.sh deploy/*.sh tests/vm/*.sh .ci/run
+	shellcheck --shell=bash --severity=warning scripts/*.sh deploy/*.sh deploy/package/*.sh tests/vm/*.sh tests/src/*.sh .ci/run
+	shellcheck --severity=warning cli/src/verbs/host/remote.sh
 	pyflakes3 scripts/*.py
 	mypy --strict --cache-dir=/dev/null scripts/*.py
 	python3 -B scripts/run_tests_test.py

@@ -23,10 +23,7 @@ for kind in $kinds; do
 done
 deploy/packages.sh "${needed[@]}"
 
-if [ -z "${SWARM_BIN_DIR:-}" ]; then
-  cargo build --release --locked -p swarmd -p swarmctl -p swarm-cni
-  SWARM_BIN_DIR=${CARGO_TARGET_DIR:-target}/release
-fi
+SWARM_BIN_DIR=${SWARM_BIN_DIR:-$($here/compile.sh)}
 for program in swarmd swarmctl swarm-cni; do
   [ -x "$SWARM_BIN_DIR/$program" ] || die "no $program in $SWARM_BIN_DIR"
 done
@@ -34,6 +31,9 @@ version=$("$SWARM_BIN_DIR/swarmd" --version | cut -d' ' -f2)
 machine=$(uname -m)
 maintainer="${DEBFULLNAME:-swarmd} <${DEBEMAIL:-swarmd@example.org}>"
 architecture=$(dpkg --print-architecture)
+# The newest version of the C library that any binary needs.
+glibc=$(objdump -T "$SWARM_BIN_DIR"/{swarmd,swarmctl,swarm-cni} | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1)
+glibc=${glibc#GLIBC_}
 # With a fixed date, the same commit gives the same packages.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
@@ -105,8 +105,16 @@ stage() {
   gzip -9n "$share/doc/swarmd/third-party-licences"
 }
 
+digest() { echo "sha256:$(cat "$@" | sha256sum | cut -d' ' -f1)"; }
+
+# describe FORMAT FILE: writes what `swarmctl host` must know before it uploads the package. See core/hosts/src/package.rs.
+describe() {
+  printf '{"version": "%s", "machine": "%s", "format": "%s", "glibc": "%s", "build": "%s", "digest": "%s"}\n' \
+    "$version" "$machine" "$1" "$glibc" "$(digest "$tree"/usr/bin/{swarmd,swarmctl})" "$(digest "$2")" >"$2.json"
+}
+
 make_deb() {
-  local root=$work/deb glibc
+  local root=$work/deb
   cp -a "$tree" "$root"
   mkdir "$root/DEBIAN"
   # Debian reserves the usual directory for the administrator.
@@ -116,14 +124,13 @@ make_deb() {
     gzip -9n >"$root/usr/share/doc/swarmd/changelog.gz"
   install -m 755 $here/debian/{postinst,prerm,postrm} "$root/DEBIAN/"
   echo /etc/swarmd/swarmd.toml >"$root/DEBIAN/conffiles"
-  # The newest version of the C library that any binary needs.
-  glibc=$(objdump -T "$SWARM_BIN_DIR"/{swarmd,swarmctl,swarm-cni} | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1)
-  sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/${glibc#GLIBC_}/" \
+  sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/" \
     -e "s/@MAINTAINER@/${maintainer//[\/&]/\\&}/" \
     -e "s/@SIZE@/$(du -sk --apparent-size "$tree" | cut -f1)/" $here/debian/control >"$root/DEBIAN/control"
   (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$work/sums"
   install -m 644 "$work/sums" "$root/DEBIAN/md5sums"
   dpkg-deb --root-owner-group --build "$root" "$out/swarmd_${version}_$architecture.deb" >/dev/null
+  describe deb "$out/swarmd_${version}_$architecture.deb"
 }
 
 make_rpm() {
@@ -136,6 +143,7 @@ make_rpm() {
     --define "_dbpath $work/rpmdb" \
     --define "_rpmfilename %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm" \
     --define "tree $root" --define "released $version" $here/rpm/swarmd.spec
+  describe rpm "$out/swarmd-$version-1.$machine.rpm"
 }
 
 # archive TREE FILE: packs files without their directories, so that unpacking at / does not change existing directories.
@@ -150,6 +158,7 @@ make_tar() {
   # Not in /etc, so that unpacking a newer archive does not overwrite the host's settings.
   mv "$root/etc/swarmd/swarmd.toml" "$root/usr/share/doc/swarmd/"
   archive "$root" "$out/swarmd_${version}_$machine.tar.gz"
+  describe tar "$out/swarmd_${version}_$machine.tar.gz"
   archive "$symbols" "$out/swarmd-debug_${version}_$machine.tar.gz"
 }
 
