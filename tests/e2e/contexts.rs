@@ -55,6 +55,58 @@ fn context_and_list_work_while_the_first_manager_is_lost() {
 }
 
 #[test]
+fn last_admin_renews_her_identity_and_cannot_remove_herself_by_accident() {
+    scenario(Setup::hosts(4), |w| {
+        w.form_first(1, &[])?;
+        let laptop = w.host(4);
+        give_identity(w, "--role admin --expiry 1h")?;
+        let with_file = format!("-H tcp://{} --identity {IDENTITY}", w.host(1).ip);
+        laptop.ctl(&format!("context create prod {with_file}"))?.ok()?;
+        laptop.ctl("node ls")?.refused_naming(&[code::UNAVAILABLE], &["context use prod"])?;
+        laptop.ctl("context use prod")?.ok()?;
+        let expiry = || laptop.ctl("context inspect --format {{.ExpiresAt}}")?.ok();
+        let before = expiry()?;
+        laptop.ctl("user renew")?.ok()?;
+        ensure!(expiry()? > before, "the context has kept its identity");
+        laptop.ctl(&format!("{with_file} node ls"))?.ok()?;
+        let doctor = laptop.ctl("doctor")?;
+        ensure!(doctor.stderr.contains("no node offers a Docker engine"), "{doctor}");
+        laptop.ctl("user rm CI")?.refused_naming(&[code::FAILED], &["user renew", "--force"])?;
+        laptop.ctl("user rm --force ci")?.ok()?;
+        laptop.ctl("node ls")?.refused(&[code::REFUSED]).map(drop)
+    });
+}
+
+#[test]
+fn context_warns_of_a_manager_out_of_reach_until_it_gets_another_address() {
+    scenario(Setup::hosts(4), |w| {
+        w.form_first(2, &["manager"])?;
+        let laptop = w.host(4);
+        let private = &w.host(2).ip;
+        give_identity(w, "--role viewer")?;
+        laptop.sh(&format!("ip route add unreachable {private}"))?.ok()?;
+        let create = format!("context create --force prod -H tcp://{} --identity {IDENTITY}", w.host(1).ip);
+        eventually("the second manager is named", || {
+            let created = laptop.ctl(&create)?;
+            ensure!(
+                created.code == 0 && created.stderr.contains(&format!("does not reach: {private}")),
+                "{created}"
+            );
+            Ok(())
+        })?;
+        w.host(2).sh("ip address add 10.88.0.102/24 dev eth0")?.ok()?;
+        eventually("the new address ends the warning", || {
+            let updated =
+                laptop.ctl(&format!("context update prod -H tcp://{},10.88.0.102", w.host(1).ip))?;
+            ensure!(updated.code == 0 && updated.stderr.is_empty(), "{updated}");
+            Ok(())
+        })?;
+        w.host(1).kill()?;
+        laptop.ctl("--context prod info")?.ok().map(drop)
+    });
+}
+
+#[test]
 fn deploy_keeps_waiting_when_its_manager_is_lost() {
     scenario(Setup::hosts(4), |w| {
         let (first, second, laptop) = (w.host(1), w.host(2), w.host(4));

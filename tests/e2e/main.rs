@@ -46,6 +46,7 @@ mod harness;
 mod hollow;
 mod host_health;
 mod hostile;
+mod hosts;
 mod http_routes;
 mod init;
 mod interrupted_commands;

@@ -8,8 +8,13 @@ use crate::space::DEFAULT_ACME_DIRECTORY;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
 
 const SHIPPED_UNITS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd");
+const SERVER_IMAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/server-image.sh");
+/// The first use downloads the system.
+const IMAGE_LIMIT: Duration = Duration::from_secs(400);
 /// Targets that a unit depends on by default. They are empty here.
 const TARGETS: [&str; 4] = ["sysinit.target", "basic.target", "shutdown.target", "network-online.target"];
 
@@ -20,6 +25,8 @@ pub enum System {
     Unit,
     /// A copy-on-write file system, in which packages can be installed.
     Packages,
+    /// A Debian of its own, with sshd and without swarmd.
+    Server,
 }
 
 /// Runs `INIT` as process 1 of another process namespace, in a control group of its own.
@@ -75,25 +82,27 @@ impl Host {
     /// Starts systemd, but not yet the daemon. From now on, everything done on this host happens in systemd's
     /// namespaces.
     pub fn boot(&mut self, system: System) -> Result<()> {
-        let (mut units, log) = (self.units(system)?.into_os_string(), self.log_path());
-        let files = match system {
-            System::Unit => SHARED_FILES,
-            System::Packages => OWN_FILES,
-        };
-        if system == System::Packages {
-            units.push(":");
-            units.push(INSTALLED_UNITS);
-        }
-        let group = self.group.insert(ControlGroup(format!("swarm-{}-{}", self.space.mark(), self.name)));
         let mut boot = self.space.command("sh");
-        boot.args(["-c", BOOT])
-            .env("INIT", INIT)
-            .env("FILES", files)
-            .env("UNITS", units)
-            .env("LOG", log)
-            .env("GROUP", &group.0);
+        match system {
+            System::Unit => {
+                boot.env("INIT", INIT).env("FILES", SHARED_FILES).env("UNITS", self.units(system)?)
+            }
+            System::Packages => {
+                let units = format!("{}:{INSTALLED_UNITS}", self.units(system)?.display());
+                boot.env("INIT", INIT).env("FILES", OWN_FILES).env("UNITS", units)
+            }
+            System::Server => {
+                let image = run(Command::new(SERVER_IMAGE), IMAGE_LIMIT)?.ok()?;
+                boot.env("INIT", include_str!("server.sh"))
+                    .env("IMAGE", image.trim())
+                    .env("DISK", self.log_path().with_file_name("disk"))
+            }
+        };
+        boot.args(["-c", BOOT]).env("LOG", self.log_path());
+        let group = self.group.insert(ControlGroup(format!("swarm-{}-{}", self.space.mark(), self.name)));
+        boot.env("GROUP", &group.0);
         run(boot, COMMAND_LIMIT)?.ok()?;
-        self.space.enter("systemd")?;
+        self.space.enter("systemd").with_context(|| self.log_end(10))?;
         eventually("systemd is ready", || self.systemctl("is-active basic.target")?.ok()).map(drop)
     }
 

@@ -67,6 +67,11 @@ impl<'h> Project<'h> {
         self.home.join("source").join(file)
     }
 
+    /// The commands' `XDG_DATA_HOME`.
+    pub fn data_home(&self) -> PathBuf {
+        self.home.join("data")
+    }
+
     pub fn write(&self, file: &str, text: &str) -> Result<()> {
         Ok(fs::write(self.path(file), text)?)
     }
@@ -126,7 +131,7 @@ impl<'h> Project<'h> {
         command.args(["-c", r#"cd "$0/source" && echo $$ >../pid && exec "$@""#]).arg(&self.home);
         command.arg(program).args(words.split_whitespace());
         command.env("DOCKER_CONFIG", self.home.join("docker")).env("DOCKER_HOST", &self.engine_url);
-        command.env("TMPDIR", self.home.join("tmp"));
+        command.env("TMPDIR", self.home.join("tmp")).env("XDG_DATA_HOME", self.data_home());
         for variable in ["DOCKER_CONTEXT", "BUILDX_BUILDER", "COMPOSE_FILE", "HTTP_PROXY", "http_proxy"] {
             command.env_remove(variable);
         }

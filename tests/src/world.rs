@@ -17,6 +17,7 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 /// A second address for servers outside.
 pub const SECOND_OUTSIDE: &str = "10.88.0.252";
 
+const LAPTOP: &str = "laptop";
 /// A stall on a busy machine must not start an election.
 const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=2s";
 /// `scripts/run_tests.py` repeats only those failed tests that print this line.
@@ -37,6 +38,13 @@ impl Setup {
     pub fn hosts(n: usize) -> Self {
         let names = (1..=n).map(|i| format!("h{i}")).collect();
         Self { names, mtu: 1500, ipv6: false, system: None, has_quick_elections: false, may_be_retried: true }
+    }
+
+    /// `n` empty Debian servers called h1, h2, …, and then an ordinary host as the operator's laptop.
+    pub fn servers(n: usize) -> Self {
+        let mut setup = Self { system: Some(System::Server), ..Self::hosts(n) };
+        setup.names.push(LAPTOP.into());
+        setup
     }
 
     pub fn named(names: &[&str]) -> Self {
@@ -105,7 +113,7 @@ impl World {
             let mut host = Host::new(i + 1, name, world.dir.path(), &world.mark)?;
             host.default_flag = (!setup.has_quick_elections).then_some(LONG_ELECTION_TIMEOUT);
             world.connect_to_wire(&host, setup)?;
-            if let Some(system) = setup.system {
+            if let Some(system) = setup.system.filter(|_| name != LAPTOP) {
                 host.boot(system)?;
             }
             world.hosts.push(host);

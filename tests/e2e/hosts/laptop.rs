@@ -1,0 +1,104 @@
+//! The operator's machine, which is the last host of the world.
+
+use anyhow::{Context, Result, ensure};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use swarm_tests::host::binary;
+use swarm_tests::poll::as_soon_as;
+use swarm_tests::project::Project;
+use swarm_tests::run::run;
+use swarm_tests::{Host, World, view};
+
+const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const LIMIT: Duration = Duration::from_secs(240);
+
+/// The laptop's ssh reads only this configuration, in which each server has its name as an alias.
+const SET_UP_SSH: &str = r#"
+set -e
+cd /run
+ssh-keygen -q -t ed25519 -N '' -f key
+printf 'IdentityFile /run/key\nIdentityAgent none\nUserKnownHostsFile /run/known\nStrictHostKeyChecking no\n' >ssh.conf
+for n in 1 2 3 4; do printf 'Host h%s\nHostName 10.88.0.%s\n' $n $n >>ssh.conf; done
+cp /usr/bin/ssh ssh
+printf '#!/bin/sh\nexec /run/ssh -F /run/ssh.conf "$@"\n' >wrapper
+chmod +x wrapper
+mount --bind wrapper /usr/bin/ssh
+cat key.pub
+"#;
+
+/// Lets the laptop log in to all servers, turns on their firewalls, and runs `make install`.
+pub fn set_up(w: &World) -> Result<Project<'_>> {
+    let (laptop, servers) = w.hosts().split_last().context("no hosts")?;
+    let key = laptop.sh(SET_UP_SSH)?.ok()?;
+    let script = format!(
+        "set -e
+        for home in /root /home/admin; do mkdir -p $home/.ssh; echo '{key}' >$home/.ssh/authorized_keys; done
+        echo 'printf \"stray output\"' >/root/.bashrc
+        echo 'DisableForwarding yes' >/etc/ssh/sshd_config.d/tests.conf
+        systemctl restart ssh
+        ufw logging off; ufw allow 22/tcp; ufw --force enable"
+    );
+    for server in servers {
+        server.sh(&script)?.ok()?;
+    }
+    let project = Project::new(laptop, w.dir(), "shop")?;
+    make_install(w, &project, "first")?;
+    Ok(project)
+}
+
+/// Installs the binaries under test. Each `build` gives them another digest.
+pub fn make_install(w: &World, laptop: &Project, build: &str) -> Result<()> {
+    let binaries = w.dir().join(build);
+    fs::create_dir(&binaries)?;
+    for name in ["swarmd", "swarmctl", "swarm-cni"] {
+        let mut copy = Command::new("objcopy");
+        copy.args(["--strip-all", "--rename-section", &format!(".comment=.{build}"), &binary(name)?])
+            .arg(binaries.join(name));
+        run(copy, LIMIT)?.ok()?;
+    }
+    let mut make = Command::new("make");
+    make.arg("install")
+        .current_dir(Path::new(SOURCE))
+        .env("SWARM_BIN_DIR", &binaries)
+        .env("BINDIR", w.dir().join("bin"));
+    make.env("XDG_DATA_HOME", laptop.data_home()).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    run(make, LIMIT)?.ok().map(drop)
+}
+
+/// Kills the command and its connections as soon as the script succeeds on that server.
+pub fn interrupt(laptop: &Project, command: &str, server: &Host, condition: &str) -> Result<()> {
+    let output = laptop.ctl_during(command, || kill_when(laptop, server, condition))?;
+    ensure!(output.code == 137, "the command was not interrupted: {output}");
+    Ok(())
+}
+
+fn kill_when(laptop: &Project, server: &Host, condition: &str) -> Result<()> {
+    as_soon_as(LIMIT, condition, || server.sh(condition)?.ok())?;
+    let pid = laptop.command_pid()?;
+    laptop.host.sh(&format!("kill -9 {pid} $(pgrep -P {pid})")).map(drop)
+}
+
+/// All nodes must be Ready.
+pub fn ensure_nodes(laptop: &Project, managers: &[&str], workers: &[&str]) -> Result<()> {
+    let nodes = view::nodes(&laptop.ctl("node ls")?.ok()?)?;
+    let names = |is_worker| {
+        nodes.iter().filter(move |node| node.manager.is_empty() == is_worker).map(|node| &node.hostname)
+    };
+    ensure!(
+        nodes.iter().all(|node| node.status == "Ready")
+            && names(false).eq(managers)
+            && names(true).eq(workers),
+        "{nodes:?}"
+    );
+    Ok(())
+}
+
+pub fn daemon_pid(server: &Host) -> Result<String> {
+    server.systemctl("show --property MainPID swarmd")?.ok()
+}
+
+pub fn firewall_rules(server: &Host) -> Result<String> {
+    server.sh("ufw show added")?.ok()
+}

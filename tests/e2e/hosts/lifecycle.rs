@@ -1,0 +1,141 @@
+//! From empty servers to an HTTPS site, which then loses no request while its hosts change. Every command is interrupted and repeated.
+
+use super::laptop::{self, daemon_pid, ensure_nodes, firewall_rules, interrupt, make_install};
+use crate::code;
+use anyhow::{Result, ensure};
+use std::fs;
+use std::time::Duration;
+use swarm_tests::docker::{Engine, add_http_echo};
+use swarm_tests::http::Site;
+use swarm_tests::http_load::Load;
+use swarm_tests::pebble::Pebble;
+use swarm_tests::project::Project;
+use swarm_tests::{Host, Setup, World, eventually, scenario};
+
+const NAME: &str = "shop.example.test";
+const DOCKERFILE: &str =
+    "FROM scratch\nCOPY busybox http-echo /bin/\nCMD [\"/bin/http-echo\", \"8000\", \"one\"]\n";
+const STACK: &str =
+    "services: {web: {build: ., x-ports: ['shop.example.test:8000/https'], deploy: {replicas: 3}}}";
+const IS_MEMBER: &str = "test -e /var/lib/swarmd/node.json";
+
+mod alone {
+    use super::*;
+
+    #[test]
+    fn site_on_empty_servers_loses_no_request_through_interrupted_changes_of_its_hosts() {
+        scenario(Setup::servers(4).never_retried(), |w| {
+            let laptop = &laptop::set_up(w)?;
+            let pebble = &Pebble::start(w, Duration::from_secs(86_400))?;
+            init(w, laptop)?;
+            deploy(w, laptop, pebble)?;
+            let load = Load::start(&[site(w, pebble, 2)?, site(w, pebble, 3)?])?;
+            use_streams(laptop)?;
+
+            interrupt(laptop, "host add --yes root@h4", w.host(4), "ls /var/cache/swarmd/new/*")?;
+            // As a colleague would, who has no packages.
+            fs::remove_dir_all(laptop.data_home())?;
+            laptop.ctl("host add --yes root@h4")?.ok()?;
+            ensure_nodes(laptop, &["h1", "h2", "h3"], &["h4"])?;
+            load.ensure_no_loss("host add")?;
+            let load_on_new_host = Load::start(&[site(w, pebble, 4)?])?;
+
+            remove_first(w, laptop, pebble)?;
+            load.ensure_no_loss("host rm")?;
+            upgrade(w, laptop)?;
+            load.ensure_no_loss("host upgrade")?;
+            load_on_new_host.ensure_no_loss("host rm or upgrade")?;
+            eventually("doctor finds nothing", || laptop.ctl("doctor")?.ok()).map(drop)
+        });
+    }
+}
+
+fn site(w: &World, pebble: &Pebble, server: usize) -> Result<Site> {
+    let address = format!("{}:443", w.host(server).ip).parse()?;
+    Ok(Site { net: w.wire.net(), address, name: NAME.into(), root: pebble.root() })
+}
+
+fn init(w: &World, laptop: &Project) -> Result<()> {
+    let command = "host init --yes admin@h1 root@h2 root@h3";
+    interrupt(laptop, command, w.host(1), "test -e /var/cache/swarmd/installing-docker")?;
+    interrupt(laptop, command, w.host(2), IS_MEMBER)?;
+    let output = laptop.ctl(command)?.ok()?;
+    ensure!(!output.contains("install") && output.contains(&w.host(3).ip), "{output}");
+    ensure_nodes(laptop, &["h1", "h2", "h3"], &[])?;
+    let output = laptop.ctl(command)?.ok()?;
+    ensure!(output.contains("No host needs a change"), "{output}");
+    let contexts = laptop.ctl("context ls --quiet")?.ok()?;
+    ensure!(contexts.lines().eq(["default", "cluster"]), "{contexts}");
+    Ok(())
+}
+
+fn deploy(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
+    pebble.configure(laptop.host)?;
+    pebble.set_addresses(NAME, &[&w.host(1).ip])?;
+    add_http_echo(w.dir())?;
+    let _builder = Engine::start_on(laptop.host, w.dir())?;
+    fs::copy(w.dir().join("image/bin/http-echo"), laptop.path("http-echo"))?;
+    laptop.write("Dockerfile", DOCKERFILE)?;
+    laptop.write("compose.yml", STACK)?;
+    laptop.ctl("stack deploy shop")?.ok()?;
+    let history = laptop.ctl("stack history shop")?.ok()?;
+    ensure!(history.contains("admin"), "{history}");
+    Ok(())
+}
+
+fn use_streams(laptop: &Project) -> Result<()> {
+    let output = laptop.ctl("service exec shop_web /bin/busybox echo inside")?.ok()?;
+    ensure!(output.trim() == "inside", "{output}");
+    for (command, expected) in
+        [("service port-forward shop_web 8100:8000", "version: one"), ("ui --port 8100", "HTTP/1.1")]
+    {
+        laptop.ctl_during(command, || fetch_and_stop(laptop, expected))?;
+    }
+    Ok(())
+}
+
+fn fetch_and_stop(laptop: &Project, expected: &str) -> Result<()> {
+    let fetch = format!("curl -si --noproxy '*' http://127.0.0.1:8100/ | grep '{expected}'");
+    eventually("the local port responds", || laptop.host.sh(&fetch)?.ok())?;
+    laptop.kill_command()
+}
+
+fn remove_first(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
+    let first = w.host(1);
+    let command = "host rm --yes h1";
+    laptop.ctl(command)?.refused_naming(&[code::FAILED], &[NAME, "DNS"])?;
+    pebble.set_addresses(NAME, &[&w.host(2).ip, &w.host(3).ip])?;
+    interrupt(laptop, command, first, "swarmctl node ls | grep Drain")?;
+    interrupt(laptop, command, first, &format!("! {IS_MEMBER}"))?;
+    laptop.ctl(command)?.ok()?;
+    ensure_nodes(laptop, &["h2", "h3", "h4"], &[])?;
+    let own = firewall_rules(first)?;
+    ensure!(own.lines().skip(1).eq(["ufw allow 22/tcp"]), "{own}");
+    let other = firewall_rules(w.host(2))?;
+    ensure!(!other.contains(&first.ip) && other.contains(&w.host(4).ip), "{other}");
+    ensure!(containers(first)?.trim().is_empty() && !laptop.ctl("context ls")?.ok()?.contains("h1"));
+    Ok(())
+}
+
+fn containers(server: &Host) -> Result<String> {
+    server.sh("docker ps --quiet")?.ok()
+}
+
+fn upgrade(w: &World, laptop: &Project) -> Result<()> {
+    let of_servers =
+        |read: fn(&Host) -> Result<String>| w.hosts()[1..4].iter().map(read).collect::<Result<Vec<_>>>();
+    let old_daemons = of_servers(daemon_pid)?;
+    let old_containers = of_servers(containers)?;
+    make_install(w, laptop, "second")?;
+    interrupt(laptop, "host upgrade --yes", w.host(3), "test -e /var/cache/swarmd/installing-swarmd")?;
+    laptop.ctl("host upgrade --yes")?.ok()?;
+    let new_daemons = of_servers(daemon_pid)?;
+    ensure!(
+        old_daemons.iter().zip(&new_daemons).all(|(old, new)| old != new),
+        "{old_daemons:?}, {new_daemons:?}"
+    );
+    laptop.ctl("host upgrade --yes")?.ok()?;
+    ensure!(of_servers(daemon_pid)? == new_daemons, "a second upgrade has restarted a daemon");
+    ensure!(of_servers(containers)? == old_containers, "a container was replaced");
+    Ok(())
+}
