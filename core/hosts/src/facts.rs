@@ -1,8 +1,8 @@
 //! Reads a host's report, in which each line is a key and its words. `inspect` in `cli/src/verbs/host/remote.sh` writes it.
 
-use crate::firewall::Firewall;
 use crate::package::Format;
 use crate::version::Version;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -58,6 +58,15 @@ pub struct Listener {
     pub protocol: Protocol,
     pub port: u16,
     pub program: String,
+}
+
+/// Only with the rules that these commands have added.
+#[derive(Debug, Clone, Default)]
+pub struct Firewall {
+    /// `ufw` or `firewalld`.
+    pub program: String,
+    pub peers: BTreeSet<IpAddr>,
+    pub has_web_rule: bool,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -11,14 +11,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-#[derive(Debug, Clone, Default)]
-pub struct Firewall {
-    /// `ufw` or `firewalld`.
-    pub program: String,
-    pub peers: BTreeSet<IpAddr>,
-    pub has_web_rule: bool,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirewallChange {
     pub program: String,

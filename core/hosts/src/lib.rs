@@ -6,7 +6,7 @@
 //! Entry points:
 //!
 //! - `facts.rs`, `host.rs` and `cluster.rs`: the inputs
-//! - `setup.rs`: `init` and `add`, with `requirements.rs`, `network.rs`, `firewall.rs` and `package.rs`
+//! - `setup.rs`: `init` and `add`, with `requirements.rs`, `network.rs`, `firewall.rs` and `package_choice.rs`
 //! - `removal.rs` and `upgrade.rs`: the other two commands
 #![no_std]
 
@@ -20,6 +20,7 @@ mod host;
 mod network;
 mod outline;
 mod package;
+mod package_choice;
 pub mod removal;
 mod requirements;
 pub mod setup;
@@ -31,9 +32,10 @@ mod version;
 pub use cluster::{Cluster, Member, Ports, Voter};
 pub use destination::{NamedDestination, SshDestination};
 pub use facts::Facts;
-pub use firewall::{Firewall, FirewallChange};
+pub use firewall::FirewallChange;
 pub use host::{Host, Membership, NodeInfo};
 pub use network::{Network, Probe, ProbeResult, ProbeVerdict};
 pub use outline::{Obstacle, Outline};
-pub use package::{Package, PackageChoice, PackageSource};
+pub use package::Package;
+pub use package_choice::{PackageChoice, PackageSource};
 pub use version::Version;

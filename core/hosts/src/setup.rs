@@ -7,7 +7,7 @@ use crate::facts::DockerState;
 use crate::host::{Host, Membership};
 use crate::network::{self, Network};
 use crate::outline::{Obstacle, Outline, listed};
-use crate::package::{self, PackageChoice, PackageSource};
+use crate::package_choice::{self, PackageChoice, PackageSource};
 use crate::requirements;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -217,7 +217,11 @@ impl Request<'_> {
         let mut offered: Vec<_> =
             self.packages.iter().cloned().chain(members.clone().filter_map(kept)).collect();
         offered.sort_by_key(|choice| !members.clone().any(|(_, member)| choice.package.runs_on(member)));
-        package::choose(&offered, self.cluster.version().or(package::newest(self.packages)), host)
+        package_choice::choose(
+            &offered,
+            self.cluster.version().or(package_choice::newest(self.packages)),
+            host,
+        )
     }
 
     fn choose_managers(&self, plans: &mut BTreeMap<usize, HostPlan>, staying: &Cluster) {

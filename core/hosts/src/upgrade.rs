@@ -6,7 +6,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::host::{Host, Membership, NodeInfo};
 use crate::outline::{Obstacle, Outline, listed};
-use crate::package::{self, PackageChoice};
+use crate::package_choice::{self, PackageChoice};
 use crate::requirements;
 use crate::version::Version;
 use alloc::format;
@@ -138,7 +138,7 @@ impl Request<'_> {
 
     /// `None` if the host runs it already.
     fn package_for(&self, host: &Host) -> Result<Option<PackageChoice>, Vec<Obstacle>> {
-        let choice = package::choose(self.packages, package::newest(self.packages), host)
+        let choice = package_choice::choose(self.packages, package_choice::newest(self.packages), host)
             .map_err(|obstacle| Vec::from([obstacle]))?;
         if choice.package.runs_on(host) && host.node.is_some() {
             return Ok(None);
