@@ -34,7 +34,7 @@ DENY_VERSION := 0.20.2
 DENY := $(if $(filter $(DENY_VERSION),$(shell cargo-deny --version 2>/dev/null)),$(shell command -v cargo-deny),target/tools/bin/cargo-deny)
 FUZZ_VERSION := 0.13.2
 FUZZ := target/tools/bin/cargo-fuzz
-FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_file netlink_reply gossip_frame machine_frame path_frame stack_file schedule volume_archive http_request http_wire route_label htpasswd image_archive image_config image_blob
+FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_file netlink_reply gossip_frame machine_frame path_frame stack_file schedule volume_archive http_request http_wire route_label htpasswd image_archive image_config image_blob host_report
 
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-hosts swarm-stack swarm-http

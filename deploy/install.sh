@@ -24,7 +24,8 @@ build_in_container() {
   image=rust:$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)-bookworm
   docker info >/dev/null || die "packages for $machine Linux are built in a container here; install and start Docker"
   docker run --rm --platform "linux/$machine" --security-opt label=disable --volume "$PWD:/source:ro" --volume "swarmd-build-$machine:/build" \
-    --env CARGO_TARGET_DIR=/build/target --env CARGO_HOME=/build/cargo --env SWARM_PACKAGE_DIR=/packages "$image" \
+    --env CARGO_TARGET_DIR=/build/target --env CARGO_HOME=/build/cargo --env SWARM_PACKAGE_DIR=/packages \
+    --env "SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || true)" "$image" \
     sh -c '/source/deploy/package/build.sh >&2 && tar -C /packages -cf - .' | tar -C "$built" -xf -
   cargo build --release --locked -p swarmctl
   binaries=${CARGO_TARGET_DIR:-target}/release
@@ -37,10 +38,16 @@ built=$(mktemp -d "$packages.XXXXXX")
 trap 'rm -rf "$built"' EXIT
 if [ "$machine" = "$own" ] && [ -e /etc/debian_version ]; then build_here; else build_in_container; fi
 
-# Earlier packages for this architecture go, so that the servers get what was just built.
-for description in "$packages"/swarmd*.json; do
-  if grep -qs "\"machine\": \"$machine\"" "$description"; then rm -f "$description" "${description%.json}"; fi
-done
+# The earlier packages for this architecture make way. Those of another build are kept, to undo a failed upgrade.
+descriptions_in() { grep -ls "\"machine\": \"$machine\"" "$1"/swarmd*.json || true; }
+remove_from() { descriptions_in "$1" | while read -r file; do rm -f "$file" "${file%.json}"; done; }
+build=$(grep -ho '"build": "[^"]*"' "$built"/*.deb.json)
+if [ -n "$(descriptions_in "$packages")" ] && ! grep -qs "$build" "$packages"/*.json; then
+  mkdir -p "$packages/previous"
+  remove_from "$packages/previous"
+  descriptions_in "$packages" | while read -r file; do mv "${file%.json}"* "$packages/previous/"; done
+fi
+remove_from "$packages"
 for description in "$built"/*.json; do mv "${description%.json}" "$description" "$packages/"; done
 install -m 755 "$binaries/swarmctl" "$bindir/swarmctl"
 

@@ -35,7 +35,7 @@ architecture=$(dpkg --print-architecture)
 glibc=$(objdump -T "$SWARM_BIN_DIR"/{swarmd,swarmctl,swarm-cni} | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1)
 glibc=${glibc#GLIBC_}
 # With a fixed date, the same commit gives the same packages.
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y Cargo.lock)}
 export SOURCE_DATE_EPOCH
 
 mkdir -p "$out"
@@ -109,8 +109,8 @@ digest() { echo "sha256:$(cat "$@" | sha256sum | cut -d' ' -f1)"; }
 
 # describe FORMAT FILE: writes what `swarmctl host` must know before it uploads the package. See core/hosts/src/package.rs.
 describe() {
-  printf '{"version": "%s", "machine": "%s", "format": "%s", "glibc": "%s", "build": "%s", "digest": "%s"}\n' \
-    "$version" "$machine" "$1" "$glibc" "$(digest "$tree"/usr/bin/{swarmd,swarmctl})" "$(digest "$2")" >"$2.json"
+  printf '{"version": "%s", "source_time_s": %s, "machine": "%s", "format": "%s", "glibc": "%s", "build": "%s", "digest": "%s"}\n' \
+    "$version" "$SOURCE_DATE_EPOCH" "$machine" "$1" "$glibc" "$(digest "$tree"/usr/bin/{swarmd,swarmctl})" "$(digest "$2")" >"$2.json"
 }
 
 make_deb() {

@@ -21,8 +21,9 @@ impl From<&model::Node> for v1::Node {
             joined_ms: node.joined_ms,
             revision: node.revision,
             features: node.features,
-            // These three fields are not part of the node's record.
+            // These four fields are not part of the node's record.
             tls: 0,
+            is_edge: None,
             liveness: None,
             findings: Vec::new(),
             engine: node.engine.as_ref().map(Into::into),

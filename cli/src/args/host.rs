@@ -78,7 +78,7 @@ pub struct HostUpgradeArgs {
     pub approval: Approval,
     #[command(flatten)]
     pub packages: PackageArgs,
-    /// Back up the cluster's state to this file first [default: ask, unless `--yes` is given]
+    /// Back up the cluster's state to this file first; if it exists, a number is added to its name [default: ask, unless `--yes` is given]
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub backup: Option<PathBuf>,
     /// Read the backup's passphrase from a file (`-` for stdin) [default: prompt]

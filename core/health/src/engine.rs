@@ -16,7 +16,7 @@ pub const IN_SWARM_MODE: &str = "the Docker engine on this host is in its own sw
 
 /// A note and no finding, because a cluster may serve only Podman, virtual machines or host processes.
 pub fn no_engine_note<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<String> {
-    let note = "no node offers a Docker engine, so services cannot run; install and start Docker, and check `services` in swarmd.toml";
+    let note = "no node offers a Docker engine, so services cannot run; install and start Docker, and check the setting \"services\" in swarmd.toml";
     nodes.all(|node| node.engine.is_none()).then(|| note.into())
 }
 

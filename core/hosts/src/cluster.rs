@@ -49,6 +49,7 @@ pub struct Member {
     pub voter: Option<Voter>,
     pub version: Version,
     pub labels: Labels,
+    pub is_edge: bool,
     /// Those whose current data it holds.
     pub volumes: BTreeSet<String>,
 }

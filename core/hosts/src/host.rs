@@ -2,6 +2,7 @@
 
 use crate::destination::SshDestination;
 use crate::facts::Facts;
+use crate::notes::Notes;
 use crate::package::Package;
 use alloc::string::String;
 use core::net::IpAddr;
@@ -19,6 +20,7 @@ pub struct Host {
     pub node: Option<NodeInfo>,
     /// The package that was last installed from a laptop.
     pub kept_package: Option<Package>,
+    pub notes: Notes,
     /// How far its clock is ahead of the client's.
     pub clock_offset_s: i64,
 }

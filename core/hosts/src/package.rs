@@ -10,6 +10,8 @@ use swarm_model::Digest;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Package {
     pub version: Version,
+    /// The time of its commit, in seconds since the epoch.
+    pub source_time_s: u64,
     /// As in `uname -m`.
     pub machine: String,
     pub format: Format,

@@ -7,6 +7,7 @@ use crate::version::Version;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PackageChoice {
@@ -47,6 +48,13 @@ pub(crate) fn choose(
     usable.cloned().ok_or_else(|| glibc_too_old(needed, host))
 }
 
+/// `make install` builds for one architecture, so the packages of another may be from an earlier commit of the same version.
+pub(crate) fn latest(offered: &[PackageChoice]) -> Vec<PackageChoice> {
+    let age = |choice: &PackageChoice| (choice.package.version, choice.package.source_time_s);
+    let latest = offered.iter().map(age).max();
+    offered.iter().filter(|choice| Some(age(choice)) == latest).cloned().collect()
+}
+
 pub(crate) fn newest(offered: &[PackageChoice]) -> Option<Version> {
     offered.iter().map(|choice| choice.package.version).max()
 }
@@ -55,7 +63,7 @@ fn glibc_too_old(needed: Version, host: &Host) -> Obstacle {
     let (found, help) = match host.facts.system.glibc {
         Some(version) => (
             format!("{version}"),
-            "install pip and run `make install` again, which then builds for older systems",
+            "run `make install` on Debian or Ubuntu with pip, which then builds for older systems",
         ),
         None => ("another C library".into(), "use a distribution with glibc"),
     };
@@ -74,11 +82,14 @@ fn missing(offered: &[PackageChoice], version: Option<Version>, format: Format, 
     let of_version = version.map(|version| format!(" {version}")).unwrap_or_default();
     let help = match version < newest(offered) {
         true => "a new host gets the cluster's version, so run `swarmctl host upgrade` first".into(),
+        false if format == Format::Rpm => {
+            format!("install rpmbuild, and run `make install MACHINE={machine}`")
+        }
         false => format!("run `make install MACHINE={machine}` in swarmd's source, or pass `--packages DIR`"),
     };
     Obstacle::new(
         &host.destination,
-        format!("there is no .{format} package of swarmd{of_version} for {machine} (found: {found})"),
+        format!("there is no current .{format} package of swarmd{of_version} for {machine} (found: {found})"),
         help,
     )
 }

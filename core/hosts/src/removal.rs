@@ -78,8 +78,8 @@ pub struct Request<'a> {
     pub leaver: &'a Leaver,
     pub hosts: &'a [Host],
     pub cluster: &'a Cluster,
-    /// Tasks that cannot move, or that leave other data than volumes behind, as sentences.
-    pub drain_problems: &'a [String],
+    /// What the cluster says that it would lose besides volumes, as sentences.
+    pub other_losses: &'a [String],
     /// The names of the sites, and the addresses that they resolve to.
     pub sites: &'a BTreeMap<String, BTreeSet<IpAddr>>,
     /// What its ssh destination resolves to. Behind NAT, the host does not know that address.
@@ -89,7 +89,7 @@ pub struct Request<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// A worker that becomes a manager first.
+    /// A worker that becomes a manager in its place.
     pub successor: Option<Member>,
     pub drains: bool,
     /// Its daemon can be told to leave.
@@ -191,16 +191,16 @@ impl Request<'_> {
         let mut found = Vec::new();
         if !member.volumes.is_empty() {
             let help = if member.is_ready() {
-                "move each with `swarmctl volume move NAME NODE`"
+                "move each with `swarmctl volume move NAME NODE`, save it with `volume export`"
             } else {
                 "bring the host back"
             };
             found.push(loss(format!("the cluster would lose the volumes {}", listed(&member.volumes)), help));
         }
         found.extend(
-            self.drain_problems
+            self.other_losses
                 .iter()
-                .map(|problem| loss(problem.clone(), "move the service and its data first")),
+                .map(|problem| loss(problem.clone(), "let another node take that over first")),
         );
         if !self.can_leave() && (!member.is_gone() || self.host().is_some_and(Host::is_stopped_node)) {
             let cause = "its daemon cannot be told to leave, so its containers may keep running".into();
@@ -233,6 +233,9 @@ impl Request<'_> {
     fn steps(&self, plan: &Plan) -> Outline {
         let mut outline = Outline::default();
         let name = &self.leaver.name;
+        if plan.drains {
+            outline.add(name, "move its tasks to other nodes");
+        }
         if let Some(successor) = &plan.successor {
             outline.add(&successor.name, format!("become a manager in place of {name}"));
         }
@@ -241,7 +244,6 @@ impl Request<'_> {
             .and_then(|host| host.facts.firewall.as_ref())
             .is_some_and(|firewall| firewall.has_web_rule);
         let steps = [
-            (plan.drains, "move its tasks to other nodes"),
             (self.is_manager(), "stop being a manager"),
             (plan.leaves, "leave the cluster, and keep Docker and all volumes"),
             (self.leaver.member.is_some(), "delete its node"),
@@ -263,7 +265,7 @@ impl Request<'_> {
 
     fn warnings(&self, staying: &Cluster, plan: &Plan) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.leaver.member.as_ref().and_then(lost_volumes_warning));
-        warnings.extend_from_slice(self.drain_problems);
+        warnings.extend_from_slice(self.other_losses);
         for (site, addresses) in self.sites {
             let own = listed(addresses.iter().filter(|ip| self.has_address(**ip)));
             let is_direct = addresses.iter().any(|ip| self.hosts.iter().any(|host| host.has_address(*ip)));

@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
 use crate::host::{Host, Membership};
 use crate::network::{self, Network};
+use crate::notes::Inheritance;
 use crate::outline::{Obstacle, Outline, listed};
 use crate::package_choice::{self, PackageChoice, PackageSource};
 use crate::requirements;
@@ -50,6 +51,7 @@ pub struct HostPlan {
     pub entry: Option<Entry>,
     /// Records of the host from before it was reinstalled, or left.
     pub replaces: Vec<Member>,
+    pub inheritance: Option<Inheritance>,
     pub is_promoted: bool,
 }
 
@@ -113,7 +115,11 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
             obstacles.extend(request.member_obstacle(host, member));
             hosts.insert(
                 position,
-                HostPlan { preparations: Vec::from_iter(access(host)), ..HostPlan::default() },
+                HostPlan {
+                    preparations: Vec::from_iter(access(host)),
+                    inheritance: request.inheritance(host, &[]),
+                    ..HostPlan::default()
+                },
             );
         } else if !host.is_given {
             continue;
@@ -201,7 +207,26 @@ impl Request<'_> {
         }
         let former =
             self.cluster.members.iter().filter(|member| member.is_gone() && host.has_address(member.address));
-        HostPlan { preparations, entry: Some(entry), replaces: former.cloned().collect(), is_promoted: false }
+        let replaces: Vec<Member> = former.cloned().collect();
+        HostPlan {
+            preparations,
+            entry: Some(entry),
+            inheritance: self.inheritance(host, &replaces),
+            replaces,
+            is_promoted: false,
+        }
+    }
+
+    /// A note comes first, because an interrupted command may have demoted the former node.
+    fn inheritance(&self, host: &Host, replaced: &[Member]) -> Option<Inheritance> {
+        let noted = host.notes.inheritance.clone().filter(|noted| noted.cluster == self.cluster.id);
+        let is_manager = replaced.iter().any(Member::is_manager);
+        let labels = replaced.iter().flat_map(|former| former.labels.clone()).collect();
+        noted.or((!replaced.is_empty()).then(|| Inheritance {
+            cluster: self.cluster.id.clone(),
+            is_manager,
+            labels,
+        }))
     }
 
     /// Prefers the build that the members run, and then the client's copy of it.
@@ -233,7 +258,7 @@ impl Request<'_> {
             if plan.entry == Some(Entry::Found) || staying.member_on(host).is_some_and(Member::is_manager) {
                 continue;
             }
-            let was_manager = plan.replaces.iter().any(Member::is_manager);
+            let was_manager = plan.inheritance.as_ref().is_some_and(|former| former.is_manager);
             plan.is_promoted = match self.roles {
                 Roles::Automatic => was_manager || vacancies > 0,
                 Roles::Given(role) => role.map_or(was_manager, |role| role == Role::Manager),

@@ -5,7 +5,8 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::host::{Host, Membership, NodeInfo};
-use crate::outline::{Obstacle, Outline, listed};
+use crate::notes::Baseline;
+use crate::outline::{Obstacle, Outline};
 use crate::package_choice::{self, PackageChoice};
 use crate::requirements;
 use crate::version::Version;
@@ -25,7 +26,7 @@ pub struct Request<'a> {
     pub packages: &'a [PackageChoice],
     /// The hosts that the user has named. Empty means every node.
     pub only: &'a [String],
-    /// The URLs of the routes that some edge node cannot serve.
+    /// The URLs of the routes that do not work.
     pub broken_routes: &'a [String],
 }
 
@@ -33,7 +34,7 @@ pub struct Request<'a> {
 pub struct Step {
     /// The host's position.
     pub host: usize,
-    /// `None` if it runs the build already, and only has to be unlocked.
+    /// `None` if it runs the build already, and only has to be unlocked or checked.
     pub package: Option<PackageChoice>,
 }
 
@@ -41,8 +42,6 @@ pub struct Step {
 pub struct Plan {
     pub steps: Vec<Step>,
     pub needs_unlock_key: bool,
-    /// An earlier command has upgraded or broken some host.
-    pub is_resumed: bool,
     pub outline: Outline,
 }
 
@@ -50,6 +49,8 @@ pub struct Plan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Turn {
     Broken,
+    /// An earlier command has stopped here.
+    Unchecked,
     Worker,
     Follower,
     Leader,
@@ -61,6 +62,8 @@ impl Turn {
         match member {
             _ if host.membership() != Some(Membership::Active) => Self::Broken,
             Some(member) if member.is_gone() => Self::Broken,
+            None if host.notes.baseline.is_some() => Self::Broken,
+            Some(_) if host.notes.baseline.is_some() => Self::Unchecked,
             Some(member) if member.voter.is_some_and(|voter| voter.is_leader) => Self::Leader,
             _ if host.node.as_ref().is_some_and(|node| node.is_manager) => Self::Follower,
             _ => Self::Worker,
@@ -74,7 +77,9 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     let mut current = Vec::new();
     for (position, host) in request.hosts.iter().enumerate().filter(|(_, host)| request.includes(host)) {
         match request.package_for(host) {
-            Ok(None) if host.membership() != Some(Membership::Locked) => current.push(host),
+            Ok(None) if host.membership() != Some(Membership::Locked) && host.notes.baseline.is_none() => {
+                current.push(host)
+            }
             Ok(package) => due.push((host, Step { host: position, package })),
             Err(found) => obstacles.extend(found),
         }
@@ -83,19 +88,19 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     let repaired: Vec<&Host> = due
         .iter()
         .map(|(host, _)| *host)
-        .filter(|host| Turn::of(host, request.cluster) == Turn::Broken)
+        .filter(|host| Turn::of(host, request.cluster) <= Turn::Unchecked)
         .collect();
     obstacles.extend(request.health_obstacles(&current, &repaired));
     if !obstacles.is_empty() {
         return Err(obstacles);
     }
-    let mut plan = Plan { is_resumed: !current.is_empty() || !repaired.is_empty(), ..Plan::default() };
+    let mut plan = Plan::default();
     for (host, step) in due {
         request.add_step(&mut plan, host, step);
     }
-    plan.outline.warnings.extend(
-        request.broken_routes.iter().map(|url| format!("{url} does not work now, so it is not checked")),
-    );
+    plan.outline
+        .warnings
+        .extend(request.broken_routes.iter().map(|url| format!("{url} does not work before the upgrade")));
     Ok(plan)
 }
 
@@ -133,12 +138,19 @@ impl Request<'_> {
 
     /// A version that was installed but has never connected does not count, so a failed upgrade can be undone.
     fn version_of(&self, host: &Host) -> Option<Version> {
-        self.member_on(host).map(|member| member.version).or(host.facts.swarmd.version)
+        let before_failure = host
+            .notes
+            .baseline
+            .as_ref()
+            .filter(|_| host.node.is_none())
+            .and_then(|baseline| baseline.version);
+        self.member_on(host).map(|member| member.version).or(before_failure).or(host.facts.swarmd.version)
     }
 
     /// `None` if the host runs it already.
     fn package_for(&self, host: &Host) -> Result<Option<PackageChoice>, Vec<Obstacle>> {
-        let choice = package_choice::choose(self.packages, package_choice::newest(self.packages), host)
+        let latest = package_choice::latest(self.packages);
+        let choice = package_choice::choose(&latest, package_choice::newest(&latest), host)
             .map_err(|obstacle| Vec::from([obstacle]))?;
         if choice.package.runs_on(host) && host.node.is_some() {
             return Ok(None);
@@ -167,7 +179,7 @@ impl Request<'_> {
         if obstacles.is_empty() { Ok(Some(choice)) } else { Err(obstacles) }
     }
 
-    /// A repeated command must not skip the checks at which the first one stopped. `current`: the hosts that have the new build.
+    /// `current`: the hosts that have the new build.
     fn health_obstacles(&self, current: &[&Host], repaired: &[&Host]) -> Vec<Obstacle> {
         const HELP: &str = "fix that first; `swarmctl doctor` shows the cause";
         let Some(cluster) = self.cluster else {
@@ -192,18 +204,6 @@ impl Request<'_> {
                 found.push(Obstacle::new(&member.name, "it runs the new build, but is not Ready", HELP));
             }
         }
-        if self.only.is_empty()
-            && repaired.is_empty()
-            && !current.is_empty()
-            && !self.broken_routes.is_empty()
-        {
-            let cause = format!(
-                "the new build runs here, and these routes do not work: {}",
-                listed(self.broken_routes)
-            );
-            let help = "see `swarmctl doctor`; if the upgrade is not the cause, name the hosts to upgrade";
-            found.push(Obstacle::new(listed(current.iter().map(|host| host.name())), cause, help));
-        }
         found
     }
 
@@ -211,12 +211,22 @@ impl Request<'_> {
         let name = host.name();
         if let Some(choice) = &step.package {
             plan.outline.add(name, format!("install {}, and restart the daemon", choice.package));
+            if host
+                .kept_package
+                .as_ref()
+                .is_some_and(|kept| kept.source_time_s > choice.package.source_time_s)
+            {
+                plan.outline.warnings.push(format!("{name} has a build of a later commit than this package"));
+            }
         }
         let gets_locked = self.cluster.is_some_and(|cluster| cluster.is_locked)
             && self.member_on(host).is_some_and(Member::is_manager);
         if gets_locked || host.membership() == Some(Membership::Locked) {
             plan.needs_unlock_key = true;
             plan.outline.add(name, "unlock the manager");
+        }
+        if step.package.is_none() {
+            plan.outline.add(name, "repeat the checks of its upgrade");
         }
         if let Some(old) = self.version_of(host).filter(|version| *version < FIRST_WITH_STANDBY) {
             plan.outline.warnings.push(format!(
@@ -236,16 +246,29 @@ pub fn unreached_members<'c>(cluster: &'c Cluster, hosts: &[Host]) -> Vec<&'c St
         .collect()
 }
 
-/// Whether a working host may restart. The error says why not.
-pub fn check_managers(cluster: &Cluster) -> Result<(), String> {
-    match cluster.managers().find(|manager| !manager.is_working_manager()) {
+/// Whether this host may restart. The error says why not.
+pub fn check_other_managers(host: &Host, cluster: &Cluster) -> Result<(), String> {
+    match cluster
+        .managers()
+        .find(|manager| !manager.is_working_manager() && cluster.member_on(host) != Some(manager))
+    {
         Some(down) => Err(format!("the manager {} is not available", down.name)),
         None => Ok(()),
     }
 }
 
+/// A host that has failed its checks must meet the same baseline in every later attempt.
+pub fn baseline(host: &Host, working_routes: Vec<String>) -> Baseline {
+    let has_docker = host.node.as_ref().is_some_and(|node| node.has_docker);
+    host.notes.baseline.clone().unwrap_or(Baseline {
+        version: host.facts.swarmd.version,
+        has_docker,
+        routes: working_routes,
+    })
+}
+
 /// Whether a restarted daemon works as it did `before`. `cluster` must be read before `now`, so that a current log can match it.
-pub fn check_recovery(before: &Host, cluster: &Cluster, now: &NodeInfo) -> Result<(), &'static str> {
+pub fn check_recovery(before: &Baseline, cluster: &Cluster, now: &NodeInfo) -> Result<(), &'static str> {
     let member = cluster.member(&now.id).ok_or("the cluster does not list it")?;
     let applied = now.replica.as_ref().map_or(0, |replica| replica.raft_applied);
     if now.membership == Membership::Locked {
@@ -254,7 +277,7 @@ pub fn check_recovery(before: &Host, cluster: &Cluster, now: &NodeInfo) -> Resul
         Err("it is not Ready")
     } else if member.is_manager() && (!member.is_working_manager() || applied < cluster.raft_applied) {
         Err("its Raft log is not current")
-    } else if !now.has_docker && before.node.as_ref().is_some_and(|node| node.has_docker) {
+    } else if !now.has_docker && before.has_docker {
         Err("it has not connected to Docker")
     } else {
         Ok(())

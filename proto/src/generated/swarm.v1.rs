@@ -3251,6 +3251,9 @@ pub struct Node {
     /// only in answers of the control API: what is wrong on this node, worst first
     #[prost(message, repeated, tag = "16")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// only in answers of the control API: it serves routes; since feature level 12
+    #[prost(bool, optional, tag = "17")]
+    pub is_edge: ::core::option::Option<bool>,
     /// absent: the node takes no tasks of services; since feature level 9
     #[prost(message, optional, tag = "60")]
     pub engine: ::core::option::Option<Engine>,
@@ -5080,6 +5083,8 @@ pub struct GetDrainRequest {
     /// the slots of the previous response, to report even if they have left the node
     #[prost(message, repeated, tag = "2")]
     pub followed: ::prost::alloc::vec::Vec<DrainSlotRef>,
+    #[prost(bool, tag = "3")]
+    pub checks_removal: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainSlotRef {
@@ -5099,6 +5104,15 @@ pub struct GetDrainResponse {
     pub is_drained: bool,
     #[prost(message, repeated, tag = "4")]
     pub slots: ::prost::alloc::vec::Vec<DrainSlot>,
+    /// only for `checks_removal`; since feature level 12
+    #[prost(message, optional, tag = "5")]
+    pub removal: ::core::option::Option<RemovalCheck>,
+}
+/// What the cluster would lose with the node, besides its named volumes; sentences.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemovalCheck {
+    #[prost(string, repeated, tag = "1")]
+    pub losses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// core/planner/src/drain.rs describes the fields.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

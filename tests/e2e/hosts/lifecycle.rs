@@ -80,7 +80,10 @@ fn deploy(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     laptop.ctl("stack deploy shop")?.ok()?;
     let history = laptop.ctl("stack history shop")?.ok()?;
     ensure!(history.contains("admin"), "{history}");
-    Ok(())
+    laptop.ctl("update --edge-constraint node.hostname==h2")?.ok()?;
+    laptop.ctl("host rm --yes h2")?.refused_naming(&[code::FAILED], &["last edge node"])?;
+    laptop.ctl("update --edge-constraint=")?.ok()?;
+    eventually("all nodes serve the site again", || site(w, pebble, 3)?.version()).map(drop)
 }
 
 fn use_streams(laptop: &Project) -> Result<()> {
@@ -105,6 +108,7 @@ fn remove_first(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     let command = "host rm --yes h1";
     laptop.ctl(command)?.refused_naming(&[code::FAILED], &[NAME, "DNS"])?;
     pebble.set_addresses(NAME, &[&w.host(2).ip, &w.host(3).ip])?;
+    ensure!(laptop.ctl("host rm --dry-run h2")?.stderr.contains("delete the DNS record"));
     interrupt(laptop, command, first, "swarmctl node ls | grep Drain")?;
     interrupt(laptop, command, first, &format!("! {IS_MEMBER}"))?;
     laptop.ctl(command)?.ok()?;

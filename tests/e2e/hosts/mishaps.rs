@@ -73,6 +73,7 @@ fn upgrade_with_a_failure(w: &World, laptop: &Project) -> Result<()> {
     let failed = laptop.ctl(command)?;
     ensure!(failed.code == code::FAILED && failed.stderr.contains("Failed to start"), "{failed}");
     ensure!(daemons()?.iter().zip(&before).filter(|(now, before)| now != before).count() == 1, "{failed}");
+    ensure!(failed.stderr.contains("packages/previous"), "{failed}");
     ensure!(laptop.path("state").exists(), "no backup was made");
     edit_settings("1d")?;
     laptop.ctl(command)?.ok()?;

@@ -4,6 +4,7 @@
 #![allow(clippy::restriction, reason = "test code may panic")]
 
 mod admission;
+mod host_report;
 mod http_route;
 mod image;
 mod path_frame;
@@ -12,6 +13,7 @@ mod schedule;
 mod stack_file;
 
 pub use admission::{csr, token};
+pub use host_report::host_report;
 pub use http_route::{htpasswd, http_request, http_wire, route_label};
 pub use image::{image_archive, image_blob, image_config};
 pub use path_frame::path_frame;
@@ -46,7 +48,7 @@ pub fn volume_archive(bytes: &[u8]) {
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. Their corpora and their programs in `run/` have the same names.
-pub const TARGETS: [Target; 21] = [
+pub const TARGETS: [Target; 22] = [
     ("token", token),
     ("csr", csr),
     ("dns_query", dns_query),
@@ -58,6 +60,7 @@ pub const TARGETS: [Target; 21] = [
     ("gossip_frame", gossip_frame),
     ("machine_frame", machine_frame),
     ("path_frame", path_frame),
+    ("host_report", host_report),
     ("schedule", schedule),
     ("stack_file", stack_file),
     ("volume_archive", volume_archive),

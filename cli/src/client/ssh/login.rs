@@ -219,7 +219,8 @@ fn options(configuration: &str) -> Vec<&'static str> {
         (true, "RemoteCommand=none"),
         (true, "ClearAllForwardings=yes"),
         (has("connecttimeout none"), connect_limit),
-        (has("serveraliveinterval 0"), "ServerAliveInterval=5"),
+        // Debian's ssh sets 300 by itself in batch mode.
+        (has("serveraliveinterval 0") || has("serveraliveinterval 300"), "ServerAliveInterval=5"),
         // `no` would also accept a changed key.
         (has("stricthostkeychecking false"), "StrictHostKeyChecking=accept-new"),
         (IS_UNATTENDED.load(Relaxed), "BatchMode=yes"),

@@ -3,11 +3,12 @@
 use super::report::progress;
 use crate::client::{Client, DEADLINE, call, call_if_known, request_id};
 use crate::error::{CliError, exit};
+use crate::stdio::print_warnings;
 use crate::verbs::node::held_data::volume_names;
 use crate::verbs::poller::Poller;
 use std::time::Duration;
 use swarm_hosts::{Cluster, Member, Ports, Voter};
-use swarm_model::NodeState;
+use swarm_model::{Availability, NodeState};
 use swarm_proto::{enum_field, v1};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -90,6 +91,7 @@ fn member(node: v1::Node) -> Option<Member> {
         voter: node.manager.as_ref().and_then(voter),
         version: node.version.parse().unwrap_or_default(),
         labels: node.labels.into_iter().collect(),
+        is_edge: node.is_edge.unwrap_or(true),
         volumes: Default::default(),
     })
 }
@@ -127,19 +129,30 @@ pub async fn wait_until_ready(client: &Client, id: &str) -> Result<(), CliError>
     wait_for(client, id, HEALTH_WAIT, "is not ready", is_ready).await
 }
 
-pub async fn update(client: &Client, id: &str, change: v1::UpdateNodeRequest) -> Result<(), CliError> {
+async fn update(client: &Client, id: &str, change: v1::UpdateNodeRequest) -> Result<(), CliError> {
     let request = v1::UpdateNodeRequest { reference: id.to_owned(), request_id: request_id()?, ..change };
-    client.persist(|| async { call(client.control().update_node(request.clone())).await }).await.map(drop)
+    let response =
+        client.persist(|| async { call(client.control().update_node(request.clone())).await }).await?;
+    print_warnings(&response.warnings);
+    Ok(())
+}
+
+pub async fn set_availability(
+    client: &Client,
+    member: &Member,
+    availability: Availability,
+) -> Result<(), CliError> {
+    let availability = v1::Availability::from(availability).into();
+    update(client, &member.id, v1::UpdateNodeRequest { availability, ..Default::default() }).await
+}
+
+async fn set_role(client: &Client, member: &Member, role: v1::Role) -> Result<(), CliError> {
+    update(client, &member.id, v1::UpdateNodeRequest { role: role.into(), ..Default::default() }).await
 }
 
 pub async fn promote(client: &Client, member: &Member) -> Result<(), CliError> {
     progress(&member.name, "become a manager");
-    update(
-        client,
-        &member.id,
-        v1::UpdateNodeRequest { role: v1::Role::Manager.into(), ..Default::default() },
-    )
-    .await?;
+    set_role(client, member, v1::Role::Manager).await?;
     wait_for(client, &member.id, ROLE_WAIT, "has not become a manager", Member::is_working_manager).await
 }
 
@@ -149,8 +162,7 @@ pub async fn demote(client: &Client, member: &Member) -> Result<(), CliError> {
         return Ok(());
     }
     progress(&member.name, "stop being a manager");
-    update(client, &member.id, v1::UpdateNodeRequest { role: v1::Role::Worker.into(), ..Default::default() })
-        .await?;
+    set_role(client, member, v1::Role::Worker).await?;
     wait_for(client, &member.id, ROLE_WAIT, "is still a manager", |member| !member.is_manager()).await
 }
 

@@ -11,12 +11,11 @@ use crate::stdio::say;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_hosts::{Cluster, Host, NamedDestination, NodeInfo, Obstacle, SshDestination, setup};
+use swarm_hosts::{Cluster, Host, NamedDestination, NodeInfo, Notes, Obstacle, SshDestination, setup};
 use tokio::time::Instant;
 
 /// An installation that has lost its client may still be running.
 const LOCK_WAIT: Duration = Duration::from_secs(300);
-const INSPECTION_DEADLINE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub struct Fleet {
@@ -70,10 +69,11 @@ impl Fleet {
         );
         let mut arrivals = Vec::new();
         for (destination, given) in wanted {
+            let is_given = given.is_some();
             match self.log_in(&destination, given).await {
                 Ok(arrival) => arrivals.extend(arrival),
                 Err(error) if error.exit_code() == exit::INTERRUPTED => return Err(error),
-                Err(error) => self.errors.push(error),
+                Err(error) => self.note_failure(error, is_given),
             }
         }
         if !self.is_dry_run {
@@ -84,26 +84,28 @@ impl Fleet {
         {
             match result {
                 Ok(host) => self.add(host, arrival.session),
-                Err(error) => self.errors.push(error),
+                Err(error) => self.note_failure(error, arrival.given.is_some()),
             }
         }
         Ok(())
     }
 
-    /// A host of the inventory may be dead. The plan decides whether that matters.
+    /// A host of the inventory may be dead or broken. The plan decides whether that matters.
+    fn note_failure(&mut self, error: CliError, is_given: bool) {
+        if is_given || error.exit_code() == exit::USAGE {
+            self.errors.push(error);
+        } else {
+            say(&format!("warning: {}", error.without_help()));
+        }
+    }
+
     async fn log_in(
         &mut self,
         destination: &SshDestination,
         given: Option<NamedDestination>,
     ) -> Result<Option<Arrival>, CliError> {
         say(&format!("Inspecting {destination}"));
-        let mut session = match Session::open(destination).await {
-            Err(error) if given.is_none() => {
-                say(&format!("warning: {}", error.without_help()));
-                return Ok(None);
-            }
-            opened => opened?,
-        };
+        let mut session = Session::open(destination).await?;
         let machine = session.call(&["machine_identity"]).await?;
         if let Some(first) = self.machines.get(&machine) {
             if given.is_some() {
@@ -250,12 +252,6 @@ async fn lock(session: &Session) -> Result<(), CliError> {
 
 impl Arrival {
     async fn inspect(&self) -> Result<Host, CliError> {
-        let timed_out =
-            |_| CliError::Unavailable(format!("{}: the inspection timed out", self.session.destination));
-        tokio::time::timeout(INSPECTION_DEADLINE, self.read_host()).await.map_err(timed_out)?
-    }
-
-    async fn read_host(&self) -> Result<Host, CliError> {
         let session = &self.session;
         let time_s: i64 =
             session.call(&["date", "+%s"]).await?.parse().map_err(|error| unreadable(session, &error))?;
@@ -268,6 +264,7 @@ impl Arrival {
             facts: report.parse().map_err(|error| unreadable(session, &error))?,
             node: node_info(session).await?,
             kept_package: serde_json::from_str(&session.call(&["kept_description"]).await?).ok(),
+            notes: serde_json::from_str(&session.call(&["read_notes"]).await?).unwrap_or_default(),
             clock_offset_s,
         })
     }
@@ -277,6 +274,11 @@ impl Arrival {
 pub async fn node_info(session: &Session) -> Result<Option<NodeInfo>, CliError> {
     let json = Some(session.call(&["node_info"]).await?).filter(|json| !json.is_empty());
     json.map(|json| serde_json::from_str(&json)).transpose().map_err(|error| unreadable(session, &error))
+}
+
+pub async fn write_notes(session: &Session, notes: &Notes) -> Result<(), CliError> {
+    let json = serde_json::to_string(notes).map_err(|error| CliError::Failed(error.to_string()))?;
+    session.run(&["write_notes", &json]).await
 }
 
 fn unreadable(session: &Session, cause: &dyn std::fmt::Display) -> CliError {

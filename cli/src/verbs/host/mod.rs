@@ -3,6 +3,7 @@
 mod cluster;
 pub mod dial_stdio;
 mod fleet;
+mod health;
 mod inventory;
 mod network;
 mod packages;

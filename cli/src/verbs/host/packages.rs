@@ -49,6 +49,11 @@ fn default_directory() -> Option<PathBuf> {
     Some(chosen.or_else(|| Some(std::env::home_dir()?.join(".local/share")))?.join("swarmctl/packages"))
 }
 
+/// Where `make install` has put the packages that it replaced.
+pub fn previous_directory() -> Option<PathBuf> {
+    Some(default_directory()?.join("previous")).filter(|directory| directory.is_dir())
+}
+
 fn describe(path: &Path) -> Result<PackageChoice, CliError> {
     let bytes = read_file(path, MAX_DESCRIPTION_BYTES).map_err(|error| unreadable(path, &error))?;
     let text = decode(&bytes).map_err(|error| unreadable(path, &error))?;

@@ -134,6 +134,8 @@ inspect_swarmd() {
 node_info() { ctl info --format json || true; }
 kept_description() { cat $cache/kept/description.json || true; }
 kept_package() { cat $cache/kept/swarmd.*; }
+read_notes() { cat $cache/notes.json || true; }
+write_notes() { mkdir -p $cache; printf '%s\n' "$1" >$cache/notes.new; sync $cache/notes.new; mv $cache/notes.new $cache/notes.json; }
 journal() { journalctl --no-pager --quiet --lines 25 --unit swarmd.service; }
 
 # --- Installation
@@ -255,13 +257,15 @@ ufw_web() {
   fi
 }
 
-# rich_rules open|close RULE…: changes the files and the running firewall, because a reload would drop Docker's rules.
+# rich_rules open|close BINDING RULE…: for the default zone, and for zones with such a binding.
+# It changes the files and the running firewall, because a reload would drop Docker's rules.
 rich_rules() {
   if [ "$1" = open ]; then verb=add; else verb=remove; fi
-  shift
+  zones=$(firewall-cmd --get-active-zones | awk -v binding="$2" '/^[^ ]/ { zone = $1 } /^ / && $1 ~ binding { print zone }')
+  shift 2
   for rule; do shift; set -- "$@" "--$verb-rich-rule=$rule accept"; done
   default=$(firewall-cmd --get-default-zone)
-  for zone in $(firewall-cmd --get-active-zones | awk '/^[^ ]/ { print $1 }' | grep -vxF -e docker -e "$default") "$default"; do
+  for zone in $(echo "$zones" | uniq | grep -vxF -e docker -e "$default") "$default"; do
     firewall-cmd --quiet --permanent --zone "$zone" "$@" >&2
     firewall-cmd --quiet --zone "$zone" "$@" >&2
   done
@@ -272,14 +276,15 @@ firewalld_peer() {
   from="rule priority=-$priority family=$family source address=$2"
   tcp=$(echo "$3" | tr , ' ')
   udp=$(echo "$4" | tr , ' ')
-  set -- "$1"
+  set -- "$1" 'interfaces|sources'
   for port in $tcp; do set -- "$@" "$from port port=$port protocol=tcp"; done
   for port in $udp; do set -- "$@" "$from port port=$port protocol=udp"; done
   rich_rules "$@" "$from protocol value=esp"
 }
 
+# A zone of sources may be a list of blocked clients.
 firewalld_web() {
-  rich_rules "$1" "rule priority=$priority port port=${2%,*} protocol=tcp" "rule priority=$priority port port=${2#*,} protocol=tcp"
+  rich_rules "$1" interfaces "rule priority=$priority port port=${2%,*} protocol=tcp" "rule priority=$priority port port=${2#*,} protocol=tcp"
 }
 
 # --- Probes and membership

@@ -15,14 +15,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_hosts::removal::{self, Leaver, Plan, Request};
 use swarm_hosts::{Cluster, Member, Membership};
+use swarm_model::Availability;
 use swarm_proto::v1;
 
 pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError> {
     let mut fleet = Fleet::of_selection(selection, args.approval).await?;
     let (client, cluster) = fleet.read_cluster().await.map_err(|error| fleet.give_up([error]))?;
     let leaver = find(&fleet, &cluster, &args.node).map_err(|error| fleet.give_up([error]))?;
-    let drain_problems = match leaver.member.as_ref().filter(|member| member.is_ready()) {
-        Some(member) => Drain::read(&client, &member.id).await?.problems_besides_volumes(),
+    let other_losses = match &leaver.member {
+        Some(member) => losses(&client, member).await?,
         None => Vec::new(),
     };
     let ssh_addresses = match &leaver.destination {
@@ -33,7 +34,7 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
         leaver: &leaver,
         hosts: &fleet.hosts,
         cluster: &cluster,
-        drain_problems: &drain_problems,
+        other_losses: &other_losses,
         sites: &sites(&client).await?,
         ssh_addresses: &ssh_addresses,
         is_forced: args.force,
@@ -55,6 +56,15 @@ fn find(fleet: &Fleet, cluster: &Cluster, reference: &str) -> Result<Leaver, Cli
         _ => Err(CliError::Failed(format!("\"{reference}\" can mean several hosts"))
             .with_help("use the node's ID from `swarmctl node ls`")),
     }
+}
+
+async fn losses(client: &Client, member: &Member) -> Result<Vec<String>, CliError> {
+    const TOO_OLD: &str =
+        "the managers are too old to say which services depend on it (`swarmctl host upgrade` fixes that)";
+    let request = v1::GetDrainRequest { node: member.id.clone(), checks_removal: true, followed: Vec::new() };
+    let check =
+        call_if_known(DEADLINE, client.control().get_drain(request)).await?.and_then(|drain| drain.removal);
+    Ok(check.map_or_else(|| vec![TOO_OLD.into()], |check| check.losses))
 }
 
 async fn sites(client: &Client) -> Result<BTreeMap<String, BTreeSet<IpAddr>>, CliError> {
@@ -80,27 +90,20 @@ struct Removal<'a> {
 impl Removal<'_> {
     async fn take_out(&mut self, client: &Client) -> Result<(), CliError> {
         let Some(member) = &self.leaver.member else { return self.leave().await };
+        if self.plan.drains {
+            self.drain(client, member).await?;
+        }
         if let Some(successor) = &self.plan.successor {
             cluster::promote(client, successor).await?;
             self.fleet.refresh().await?;
         }
         let client = &self.fleet.connect(Some(&member.id)).await?;
-        if self.plan.drains {
-            self.drain(client, member).await?;
-        }
         cluster::demote(client, member).await?;
         self.leave().await?;
         cluster::remove(client, member, self.is_forced).await
     }
 
     async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
-        let set_availability = |to: v1::Availability| {
-            cluster::update(
-                client,
-                &member.id,
-                v1::UpdateNodeRequest { availability: to.into(), ..Default::default() },
-            )
-        };
         // A deploy may have put data here while the plan waited for approval.
         let now = cluster::read_for_plan(client).await?;
         if now.member(&member.id).is_some_and(|now| !now.volumes.is_subset(&member.volumes)) {
@@ -111,22 +114,25 @@ impl Removal<'_> {
         }
         progress(&member.name, "move its tasks to other nodes");
         let drain = Drain::read(client, &member.id).await?;
-        set_availability(v1::Availability::Drain).await?;
-        match drain.wait(client, None).await {
-            Err(error) if error.exit_code() != exit::FAILED => Err(error),
-            Err(error) if self.is_forced => {
-                say(&format!("warning: {}", error.without_help()));
-                Ok(())
-            }
-            Err(error) => {
-                progress(&member.name, "take tasks again, because the drain has failed");
-                set_availability(member.availability.into()).await?;
-                Err(error
-                    .without_help()
-                    .with_help("fix the causes above, or give up these tasks with `--force`"))
-            }
-            Ok(()) => Ok(()),
+        cluster::set_availability(client, member, Availability::Drain).await?;
+        let error = match drain.wait(client, None).await {
+            Err(error) if error.exit_code() == exit::FAILED => error.without_help(),
+            result => return result,
+        };
+        if self.is_forced {
+            say(&format!("warning: {error}"));
+            return Ok(());
         }
+        let error = error.with_help("fix the causes above, or give up these tasks with `--force`");
+        if member.availability == Availability::Drain {
+            return Err(error.with_help(format!(
+                "the node stays drained; `swarmctl node update --availability active {}` undoes that",
+                member.name
+            )));
+        }
+        progress(&member.name, "undo the drain, because it has failed");
+        cluster::set_availability(client, member, member.availability).await?;
+        Err(error)
     }
 
     async fn leave(&self) -> Result<(), CliError> {

@@ -17,8 +17,10 @@ use tokio::time::{sleep, timeout};
 
 const LIBRARY: &str = include_str!("remote.sh");
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// Includes the wait for apt's lock. ssh notices a lost host much earlier.
-const CALL_DEADLINE: Duration = Duration::from_secs(40 * 60);
+/// For a host that hangs. ssh notices a lost one much earlier.
+const QUERY_DEADLINE: Duration = Duration::from_secs(150);
+/// Includes the wait for apt's lock.
+const STEP_DEADLINE: Duration = Duration::from_secs(40 * 60);
 /// The largest output is a package.
 pub const MAX_OUTPUT_BYTES: u64 = 1 << 30;
 const PASSWORD_ATTEMPTS: usize = 3;
@@ -66,14 +68,16 @@ impl Session {
     }
 
     async fn ask_for_password(&self, last: Option<&str>) -> Result<String, CliError> {
-        let rejected = |cause: &str| CliError::NotPermitted(format!("{}: {cause}", self.destination));
+        let about = |cause: &str| format!("{}: {cause}", self.destination);
         let hint = if last.is_some() { " (Enter repeats the last one)" } else { "" };
         for _ in 0..PASSWORD_ATTEMPTS {
             let Some(typed) =
                 passphrase::ask_hidden(&format!("sudo password for {}{hint}: ", self.destination)).await?
             else {
-                return Err(rejected("sudo needs a password, and there is no terminal to ask for it")
-                    .with_help("log in as root, or as a user with sudo that needs no password"));
+                return Err(CliError::Usage(about(
+                    "sudo needs a password, and there is no terminal to ask for it",
+                ))
+                .with_help("log in as root, or as a user with sudo that needs no password"));
             };
             let typed = typed.trim_end_matches(['\r', '\n']);
             let password = last.filter(|_| typed.is_empty()).unwrap_or(typed);
@@ -82,7 +86,7 @@ impl Session {
             }
             say("sudo has rejected that.");
         }
-        Err(rejected("sudo has rejected the user or the password")
+        Err(CliError::NotPermitted(about("sudo has rejected the user or the password"))
             .with_help("check that `sudo sh` works there"))
     }
 
@@ -97,14 +101,25 @@ impl Session {
 
     /// Returns the function's output. It reads `upload` from descriptor 4.
     pub async fn exchange(&self, words: &[&str], upload: &[u8]) -> Result<Vec<u8>, CliError> {
+        self.exchange_within(STEP_DEADLINE, words, upload).await
+    }
+
+    async fn exchange_within(
+        &self,
+        deadline: Duration,
+        words: &[&str],
+        upload: &[u8],
+    ) -> Result<Vec<u8>, CliError> {
         let words = words.iter().map(|word| quote(word)).collect::<Result<Vec<_>, _>>()?.join(" ");
         let mut shell = self.shell.lock().await;
         let line = format!("reply {} {words}", shell.marker);
-        shell.request(&line, upload).await
+        shell.request(&line, upload, deadline).await
     }
 
     pub async fn call(&self, words: &[&str]) -> Result<String, CliError> {
-        Ok(String::from_utf8_lossy(&self.exchange(words, &[]).await?).trim().to_owned())
+        Ok(String::from_utf8_lossy(&self.exchange_within(QUERY_DEADLINE, words, &[]).await?)
+            .trim()
+            .to_owned())
     }
 
     /// With a list of further arguments.
@@ -117,8 +132,9 @@ impl Session {
         self.call(&words.iter().copied().chain(more.iter().map(String::as_str)).collect::<Vec<_>>()).await
     }
 
+    /// For a step, which may take long.
     pub async fn run(&self, words: &[&str]) -> Result<(), CliError> {
-        self.call(words).await.map(drop)
+        self.exchange(words, &[]).await.map(drop)
     }
 
     /// For a function that prints `yes` or nothing.
@@ -154,7 +170,7 @@ impl Shell {
 
     async fn load_library(&mut self) -> Result<(), CliError> {
         let line = format!(r#"eval "$(head -c {})"; reply {} true"#, LIBRARY.len(), self.marker);
-        self.request(&line, LIBRARY.as_bytes()).await.map(drop)
+        self.request(&line, LIBRARY.as_bytes(), QUERY_DEADLINE).await.map(drop)
     }
 
     async fn become_root(&mut self, way: &WayToRoot) -> Result<(), CliError> {
@@ -176,18 +192,22 @@ impl Shell {
         }
     }
 
-    async fn request(&mut self, line: &str, data: &[u8]) -> Result<Vec<u8>, CliError> {
+    async fn request(&mut self, line: &str, data: &[u8], deadline: Duration) -> Result<Vec<u8>, CliError> {
         let lost = CliError::Unavailable(format!("{}: the host has stopped responding", self.destination));
         if std::mem::replace(&mut self.is_in_call, true) {
             return Err(lost);
         }
         let [output, errors, code] =
-            timeout(CALL_DEADLINE, self.round_trip(line, data)).await.map_err(|_| lost)??;
+            timeout(deadline, self.round_trip(line, data)).await.map_err(|_| lost)??;
         self.is_in_call = false;
+        let errors = String::from_utf8_lossy(&errors);
         if code == b"0" {
+            for warning in errors.lines().filter_map(|line| line.strip_prefix("warning: ")) {
+                say(&format!("warning: {}: {warning}", self.destination));
+            }
             return Ok(output);
         }
-        Err(failure(&String::from_utf8_lossy(&errors)).with_context(&self.destination.to_string()))
+        Err(failure(&errors).with_context(&self.destination.to_string()))
     }
 
     async fn round_trip(&mut self, line: &str, data: &[u8]) -> Result<[Vec<u8>; 3], CliError> {

@@ -1,6 +1,6 @@
 //! `host init` and `host add`: prepare the hosts in parallel, find their network, join them, and promote some.
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, write_notes};
 use super::inventory::Inventory;
 use super::packages::{self, Contents};
 use super::report::{self, progress};
@@ -17,10 +17,12 @@ use futures::future::join_all;
 use std::net::IpAddr;
 use std::time::Duration;
 use swarm_hosts::setup::{self, Entry, HostPlan, Plan, Preparation, Request, Roles};
-use swarm_hosts::{Cluster, Host, Member, Network, PackageChoice};
+use swarm_hosts::{Cluster, Host, Inheritance, Network, Notes, PackageChoice};
 use swarm_model::Role;
 use swarm_proto::v1;
 
+/// The start of the codes of findings about sites.
+const ROUTE_FINDINGS: &str = "route-";
 const TOKEN_TTL_MS: u64 = 10 * 60_000;
 /// A node that has just joined may still be setting up its network.
 const FINDINGS_WAIT: Duration = Duration::from_secs(15);
@@ -79,7 +81,7 @@ async fn run(
         say(&format!("The context \"{name}\" is selected."));
     }
     finish(fleet, &plan, &client, &cluster).await.map_err(report::resumable)?;
-    print_addresses(&fleet.hosts).await
+    print_addresses(&fleet.hosts, &cluster).await
 }
 
 /// Afterward, every host of the plan is a member.
@@ -129,6 +131,9 @@ async fn prepare(
     contents: &Contents,
 ) -> Result<(), CliError> {
     let (host, session) = fleet.at(position)?;
+    if steps.entry.is_some() {
+        write_notes(session, &Notes { inheritance: steps.inheritance.clone(), baseline: None }).await?;
+    }
     for preparation in &steps.preparations {
         if let Preparation::Install(choice) = preparation {
             contents.upload(&choice.package, host, session).await?;
@@ -158,7 +163,7 @@ async fn join(
 ) -> Result<(), CliError> {
     let (host, session) = fleet.at(position)?;
     progress(host.name(), format!("join at {address}"));
-    let token = client.persist(|| create_token(client, &steps.replaces)).await?;
+    let token = client.persist(|| create_token(client, steps.inheritance.as_ref())).await?;
     let cluster = client.persist(|| cluster::read(client)).await?;
     let managers =
         cluster.members.iter().filter_map(|member| member.voter).filter(|voter| voter.is_reachable);
@@ -167,12 +172,12 @@ async fn join(
     session.call_with(&command, managers.map(|voter| voter.address)).await.map(drop)
 }
 
-async fn create_token(client: &Client, replaced: &[Member]) -> Result<String, CliError> {
+async fn create_token(client: &Client, inheritance: Option<&Inheritance>) -> Result<String, CliError> {
     let request = v1::CreateJoinTokenRequest {
         role: v1::Role::Worker.into(),
         ttl_ms: TOKEN_TTL_MS,
         uses: 1,
-        labels: replaced.iter().flat_map(|former| former.labels.clone()).collect(),
+        labels: inheritance.iter().flat_map(|former| former.labels.clone()).collect(),
         request_id: request_id()?,
     };
     Ok(call(client.control().create_join_token(request)).await?.token)
@@ -180,33 +185,37 @@ async fn create_token(client: &Client, replaced: &[Member]) -> Result<String, Cl
 
 /// Promotes only after the daemons' own checks have passed, which also cover VXLAN and gossip toward the members.
 async fn finish(fleet: &Fleet, plan: &Plan, client: &Client, cluster: &Cluster) -> Result<(), CliError> {
-    let mut ids = Vec::new();
-    let mut promoted = Vec::new();
+    let mut given = Vec::new();
     for (position, host) in fleet.hosts.iter().enumerate().filter(|(_, host)| host.is_given) {
         let member = cluster
             .member_on(host)
             .ok_or_else(|| CliError::Failed(format!("{} has not joined", host.destination)))?;
         cluster::wait_until_ready(client, &member.id).await?;
-        ids.push(member.id.clone());
-        promoted.extend(plan.hosts.get(&position).is_some_and(|steps| steps.is_promoted).then_some(member));
+        given.push((position, member));
     }
+    let ids: Vec<String> = given.iter().map(|(_, member)| member.id.clone()).collect();
     let health = cluster::eventually(FINDINGS_WAIT, async || check_health(client, &ids).await).await;
-    for member in promoted.into_iter().filter(|_| health.is_ok()) {
-        cluster::promote(client, member).await?;
+    for (position, member) in given.into_iter().filter(|_| health.is_ok()) {
+        let Some(steps) = plan.hosts.get(&position) else { continue };
+        if steps.is_promoted {
+            cluster::promote(client, member).await?;
+        }
+        if steps.inheritance.is_some() {
+            write_notes(fleet.at(position)?.1, &Notes::default()).await?;
+        }
     }
     client.persist(|| doctor::summarize(client)).await?;
     health
 }
 
-/// Problems of the whole cluster, such as a failing service, say nothing about these nodes.
+/// A failing service says nothing about these nodes, and their web ports may be open only to a load balancer.
 async fn check_health(client: &Client, ids: &[String]) -> Result<(), CliError> {
     let request = v1::ExamineRequest { references: ids.to_vec() };
     let findings =
         client.read(request, |request| async { client.control().examine(request).await }).await?.findings;
-    match findings
-        .into_iter()
-        .find(|finding| finding.node.is_some() && finding.severity() == v1::Severity::Broken)
-    {
+    let mut of_nodes =
+        findings.iter().filter(|finding| finding.node.is_some() && !finding.code.starts_with(ROUTE_FINDINGS));
+    match of_nodes.find(|finding| finding.severity() == v1::Severity::Broken) {
         Some(finding) => {
             Err(CliError::Failed(format!("the hosts have joined, but do not work yet: {}", finding.what)))
         }
@@ -214,26 +223,25 @@ async fn check_health(client: &Client, ids: &[String]) -> Result<(), CliError> {
     }
 }
 
-/// Behind NAT, a host does not know its public address, so the one that ssh uses is shown.
-async fn print_addresses(hosts: &[Host]) -> Result<(), CliError> {
+async fn print_addresses(hosts: &[Host], cluster: &Cluster) -> Result<(), CliError> {
+    let edges = hosts
+        .iter()
+        .filter(|host| host.is_given && cluster.member_on(host).is_some_and(|member| member.is_edge));
+    let Some(width) = edges.clone().map(|host| host.name().len()).max() else { return Ok(()) };
     print("Point the DNS records of your sites at these addresses:\n")?;
-    let width = hosts.iter().map(|host| host.name().len()).max().unwrap_or(0);
-    for host in hosts.iter().filter(|host| host.is_given) {
-        let mut addresses = host.public_addresses();
-        if !addresses.iter().any(IpAddr::is_ipv4) {
-            addresses.extend(
-                network::resolve(&ssh::real_host(&host.destination).await)
-                    .await
-                    .into_iter()
-                    .filter(IpAddr::is_ipv4),
-            );
-        }
-        let shown: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
-        print(&format!(
-            "  {:width$}   {}\n",
-            host.name(),
-            if shown.is_empty() { "(unknown)".into() } else { shown.join(", ") }
-        ))?;
+    for host in edges {
+        print(&format!("  {:width$}   {}\n", host.name(), public_addresses(host).await))?;
     }
     Ok(())
+}
+
+/// Behind NAT, a host does not know its public address, so the one that ssh uses is shown.
+async fn public_addresses(host: &Host) -> String {
+    let mut addresses = host.public_addresses();
+    if !addresses.iter().any(IpAddr::is_ipv4) {
+        let dialed = network::resolve(&ssh::real_host(&host.destination).await).await;
+        addresses.extend(dialed.into_iter().filter(|ip| ip.is_ipv4() && !ip.is_loopback()));
+    }
+    let shown: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
+    if shown.is_empty() { "(unknown)".into() } else { shown.join(", ") }
 }

@@ -1,27 +1,23 @@
 //! `host upgrade`: uploads to all hosts, and then restarts one daemon at a time.
 
 use super::cluster::{self, HEALTH_WAIT, eventually};
-use super::fleet::{Fleet, node_info};
+use super::fleet::{Fleet, node_info, write_notes};
+use super::health::{Watch, route_urls};
 use super::packages::{self, Contents, with_journal};
 use super::report::{self, progress};
-use super::session::Session;
 use crate::args::connection::Selection;
 use crate::args::host::HostUpgradeArgs;
 use crate::args::swarm::{BackupArgs, PassphraseArgs};
-use crate::client::{Client, DEADLINE, call, call_if_known};
+use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::stdio::{print, say};
 use crate::verbs::passphrase::{self, UNLOCK_KEY};
 use crate::verbs::{confirm, swarm};
 use futures::future::join_all;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 use swarm_hosts::upgrade::{self, Plan, Request, Step, Turn};
-use swarm_hosts::{Cluster, Host, Membership};
+use swarm_hosts::{Baseline, Cluster, Host, Member, Membership, Notes};
 use swarm_proto::v1::{self, RouteState};
-
-/// A new daemon must stay healthy for this long.
-const MONITOR_TIME: Duration = Duration::from_secs(5);
 
 pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), CliError> {
     let offered = packages::list(&args.packages)?;
@@ -32,7 +28,7 @@ pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), Cli
     }
     let (client, cluster) = reading.ok().unzip();
     let broken_routes = match &client {
-        Some(client) => routes_in(client, RouteState::Unreachable).await?,
+        Some(client) => route_urls(client, |state| state != RouteState::Works).await?,
         None => Vec::new(),
     };
     let request = Request {
@@ -51,9 +47,9 @@ pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), Cli
     if plan.needs_unlock_key {
         upgrade.unlock_key(client.as_ref()).await?;
     }
-    upgrade.back_up(client.as_ref(), &plan).await?;
+    upgrade.back_up(client.as_ref()).await?;
     upgrade.carry_out(plan, &contents, cluster.as_ref()).await.map_err(report::resumable)?;
-    print("The upgrade is complete.\n")
+    print(if args.nodes.is_empty() { "All nodes are upgraded.\n" } else { "The named nodes are upgraded.\n" })
 }
 
 struct Upgrade<'a> {
@@ -78,18 +74,11 @@ impl Upgrade<'_> {
         Ok(self.unlock_key.insert(key).clone())
     }
 
-    async fn back_up(&self, client: Option<&Client>, plan: &Plan) -> Result<(), CliError> {
+    async fn back_up(&self, client: Option<&Client>) -> Result<(), CliError> {
         let proposed = format!("swarm-{}.backup", swarm_model::rfc3339(swarm_os::now_ms()).replace(':', ""));
         let may_ask = client.is_some() && !self.args.approval.yes;
         let file = match &self.args.backup {
-            Some(file) if plan.is_resumed && file.exists() => {
-                say(&format!(
-                    "note: the upgrade has begun already, so the backup in {} is kept",
-                    file.display()
-                ));
-                return Ok(());
-            }
-            Some(file) => file.clone(),
+            Some(file) => unused_name(file),
             None if may_ask
                 && confirm::ask(&format!("Back up the cluster's state to {proposed} first?")).await =>
             {
@@ -114,29 +103,40 @@ impl Upgrade<'_> {
         let (broken, mut waiting): (Vec<Step>, Vec<Step>) =
             plan.steps.into_iter().partition(|step| self.turn(step, planned) == Some(Turn::Broken));
         // The quorum may need all of them.
+        let mut restarted = Vec::new();
         for step in &broken {
-            self.restart(step).await?;
+            restarted.push((step, self.restart(step, Vec::new()).await?));
         }
         self.fleet.refresh().await?;
         let client = &eventually(HEALTH_WAIT, async || self.fleet.connect(None).await).await?;
-        for step in &broken {
-            self.await_health(client, step, &[]).await?;
+        for (step, baseline) in restarted {
+            self.await_health(client, step, &baseline).await?;
         }
         loop {
-            let cluster = eventually(HEALTH_WAIT, async || self.check_managers(client).await).await?;
             // The leader may have changed.
+            let cluster = client.persist(|| cluster::read(client)).await?;
             waiting.sort_by_key(|step| self.turn(step, Some(&cluster)));
             if waiting.is_empty() {
                 return self.check_completeness(&cluster);
             }
-            let step = waiting.remove(0);
-            if cluster.is_locked && self.turn(&step, Some(&cluster)) > Some(Turn::Worker) {
-                self.unlock_key(Some(client)).await?;
-            }
-            let routes = client.persist(|| routes_in(client, RouteState::Works)).await?;
-            self.restart(&step).await?;
-            self.await_health(client, &step, &routes).await?;
+            self.upgrade_working_host(client, &waiting.remove(0), &cluster).await?;
         }
+    }
+
+    async fn upgrade_working_host(
+        &mut self,
+        client: &Client,
+        step: &Step,
+        cluster: &Cluster,
+    ) -> Result<(), CliError> {
+        if cluster.is_locked && cluster.member_on(self.fleet.at(step.host)?.0).is_some_and(Member::is_manager)
+        {
+            self.unlock_key(Some(client)).await?;
+        }
+        eventually(HEALTH_WAIT, async || self.check_other_managers(client, step).await).await?;
+        let routes = client.persist(|| route_urls(client, |state| state == RouteState::Works)).await?;
+        let baseline = self.restart(step, routes).await?;
+        self.await_health(client, step, &baseline).await
     }
 
     fn turn(&self, step: &Step, cluster: Option<&Cluster>) -> Option<Turn> {
@@ -149,33 +149,39 @@ impl Upgrade<'_> {
         contents.upload(&choice.package, host, session).await
     }
 
-    async fn restart(&mut self, step: &Step) -> Result<(), CliError> {
+    async fn restart(&mut self, step: &Step, working_routes: Vec<String>) -> Result<Baseline, CliError> {
         let (host, session) = self.fleet.at(step.host)?;
+        let baseline = upgrade::baseline(host, working_routes);
         if let Some(choice) = &step.package {
             progress(host.name(), format!("install {}", choice.package));
-            packages::install(&choice.package, session).await.map_err(stopped_here)?;
+            write_notes(session, &Notes { baseline: Some(baseline.clone()), ..host.notes.clone() }).await?;
+            packages::install(&choice.package, session).await.map_err(|error| stopped_at(host, error))?;
         }
         if node_info(session).await?.is_some_and(|node| node.membership == Membership::Locked) {
             progress(host.name(), "unlock the manager");
             let key = self.unlock_key(None).await?;
             self.fleet.at(step.host)?.1.run(&["with_secret", &key, "unlock", "--key-file", "-"]).await?;
         }
+        Ok(baseline)
+    }
+
+    async fn check_other_managers(&self, client: &Client, step: &Step) -> Result<(), CliError> {
+        let (next, _) = self.fleet.at(step.host)?;
+        let cluster = cluster::read(client).await?;
+        upgrade::check_other_managers(next, &cluster).map_err(CliError::Unavailable)?;
+        let is_other =
+            |host: &Host| host.destination != next.destination && cluster.member_on(host).is_some();
+        for (host, session) in self.fleet.managers().filter(|(host, _)| is_other(host)) {
+            Watch { host, session, baseline: &Baseline::default() }.check_daemon(&cluster).await?;
+        }
         Ok(())
     }
 
-    async fn check_managers(&self, client: &Client) -> Result<Cluster, CliError> {
-        let cluster = cluster::read(client).await?;
-        upgrade::check_managers(&cluster).map_err(CliError::Unavailable)?;
-        for (host, session) in self.fleet.managers().filter(|(host, _)| cluster.member_on(host).is_some()) {
-            check_recovery(host, session, &cluster).await?;
-        }
-        Ok(cluster)
-    }
-
-    /// `routes` are those that worked before the restart.
-    async fn await_health(&self, client: &Client, step: &Step, routes: &[String]) -> Result<(), CliError> {
+    async fn await_health(&self, client: &Client, step: &Step, baseline: &Baseline) -> Result<(), CliError> {
         let (host, session) = self.fleet.at(step.host)?;
-        with_journal(monitor(client, host, session, routes).await, session).await.map_err(stopped_here)?;
+        let health = Watch { host, session, baseline }.monitor(client).await;
+        with_journal(health, session).await.map_err(|error| stopped_at(host, error))?;
+        write_notes(session, &Notes { baseline: None, ..host.notes.clone() }).await?;
         progress(host.name(), "healthy");
         Ok(())
     }
@@ -191,62 +197,14 @@ impl Upgrade<'_> {
     }
 }
 
-fn stopped_here(error: CliError) -> CliError {
-    error.with_help(
-        "no further host was upgraded; fix the cause, or pass working packages with `--packages DIR`",
-    )
+fn stopped_at(host: &Host, error: CliError) -> CliError {
+    let previous =
+        packages::previous_directory().map_or("DIR".into(), |directory| directory.display().to_string());
+    error.with_help(format!("no further host was upgraded; to go back on this one, run `swarmctl host upgrade --packages {previous} {}`", host.name()))
 }
 
-async fn monitor(client: &Client, host: &Host, session: &Session, routes: &[String]) -> Result<(), CliError> {
-    let pid = session.call(&["daemon_pid"]).await?;
-    let check = async || check_health(client, host, session, routes).await;
-    eventually(HEALTH_WAIT, &check).await?;
-    tokio::time::sleep(MONITOR_TIME).await;
-    eventually(HEALTH_WAIT, &check).await?;
-    match session.call(&["daemon_pid"]).await? == pid {
-        true => Ok(()),
-        false => {
-            Err(CliError::Failed(format!("{}: the new daemon has exited and was started again", host.name())))
-        }
-    }
-}
-
-async fn check_health(
-    client: &Client,
-    host: &Host,
-    session: &Session,
-    routes: &[String],
-) -> Result<(), CliError> {
-    check_recovery(host, session, &cluster::read(client).await?).await?;
-    match check_routes(client)
-        .await?
-        .iter()
-        .find(|route| routes.contains(&route.url) && route.state() != RouteState::Works)
-    {
-        Some(route) => {
-            Err(CliError::Failed(format!("{} has stopped working: {}", route.url, route.reasons.join(", "))))
-        }
-        None => Ok(()),
-    }
-}
-
-async fn check_recovery(host: &Host, session: &Session, cluster: &Cluster) -> Result<(), CliError> {
-    let now = node_info(session).await?.ok_or("swarmd does not respond");
-    let recovered = now.and_then(|now| upgrade::check_recovery(host, cluster, &now));
-    recovered.map_err(|cause| CliError::Failed(format!("{} is not healthy: {cause}", host.name())))
-}
-
-async fn check_routes(client: &Client) -> Result<Vec<v1::RouteCheck>, CliError> {
-    let checked =
-        call_if_known(DEADLINE, client.control().check_routes(v1::CheckRoutesRequest::default())).await?;
-    Ok(checked.unwrap_or_default().routes)
-}
-
-async fn routes_in(client: &Client, state: RouteState) -> Result<Vec<String>, CliError> {
-    Ok(check_routes(client)
-        .await?
-        .into_iter()
-        .filter(|route| route.state() == state)
-        .map(|route| route.url)
-        .collect())
+/// The file may be from last month's upgrade, or the only one from before an interrupted upgrade.
+fn unused_name(file: &Path) -> PathBuf {
+    let numbered = (2..).map(|number| PathBuf::from(format!("{}.{number}", file.display())));
+    [file.to_owned()].into_iter().chain(numbered).find(|path| !path.is_file()).unwrap_or_default()
 }

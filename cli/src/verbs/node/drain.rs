@@ -4,7 +4,7 @@ use crate::client::{Client, call};
 use crate::error::{CliError, list_help};
 use crate::render::service::slot_name;
 use crate::render::words::some_of;
-use crate::stdio::{print, print_warnings, say};
+use crate::stdio::{print, say};
 use crate::verbs::poller::Poller;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,15 +24,18 @@ pub struct Drain(v1::GetDrainResponse);
 impl Drain {
     /// Call this before the node is drained, so that no task leaves unseen.
     pub async fn read(client: &Client, node: &str) -> Result<Self, CliError> {
-        let request = v1::GetDrainRequest { node: node.to_owned(), followed: Vec::new() };
+        let request = v1::GetDrainRequest { node: node.to_owned(), ..Default::default() };
         let response = call(client.control().get_drain(request)).await;
         response.map(Self).map_err(|error| error.with_help_if_not_found(list_help::NODES))
     }
 
     pub fn warn_about_volumes(&self) {
         let host = &self.0.hostname;
-        for slot in self.0.slots.iter().filter(|slot| slot.volumes.is_empty() || slot.leaves_volumes) {
-            print_warnings(self.data_left_behind(slot).as_slice());
+        for slot in self.0.slots.iter().filter(|slot| !slot.left_behind.is_empty()) {
+            let (name, data) = (self.name(slot), slot.left_behind.join(", "));
+            if slot.volumes.is_empty() || slot.leaves_volumes {
+                say(&format!("warning: {name} has data that does not move with it: {data}"));
+            }
         }
         for slot in self.0.slots.iter().filter(|slot| !slot.volumes.is_empty()) {
             let (name, volumes) = (self.name(slot), slot.volumes.join(", "));
@@ -48,23 +51,6 @@ impl Drain {
                 say(&format!("help: `swarmctl volume move {volume} NODE` moves the data"));
             }
         }
-    }
-
-    /// The tasks that cannot run elsewhere, or would start there without some of their data.
-    pub fn problems_besides_volumes(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        for slot in &self.0.slots {
-            if slot.phase() == DrainPhase::Stuck && slot.volumes.is_empty() {
-                problems.push(format!("{}: {}", self.name(slot), slot.message));
-            }
-            problems.extend(self.data_left_behind(slot));
-        }
-        problems
-    }
-
-    fn data_left_behind(&self, slot: &v1::DrainSlot) -> Option<String> {
-        let data = slot.left_behind.join(", ");
-        (!data.is_empty()).then(|| format!("{} has data that does not move with it: {data}", self.name(slot)))
     }
 
     /// For `--dry-run`.
@@ -107,7 +93,11 @@ impl Drain {
             .slots
             .iter()
             .map(|slot| v1::DrainSlotRef { service: slot.service.clone(), slot: slot.slot });
-        let request = v1::GetDrainRequest { node: self.0.node.clone(), followed: followed.collect() };
+        let request = v1::GetDrainRequest {
+            node: self.0.node.clone(),
+            followed: followed.collect(),
+            checks_removal: false,
+        };
         let (poller, mut has_warned) = (Poller::every(POLL_INTERVAL), false);
         loop {
             match client

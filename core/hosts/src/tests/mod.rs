@@ -29,6 +29,7 @@ fn host_with(n: usize, report: &str) -> Host {
         facts: format!("{SYSTEM}\nhostname h{n}\n{}", report.replace(';', "\n")).parse().unwrap(),
         node: None,
         kept_package: None,
+        notes: Notes::default(),
         clock_offset_s: 0,
     }
 }
@@ -41,6 +42,7 @@ fn package(version: Version, build: u8) -> PackageChoice {
     let build = Digest::from_hex(&format!("{build:064}")).unwrap();
     let package = Package {
         version,
+        source_time_s: 1,
         machine: "x86_64".into(),
         format: Format::Deb,
         glibc: Version(2, 31, 0),
@@ -74,6 +76,7 @@ fn member(n: usize, is_manager: bool) -> Member {
         }),
         version: VERSION,
         labels: Default::default(),
+        is_edge: true,
         volumes: Default::default(),
     }
 }

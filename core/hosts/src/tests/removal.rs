@@ -27,7 +27,7 @@ impl Case {
             leaver: &found[0],
             hosts,
             cluster,
-            drain_problems: &[],
+            other_losses: &[],
             sites,
             ssh_addresses: &BTreeSet::new(),
             is_forced: self.is_forced,

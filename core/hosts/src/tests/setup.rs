@@ -147,3 +147,16 @@ fn host_that_may_be_in_another_cluster_is_not_touched() {
     hosts[1].node = None;
     assert_obstacles(planned(&hosts, &cluster, Roles::Given(None)), &["not running"]);
 }
+
+#[test]
+fn interrupted_replacement_keeps_the_role_and_the_labels() {
+    let (mut hosts, mut cluster) = cluster(3, 0);
+    cluster.members[2].state = NodeState::Down;
+    cluster.members[2].labels.insert("db".into(), "true".into());
+    hosts[2] = empty_host(3);
+    hosts[2].notes.inheritance =
+        planned(&hosts, &cluster, Roles::Given(None)).unwrap().hosts[&2].inheritance.clone();
+    cluster.members.pop();
+    let repeated = &planned(&hosts, &cluster, Roles::Given(None)).unwrap().hosts[&2];
+    assert!(repeated.is_promoted && repeated.inheritance.as_ref().unwrap().labels.contains_key("db"));
+}

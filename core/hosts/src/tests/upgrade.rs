@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::host::Replica;
-use crate::upgrade::{Request, check_recovery, plan};
+use crate::upgrade::{Request, baseline, check_recovery, plan};
 
 fn request<'a>(hosts: &'a [Host], cluster: &'a Cluster) -> Request<'a> {
     Request { hosts, cluster: Some(cluster), packages: &[], only: &[], broken_routes: &[] }
@@ -59,13 +59,34 @@ fn stopped_daemon_is_repaired_first_and_also_without_a_quorum() {
 
 #[test]
 fn repeated_upgrade_does_not_skip_the_failure_of_the_first() {
-    let (mut hosts, mut cluster) = cluster(1, 1);
-    let broken_routes = &["https://shop.test".into()];
-    assert_obstacles(order(Request { broken_routes, ..request(&hosts, &cluster) }), &[]);
+    let (mut hosts, cluster) = cluster(3, 1);
     upgrade(&mut hosts[1]);
-    assert_obstacles(order(Request { broken_routes, ..request(&hosts, &cluster) }), &["shop.test"]);
-    cluster.members[1].state = NodeState::Down;
-    assert_obstacles(order(request(&hosts, &cluster)), &["not Ready"]);
+    let before = baseline(&hosts[1], ["https://shop.test".into()].into());
+    hosts[1].notes.baseline = Some(before.clone());
+    assert_eq!(order(request(&hosts, &cluster)).unwrap(), [1, 3, 2, 0]);
+    assert_eq!(baseline(&hosts[1], Vec::new()), before);
+}
+
+#[test]
+fn only_manager_goes_back_only_from_a_version_that_has_never_worked() {
+    let (mut hosts, cluster) = cluster(1, 0);
+    hosts[0].node = None;
+    hosts[0].facts.swarmd.version = Some(Version(0, 13, 0));
+    assert_obstacles(order(Request { cluster: None, ..request(&hosts, &cluster) }), &["downgrade", "quorum"]);
+    hosts[0].notes.baseline = Some(Baseline { version: Some(VERSION), ..Baseline::default() });
+    assert_eq!(order(Request { cluster: None, ..request(&hosts, &cluster) }).unwrap(), [0]);
+}
+
+#[test]
+fn package_from_before_that_of_another_architecture_is_not_current() {
+    let (hosts, cluster) = cluster(1, 0);
+    let mut packages = [package(VERSION, 1), package(VERSION, 2)];
+    packages[1].package.machine = "aarch64".into();
+    packages[1].package.source_time_s += 1;
+    assert_obstacles(
+        plan(&Request { packages: &packages, ..request(&hosts, &cluster) }),
+        &["MACHINE=x86_64"],
+    );
 }
 
 #[test]
@@ -74,10 +95,10 @@ fn manager_has_recovered_only_with_a_session_and_a_current_log() {
     cluster.raft_applied = 9;
     let at =
         |raft_applied| NodeInfo { replica: Some(Replica { raft_applied }), ..hosts[1].node.clone().unwrap() };
-    assert_eq!(check_recovery(&hosts[1], &cluster, &at(9)), Ok(()));
-    assert_eq!(check_recovery(&hosts[1], &cluster, &at(8)), Err("its Raft log is not current"));
+    assert_eq!(check_recovery(&Baseline::default(), &cluster, &at(9)), Ok(()));
+    assert_eq!(check_recovery(&Baseline::default(), &cluster, &at(8)), Err("its Raft log is not current"));
     assert_eq!(
-        check_recovery(&hosts[1], &cluster, &NodeInfo { session_manager: String::new(), ..at(9) }),
+        check_recovery(&Baseline::default(), &cluster, &NodeInfo { session_manager: String::new(), ..at(9) }),
         Err("it is not Ready")
     );
 }

@@ -157,3 +157,26 @@ fn running_job_is_left_to_finish() {
         );
     }
 }
+
+#[test]
+fn removal_names_a_pinned_service_and_its_bind_mount_also_if_it_is_global() {
+    let losses = |cluster: &Cluster| {
+        Vec::from_iter(removal_losses(&cluster.state, cluster.state.node(&id(1)).unwrap()))
+    };
+    assert!(losses(&on_h1(1, "{}")).is_empty());
+    let template =
+        r#"{"ContainerSpec":{"Image":"db","Mounts":[{"Type":"bind","Source":"/srv/db","Target":"/data"}]}}"#;
+    for mode in [replicated(1).mode, ServiceMode::Global] {
+        let mut cluster = Cluster::new();
+        cluster.create(
+            1,
+            constrained(
+                StoredSpec { mode, template: template.into(), ..replicated(1) },
+                "node.hostname == h1",
+            ),
+        );
+        cluster.settle();
+        let found = losses(&cluster).join("\n");
+        assert!(found.contains("no other available node") && found.contains("/srv/db"), "{found}");
+    }
+}

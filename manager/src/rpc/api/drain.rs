@@ -6,7 +6,7 @@ use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
 use swarm_model::{Purpose, ServiceId};
 use swarm_os::now_ms;
-use swarm_planner::{DrainPhase, DrainSlot, drain_status};
+use swarm_planner::{DrainPhase, DrainSlot, drain_status, removal_losses};
 use swarm_proto::v1;
 use tonic::Status;
 
@@ -24,6 +24,9 @@ pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Ge
             node: node.id.to_string(),
             hostname: node.hostname.clone(),
             is_drained: node.is_drained(),
+            removal: request
+                .checks_removal
+                .then(|| v1::RemovalCheck { losses: Vec::from_iter(removal_losses(state, node)) }),
             slots: slots.into_iter().map(to_message).collect(),
         })
     })

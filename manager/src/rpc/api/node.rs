@@ -221,6 +221,7 @@ pub fn resolve(ctx: &ManagerContext, reference: &str, purpose: Purpose) -> Resul
 
 fn to_proto(state: &State, node: &Node, reachable: &ManagerReachability) -> v1::Node {
     let mut shown = v1::Node::from(node);
+    shown.is_edge = Some(state.is_edge_node(node));
     shown.tls = tls_status(state, node).into();
     if let (Some(wire), Some(manager)) = (&mut shown.manager, &node.manager) {
         wire.reachability = reachable.of(manager.raft_id).into();

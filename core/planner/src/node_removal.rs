@@ -1,0 +1,59 @@
+//! Forecasts what the cluster would lose with a node, besides its named volumes. A drain is undone later, so its forecast overlooks
+//! global services, idle jobs and routes.
+
+use crate::obstacle::{mismatch, unavailability};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use swarm_model::{Node, NodeState, Service, is_derived_job};
+use swarm_services::data_left_behind;
+use swarm_state::State;
+
+/// Sentences for operators. What has stopped with a node that is down is no further loss, but its data is.
+pub fn removal_losses(state: &State, node: &Node) -> BTreeSet<String> {
+    let mut losses = lost_data(state, node);
+    if node.status.state != NodeState::Ready {
+        return losses;
+    }
+    for service in state.services().filter(|service| runs_only_on(state, service, node)) {
+        losses.insert(format!("no other available node can run {}", service.spec.name));
+    }
+    let edges = state.edge_nodes().filter(|edge| edge.status.state == NodeState::Ready);
+    if state.edge().is_some() && edges.map(|edge| edge.id).eq([node.id]) {
+        losses.insert("it is the last edge node, so every site would go down".into());
+    }
+    if state
+        .endpoints_of(&node.id)
+        .any(|endpoint| !endpoint.is_router() && state.task_with(endpoint).is_none())
+    {
+        losses.insert(
+            "its standalone containers would lose the cluster's networks, and its sandboxes would stop"
+                .into(),
+        );
+    }
+    losses
+}
+
+fn runs_only_on(state: &State, service: &Service, node: &Node) -> bool {
+    let fits = |node: &Node| node.engine.is_some() && mismatch(state, &service.spec, node).is_none();
+    let mut others = state.nodes().filter(|other| other.id != node.id && unavailability(other).is_none());
+    !is_derived_job(&service.spec.labels) && fits(node) && !others.any(fits)
+}
+
+fn lost_data(state: &State, node: &Node) -> BTreeSet<String> {
+    let mut lost = BTreeSet::new();
+    for task in state.tasks_on(&node.id) {
+        let Some(service) = state.service(&task.service) else { continue };
+        if !task.status.state.is_final()
+            || (service.spec.mode.is_job() && !is_derived_job(&service.spec.labels))
+        {
+            let name = &service.spec.name;
+            lost.extend(
+                data_left_behind(service, task)
+                    .iter()
+                    .map(|data| format!("{name} has data that does not move with it: {data}")),
+            );
+        }
+    }
+    lost
+}
