@@ -101,6 +101,9 @@ fn context_warns_of_a_manager_out_of_reach_until_it_gets_another_address() {
             ensure!(updated.code == 0 && updated.stderr.is_empty(), "{updated}");
             Ok(())
         })?;
+        laptop
+            .ctl("context update prod -H unix:///run/none")?
+            .refused_naming(&[code::FAILED], &["identity"])?;
         w.host(1).kill()?;
         laptop.ctl("--context prod info")?.ok().map(drop)
     });

@@ -47,7 +47,7 @@ pub struct HostSetupArgs {
     #[arg(long, value_name = "NAME", value_parser = reference)]
     pub interface: Option<String>,
     /// Where to log in with ssh, as root or as a user with sudo; NAME replaces the hostname as the node's name
-    #[arg(value_name = "[NAME=][USER@]HOST[:PORT]", required = true)]
+    #[arg(value_name = "[NAME=][USER@]HOST[:PORT]", required = true, value_delimiter = ',')]
     pub destinations: Vec<NamedDestination>,
 }
 

@@ -78,10 +78,12 @@ pub async fn warn_without_failover(
     }
     let (silent, silent_given) =
         tokio::join!(unreachable(identity, advertised), unreachable(identity, given));
-    if !silent.is_empty() && given.len() - silent_given.len() < advertised.len() {
+    let all = advertised.len();
+    let reached = (all - silent.len()).max(given.len() - silent_given.len());
+    if reached < all {
+        let silent = silent.join(", ");
         say(&format!(
-            "warning: context \"{context}\" cannot fail over to managers that this host does not reach: {}",
-            silent.join(", ")
+            "warning: context \"{context}\" can use only {reached} of {all} managers; they advertise addresses that this host does not reach: {silent}"
         ));
         print_help(&format!(
             "if they have other addresses, run `swarmctl context update {context} -H tcp://HOST1,tcp://HOST2,…`"

@@ -56,6 +56,12 @@ async fn update(contexts: &Contexts, mut selection: Selection, name: &ContextNam
         selection.destination = Destination::Context(name.clone());
     }
     let mut target = Target::resolve(selection)?;
+    if before.identity.is_some() && !matches!(target.host, Host::Managers(_)) {
+        return Err(CliError::Failed(format!(
+            "context \"{name}\" would lose its identity, of which it may have the only copy"
+        ))
+        .with_help("create another context for these addresses"));
+    }
     target.identity = target.identity.or(before.identity.clone().map(Identity::Loaded));
     store(contexts, name, &target, Some(before)).await
 }

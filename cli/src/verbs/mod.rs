@@ -37,11 +37,16 @@ use crate::error::CliError;
 use swarm_model::Driver;
 use swarm_proto::v1::SecretOrConfigKind;
 
+fn changes_membership(command: &Command) -> bool {
+    use Command::{Init, Join, Leave, Rejoin, Restore, Unlock};
+    matches!(command, Init(_) | Join(_) | Leave(_) | Rejoin(_) | Restore(_) | Unlock(_))
+}
+
 /// Some commands need one host's daemon, and those about sandboxes must also run on that host.
 fn can_serve(target: &Target, command: &Command) -> bool {
-    use Command::{Init, Join, Leave, Network, Rejoin, Restore, Sandbox, SandboxAlias, Unlock};
+    use Command::{Network, Sandbox, SandboxAlias};
     match command {
-        Init(_) | Join(_) | Leave(_) | Rejoin(_) | Restore(_) | Unlock(_) => target.is_one_daemon(),
+        _ if changes_membership(command) => target.is_one_daemon(),
         Network(NetworkCommand::Create(args)) => args.driver == Driver::Overlay || !target.is_remote(),
         Sandbox(_)
         | SandboxAlias(_)
@@ -59,7 +64,12 @@ fn target_for(selection: &Selection, command: &Command) -> Result<Target, CliErr
     };
     // Checked first, so that no file is read for a command that cannot work.
     if !can_serve(&target, command) {
-        return Err(service_hint::add(target.local_only_error(), command));
+        let error = service_hint::add(target.local_only_error(), command);
+        return Err(if changes_membership(command) {
+            error.with_help("or reach that host with `-H ssh://USER@HOST`")
+        } else {
+            error
+        });
     }
     Ok(target)
 }

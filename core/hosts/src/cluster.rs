@@ -50,8 +50,17 @@ pub struct Member {
     pub version: Version,
     pub labels: Labels,
     pub is_edge: bool,
+    pub duties: Duties,
+}
+
+/// What depends on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Duties {
     /// Those whose current data it holds.
     pub volumes: BTreeSet<String>,
+    /// What else the cluster would lose with it, as sentences.
+    pub other_losses: Vec<String>,
+    pub must_stay_worker: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

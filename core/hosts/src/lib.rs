@@ -30,7 +30,7 @@ mod tests;
 pub mod upgrade;
 mod version;
 
-pub use cluster::{Cluster, Member, Ports, Voter};
+pub use cluster::{Cluster, Duties, Member, Ports, Voter};
 pub use destination::{NamedDestination, SshDestination};
 pub use facts::Facts;
 pub use firewall::FirewallChange;

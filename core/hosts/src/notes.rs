@@ -7,7 +7,10 @@ use serde::{Deserialize, Serialize};
 use swarm_model::Labels;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Notes {
+    /// Until the new node has passed its checks. It tells this pause from an operator's.
+    pub joins_paused: bool,
     /// From before its former record is deleted, until the new node has its role.
     pub inheritance: Option<Inheritance>,
     /// From before an upgrade restarts the daemon, until that has passed its checks.

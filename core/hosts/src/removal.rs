@@ -78,8 +78,6 @@ pub struct Request<'a> {
     pub leaver: &'a Leaver,
     pub hosts: &'a [Host],
     pub cluster: &'a Cluster,
-    /// What the cluster says that it would lose besides volumes, as sentences.
-    pub other_losses: &'a [String],
     /// The names of the sites, and the addresses that they resolve to.
     pub sites: &'a BTreeMap<String, BTreeSet<IpAddr>>,
     /// What its ssh destination resolves to. Behind NAT, the host does not know that address.
@@ -149,7 +147,7 @@ impl Request<'_> {
         }
         let workers = staying.members.iter().filter(|member| member.is_ready() && !member.is_manager());
         workers
-            .filter(|worker| self.is_way_in(worker))
+            .filter(|worker| self.is_way_in(worker) && !worker.duties.must_stay_worker)
             .max_by_key(|worker| (worker.version, worker.availability == Availability::Active))
     }
 
@@ -163,7 +161,7 @@ impl Request<'_> {
         } else if working.is_empty() && down.is_empty() {
             (
                 "it is the last manager".into(),
-                "add another host first; to delete the cluster, run `swarmctl leave --force` on this one",
+                "add another with `swarmctl host add --role manager`; to delete the cluster, run `swarmctl leave --force` on this one",
             )
         } else if working.len() < majority(working.len() + down.len()) {
             let down = listed(down.iter().map(|manager| &manager.name));
@@ -189,16 +187,21 @@ impl Request<'_> {
             Obstacle::new(&member.name, cause, format!("{help}, or accept that with `--force`"))
         };
         let mut found = Vec::new();
-        if !member.volumes.is_empty() {
+        if !member.duties.volumes.is_empty() {
             let help = if member.is_ready() {
                 "move each with `swarmctl volume move NAME NODE`, save it with `volume export`"
             } else {
                 "bring the host back"
             };
-            found.push(loss(format!("the cluster would lose the volumes {}", listed(&member.volumes)), help));
+            found.push(loss(
+                format!("the cluster would lose the volumes {}", listed(&member.duties.volumes)),
+                help,
+            ));
         }
         found.extend(
-            self.other_losses
+            member
+                .duties
+                .other_losses
                 .iter()
                 .map(|problem| loss(problem.clone(), "let another node take that over first")),
         );
@@ -265,7 +268,7 @@ impl Request<'_> {
 
     fn warnings(&self, staying: &Cluster, plan: &Plan) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.leaver.member.as_ref().and_then(lost_volumes_warning));
-        warnings.extend_from_slice(self.other_losses);
+        warnings.extend(self.leaver.member.iter().flat_map(|member| member.duties.other_losses.clone()));
         for (site, addresses) in self.sites {
             let own = listed(addresses.iter().filter(|ip| self.has_address(**ip)));
             let is_direct = addresses.iter().any(|ip| self.hosts.iter().any(|host| host.has_address(*ip)));

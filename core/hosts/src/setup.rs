@@ -1,6 +1,6 @@
 //! Plans `host init` and `host add`, which differ only in who becomes a manager.
 //!
-//! Every host but the founder joins as a worker, so that one that the others cannot reach never counts toward the quorum.
+//! Every host but the founder joins as a paused worker, so that one that the others cannot reach gets no task and no vote.
 
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
@@ -15,7 +15,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use swarm_model::{Role, is_dns_name, is_localhost};
+use swarm_model::{Availability, Role, is_dns_name, is_localhost};
 
 pub struct Request<'a> {
     pub hosts: &'a [Host],
@@ -52,6 +52,8 @@ pub struct HostPlan {
     /// Records of the host from before it was reinstalled, or left.
     pub replaces: Vec<Member>,
     pub inheritance: Option<Inheritance>,
+    /// It has joined paused, or will.
+    pub is_activated: bool,
     pub is_promoted: bool,
 }
 
@@ -113,14 +115,7 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     for (position, host) in request.hosts.iter().enumerate() {
         if let Some(member) = request.cluster.member_on(host) {
             obstacles.extend(request.member_obstacle(host, member));
-            hosts.insert(
-                position,
-                HostPlan {
-                    preparations: Vec::from_iter(access(host)),
-                    inheritance: request.inheritance(host, &[]),
-                    ..HostPlan::default()
-                },
-            );
+            hosts.insert(position, request.plan_member(host, member));
         } else if !host.is_given {
             continue;
         } else if let Some(obstacle) = request.foreign_membership(host) {
@@ -159,6 +154,11 @@ impl Request<'_> {
             (format!("it is already the node \"{}\"", member.name), "leave out the name".into())
         } else if self.roles == Roles::Given(Some(Role::Worker)) && member.role == Role::Manager {
             ("it is already a manager".into(), format!("run `swarmctl node demote {}`", member.name))
+        } else if self.roles == Roles::Given(Some(Role::Manager)) && is_bound_to_role(member) {
+            (
+                "a service may need it as a worker".into(),
+                format!("check the constraints, and run `swarmctl node promote {}`", member.name),
+            )
         } else {
             return None;
         };
@@ -177,6 +177,17 @@ impl Request<'_> {
         let help =
             format!("to stop its tasks and free it, run `swarmctl -H {} leave`", host.destination.url());
         Some(Obstacle::new(&host.destination, cause, help))
+    }
+
+    fn plan_member(&self, host: &Host, member: &Member) -> HostPlan {
+        HostPlan {
+            preparations: Vec::from_iter(access(host)),
+            inheritance: self.inheritance(host, &[]),
+            is_activated: host.is_given
+                && host.notes.joins_paused
+                && member.availability == Availability::Pause,
+            ..HostPlan::default()
+        }
     }
 
     fn plan_new_host(&self, host: &Host, entry: Entry, obstacles: &mut Vec<Obstacle>) -> HostPlan {
@@ -213,6 +224,7 @@ impl Request<'_> {
             entry: Some(entry),
             inheritance: self.inheritance(host, &replaces),
             replaces,
+            is_activated: entry == Entry::Join,
             is_promoted: false,
         }
     }
@@ -250,12 +262,17 @@ impl Request<'_> {
     }
 
     fn choose_managers(&self, plans: &mut BTreeMap<usize, HostPlan>, staying: &Cluster) {
-        let nodes = staying.present().count() + plans.values().filter(|plan| plan.entry.is_some()).count();
+        let nodes = staying.present().filter(|member| !is_bound_to_role(member)).count()
+            + plans.values().filter(|plan| plan.entry.is_some()).count();
         let wanted: usize = if nodes >= 3 { 3 } else { 1 };
         let mut vacancies = wanted.saturating_sub(staying.managers().count().max(1));
         for (position, host) in self.hosts.iter().enumerate().filter(|(_, host)| host.is_given) {
             let Some(plan) = plans.get_mut(&position) else { continue };
-            if plan.entry == Some(Entry::Found) || staying.member_on(host).is_some_and(Member::is_manager) {
+            if plan.entry == Some(Entry::Found)
+                || staying
+                    .member_on(host)
+                    .is_some_and(|member| member.is_manager() || is_bound_to_role(member))
+            {
                 continue;
             }
             let was_manager = plan.inheritance.as_ref().is_some_and(|former| former.is_manager);
@@ -266,6 +283,10 @@ impl Request<'_> {
             vacancies = vacancies.saturating_sub(plan.is_promoted.into());
         }
     }
+}
+
+fn is_bound_to_role(member: &Member) -> bool {
+    !member.is_manager() && member.duties.must_stay_worker
 }
 
 fn stopped(host: &Host) -> Obstacle {
@@ -327,9 +348,33 @@ impl Plan {
             self.describe_entry(position, host, plan, &mut outline);
         }
         outline.warnings.extend(best.clear_text_warning(&self.staying));
+        outline.warnings.extend(self.other_build_warning(hosts));
         let unreached = self.staying.present().filter(|member| self.staying.host_of(member, hosts).is_none());
         outline.warnings.extend(unreached.map(firewall_warning));
         outline
+    }
+
+    fn describe_member(&self, host: &Host, plan: &HostPlan, outline: &mut Outline) {
+        let name = host.name();
+        if plan.is_promoted {
+            outline.add(name, "become a manager");
+        }
+        if plan.is_activated {
+            outline.add(name, "begin to take tasks");
+        } else if host.is_given
+            && self.staying.member_on(host).is_some_and(|member| member.availability != Availability::Active)
+        {
+            outline.warnings.push(format!(
+                "{name} takes no tasks until you run `swarmctl node update --availability active {name}`"
+            ));
+        }
+    }
+
+    fn other_build_warning(&self, hosts: &[Host]) -> Option<String> {
+        let members = hosts.iter().filter(|host| self.staying.member_on(host).is_some());
+        let is_new = |choice: &&PackageChoice| !members.clone().any(|member| choice.package.runs_on(member));
+        let new = self.packages().find(is_new).filter(|_| !self.staying.members.is_empty())?;
+        Some(format!("no member runs {} yet", new.package))
     }
 
     fn describe_entry(&self, position: usize, host: &Host, plan: &HostPlan, outline: &mut Outline) {
@@ -344,12 +389,7 @@ impl Plan {
             );
             outline.warnings.extend(lost_volumes_warning(former));
         }
-        let Some(entry) = plan.entry else {
-            if plan.is_promoted {
-                outline.add(name, "become a manager");
-            }
-            return;
-        };
+        let Some(entry) = plan.entry else { return self.describe_member(host, plan, outline) };
         let verb = match entry {
             Entry::Found => "create the cluster",
             Entry::Join if plan.is_promoted => "join as a manager",
@@ -368,7 +408,7 @@ impl Plan {
 }
 
 pub(crate) fn lost_volumes_warning(member: &Member) -> Option<String> {
-    let volumes = listed(&member.volumes);
+    let volumes = listed(&member.duties.volumes);
     let consequence = "Their tasks wait until you run `swarmctl volume import`, `adopt` or `forget`";
     (!volumes.is_empty())
         .then(|| format!("the cluster loses the volumes of \"{}\": {volumes}. {consequence}", member.name))

@@ -132,8 +132,18 @@ impl Request<'_> {
             Some(cluster) if self.only.is_empty() => unreached_members(cluster, self.hosts),
             _ => self.only.iter().filter(|reference| !is_reached(reference)).collect(),
         };
-        let help = "if the context lacks it, run `swarmctl host add USER@HOST`; to skip it, name the hosts to upgrade";
-        names.iter().map(|name| Obstacle::new(name, "ssh reaches no such node", help)).collect()
+        names.iter().map(|name| self.explain_absence(name)).collect()
+    }
+
+    fn explain_absence(&self, name: &str) -> Obstacle {
+        if self
+            .cluster
+            .is_some_and(|cluster| !cluster.present().any(|member| member.name.eq_ignore_ascii_case(name)))
+        {
+            return Obstacle::new(name, "no node has this name", "`swarmctl node ls` lists the nodes");
+        }
+        let help = "fix its login, or give the context one with `swarmctl host add USER@HOST`; to skip it, name the hosts to upgrade";
+        Obstacle::new(name, "ssh has not reached this node", help)
     }
 
     /// A version that was installed but has never connected does not count, so a failed upgrade can be undone.

@@ -78,7 +78,7 @@ pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
 pub use lost::{is_node_lost, is_task_lost};
 pub use move_result::{MoveResult, move_result};
-pub use node_removal::removal_losses;
+pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 pub use open_requests::{BusyTasks, OpenRequests, RequestPoll};
 use pass::Pass;

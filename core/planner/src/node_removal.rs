@@ -5,18 +5,18 @@ use crate::obstacle::{mismatch, unavailability};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{Node, NodeState, Service, is_derived_job};
+use swarm_model::{Node, NodeState, Role, Service, is_derived_job};
 use swarm_services::data_left_behind;
 use swarm_state::State;
 
-/// Sentences for operators. What has stopped with a node that is down is no further loss, but its data is.
+/// Sentences for operators.
 pub fn removal_losses(state: &State, node: &Node) -> BTreeSet<String> {
     let mut losses = lost_data(state, node);
-    if node.status.state != NodeState::Ready {
-        return losses;
-    }
     for service in state.services().filter(|service| runs_only_on(state, service, node)) {
         losses.insert(format!("no other available node can run {}", service.spec.name));
+    }
+    if node.status.state != NodeState::Ready {
+        return losses;
     }
     let edges = state.edge_nodes().filter(|edge| edge.status.state == NodeState::Ready);
     if state.edge().is_some() && edges.map(|edge| edge.id).eq([node.id]) {
@@ -32,6 +32,20 @@ pub fn removal_losses(state: &State, node: &Node) -> BTreeSet<String> {
         );
     }
     losses
+}
+
+/// Whether a promotion would stop a task here, or leave a service without a node or without its data.
+pub fn must_stay_worker(state: &State, node: &Node) -> bool {
+    let promoted = Node { role: Role::Manager, ..node.clone() };
+    let needs_worker = |service: &&Service| {
+        mismatch(state, &service.spec, node).is_none() && mismatch(state, &service.spec, &promoted).is_some()
+    };
+    let runs_here =
+        |service: &Service| state.tasks_on(&node.id).any(|task| task.service == service.id && task.wanted);
+    let mut affected = state.services().filter(needs_worker);
+    affected.any(|service| {
+        runs_here(service) || !service.spec.local_volumes.is_empty() || runs_only_on(state, service, node)
+    })
 }
 
 fn runs_only_on(state: &State, service: &Service, node: &Node) -> bool {

@@ -5108,11 +5108,14 @@ pub struct GetDrainResponse {
     #[prost(message, optional, tag = "5")]
     pub removal: ::core::option::Option<RemovalCheck>,
 }
-/// What the cluster would lose with the node, besides its named volumes; sentences.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovalCheck {
+    /// what the cluster would lose with the node, besides its named volumes; sentences
     #[prost(string, repeated, tag = "1")]
     pub losses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// a service depends on its role, so it cannot take a manager's place
+    #[prost(bool, tag = "2")]
+    pub must_stay_worker: bool,
 }
 /// core/planner/src/drain.rs describes the fields.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -80,14 +80,14 @@ fn kill_when(laptop: &Project, server: &Host, condition: &str) -> Result<()> {
     laptop.host.sh(&format!("kill -9 {pid} $(pgrep -P {pid})")).map(drop)
 }
 
-/// All nodes must be Ready.
+/// All nodes must be Ready and Active.
 pub fn ensure_nodes(laptop: &Project, managers: &[&str], workers: &[&str]) -> Result<()> {
     let nodes = view::nodes(&laptop.ctl("node ls")?.ok()?)?;
     let names = |is_worker| {
         nodes.iter().filter(move |node| node.manager.is_empty() == is_worker).map(|node| &node.hostname)
     };
     ensure!(
-        nodes.iter().all(|node| node.status == "Ready")
+        nodes.iter().all(|node| node.status == "Ready" && node.availability == "Active")
             && names(false).eq(managers)
             && names(true).eq(workers),
         "{nodes:?}"

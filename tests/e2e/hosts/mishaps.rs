@@ -4,7 +4,7 @@ use super::laptop::{self, daemon_pid, ensure_nodes, firewall_rules, make_install
 use crate::code;
 use anyhow::{Result, ensure};
 use swarm_tests::project::Project;
-use swarm_tests::{Setup, World, eventually, scenario};
+use swarm_tests::{Output, Setup, World, eventually, scenario};
 
 const INIT: &str = "host init root@h1 admin@h2 third=root@h3";
 
@@ -35,22 +35,25 @@ fn refusals_change_nothing(w: &World, laptop: &Project) -> Result<()> {
     w.host(1).sh("test ! -e /var/cache/swarmd")?.ok().map(drop)
 }
 
+fn without_vxlan_to(w: &World, server: usize, command: impl Fn() -> Result<Output>) -> Result<Output> {
+    let rule =
+        format!("type filter hook forward priority 0; ip daddr {} udp dport 4789 drop;", w.host(server).ip);
+    w.wire.sh(&format!("nft 'table bridge provider {{ chain c {{ {rule} }}; }}'"))?.ok()?;
+    let output = command()?;
+    w.wire.sh("nft delete table bridge provider")?.ok()?;
+    Ok(output)
+}
+
 fn init_behind_a_providers_firewall(w: &World, laptop: &Project) -> Result<()> {
     let docker_pid = || w.host(3).systemctl("show --property MainPID docker")?.ok();
     let before = docker_pid()?;
-    let rule = format!("type filter hook forward priority 0; ip daddr {} udp dport 4789 drop;", w.host(2).ip);
-    w.wire.sh(&format!("nft 'table bridge provider {{ chain c {{ {rule} }}; }}'"))?.ok()?;
-    let blocked = laptop.ctl(&format!("{INIT} --yes"))?;
-    ensure!(
-        blocked.code == code::FAILED
-            && blocked.stderr.contains("h1, third: cannot reach h2 at 10.88.0.2, port 4789/udp\n"),
-        "{blocked}"
-    );
+    let cause = "h1, third: cannot reach h2 at 10.88.0.2, port 4789/udp\n";
+    without_vxlan_to(w, 2, || laptop.ctl(&format!("{INIT} --yes")))?
+        .refused_naming(&[code::FAILED], &[cause])?;
     ensure!(
         !firewall_rules(w.host(1))?.contains("2377"),
         "the firewall stays open to hosts that have not joined"
     );
-    w.wire.sh("nft delete table bridge provider")?.ok()?;
     laptop.ctl(&format!("{INIT} --yes"))?.ok()?;
     ensure!(docker_pid()? == before, "Docker was restarted");
     ensure_nodes(laptop, &["h1", "h2", "third"], &[])
@@ -89,8 +92,11 @@ fn replace_reinstalled_manager(w: &World, laptop: &Project) -> Result<()> {
         .ok()?;
     laptop.ctl("-H ssh://root@h1 info")?.refused_naming(&[code::REFUSED], &["host key has changed"])?;
     laptop.host.sh("rm /run/known")?.ok()?;
-    let output = laptop.ctl(&format!("{INIT} --yes"))?.ok()?;
-    ensure!(output.contains("replace the record of \"h1\""), "{output}");
+    let add = || laptop.ctl("host add --yes root@h1");
+    without_vxlan_to(w, 1, add)?.refused_naming(&[code::FAILED], &["4789"])?;
+    let waiting = laptop.ctl("node ls --filter role=worker")?.ok()?;
+    ensure!(waiting.contains("Pause"), "{waiting}");
+    add()?.ok()?;
     ensure!(laptop.ctl("node inspect h1")?.ok()?.contains("zone"), "the label is lost");
     ensure_nodes(laptop, &["h1", "h2", "third"], &[])
 }

@@ -174,9 +174,14 @@ fn explain(destination: &SshDestination, code: Option<i32>, messages: &[String])
     } else if ["Permission denied", "authentication failures"].into_iter().any(mentions) {
         CliError::NotPermitted(cause).with_help(check)
     } else if code == Some(crate::error::exit::NOT_PERMITTED.into()) {
-        CliError::NotPermitted(cause).with_help("log in as root, or add the user to the group `swarm` there")
+        CliError::NotPermitted(cause).with_help(
+            "log in as root, or join the group `swarm` there, as `swarmctl host init` does for you",
+        )
     } else if code == Some(COMMAND_NOT_FOUND) {
         CliError::Unavailable(cause).with_help("set up the host with `swarmctl host init` or `host add`")
+    } else if mentions("Connection refused") {
+        CliError::Unavailable(format!("{cause} (sshd is down, or a firewall limits the rate of logins)"))
+            .with_help(check)
     } else if of_swarmctl.is_some() {
         CliError::Unavailable(cause).with_help("see `systemctl status swarmd` there")
     } else {

@@ -7,7 +7,7 @@ use crate::stdio::print_warnings;
 use crate::verbs::node::held_data::volume_names;
 use crate::verbs::poller::Poller;
 use std::time::Duration;
-use swarm_hosts::{Cluster, Member, Ports, Voter};
+use swarm_hosts::{Cluster, Duties, Member, Ports, Voter};
 use swarm_model::{Availability, NodeState};
 use swarm_proto::{enum_field, v1};
 
@@ -32,7 +32,7 @@ pub async fn eventually<T>(
     }
 }
 
-/// Without the members' volumes. Fails without a quorum.
+/// Without the members' duties. Fails without a quorum.
 pub async fn read(client: &Client) -> Result<Cluster, CliError> {
     let members = client.nodes().await?.into_iter().map(member).collect::<Option<_>>();
     let overview = client.overview().await?;
@@ -65,9 +65,23 @@ pub async fn read_for_plan(client: &Client) -> Result<Cluster, CliError> {
     let volumes =
         call_if_known(DEADLINE, client.control().list_volumes(request)).await?.unwrap_or_default().volumes;
     for member in &mut cluster.members {
-        member.volumes = volume_names(&member.id, &volumes);
+        member.duties = duties(client, &member.id, &volumes).await?;
     }
     Ok(cluster)
+}
+
+async fn duties(client: &Client, node: &str, volumes: &[v1::Volume]) -> Result<Duties, CliError> {
+    const TOO_OLD: &str =
+        "the managers are too old to say which services depend on it (`swarmctl host upgrade` fixes that)";
+    let request = v1::GetDrainRequest { node: node.to_owned(), checks_removal: true, followed: Vec::new() };
+    let check =
+        call_if_known(DEADLINE, client.control().get_drain(request)).await?.and_then(|drain| drain.removal);
+    let check = check.unwrap_or(v1::RemovalCheck { losses: vec![TOO_OLD.into()], must_stay_worker: true });
+    Ok(Duties {
+        volumes: volume_names(node, volumes),
+        other_losses: check.losses,
+        must_stay_worker: check.must_stay_worker,
+    })
 }
 
 fn ports(settings: &v1::ClusterSettings) -> Option<Ports> {
@@ -92,7 +106,7 @@ fn member(node: v1::Node) -> Option<Member> {
         version: node.version.parse().unwrap_or_default(),
         labels: node.labels.into_iter().collect(),
         is_edge: node.is_edge.unwrap_or(true),
-        volumes: Default::default(),
+        duties: Duties::default(),
     })
 }
 

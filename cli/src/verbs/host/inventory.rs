@@ -77,7 +77,7 @@ impl Inventory {
             return Err(CliError::Failed(format!(
                 "context \"{name}\" exists, and is not an ssh context of these hosts' cluster"
             ))
-            .with_help("choose another name, or use `swarmctl host add` to add the hosts to that cluster"));
+            .with_help("choose another name, add the hosts to that cluster with `swarmctl host add`, or run `swarmctl context rm` if it is gone"));
         }
         let names =
             [FIRST_NAME.to_owned()].into_iter().chain((2..).map(|number| format!("{FIRST_NAME}-{number}")));

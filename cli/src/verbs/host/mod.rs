@@ -17,13 +17,12 @@ mod upgrade;
 use crate::args::connection::Selection;
 use crate::args::host::HostCommand;
 use crate::error::{CliError, exit};
-use crate::stdio::say;
 
 pub async fn dispatch(selection: Selection, command: HostCommand) -> Result<(), CliError> {
     tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => {
-            say("Interrupted. Each host finishes its current step. Repeat the command to continue.");
+            report::interruption();
             Err(CliError::Ended(exit::INTERRUPTED))
         }
         result = run(selection, command) => result,

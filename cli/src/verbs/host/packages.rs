@@ -26,6 +26,11 @@ pub fn list(args: &PackageArgs) -> Result<Vec<PackageChoice>, CliError> {
         Err(error) if error.kind() == ErrorKind::NotFound && args.directory.is_none() => {
             return Ok(Vec::new());
         }
+        Err(error) if error.kind() == ErrorKind::NotADirectory => {
+            return Err(CliError::Usage(
+                "`--packages` takes the directory of the packages, and not a file".into(),
+            ));
+        }
         entries => entries
             .and_then(Iterator::collect::<Result<Vec<_>, _>>)
             .map_err(|error| unreadable(&directory, &error))?,

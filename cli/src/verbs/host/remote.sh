@@ -123,7 +123,8 @@ inspect_swarmd() {
   elif [ -e /usr/bin/swarmd ]; then echo swarmd format tar
   fi
   fact "swarmd version" "$(swarmd --version | cut -d' ' -f2)"
-  fact "swarmd build" "$(running_build)"
+  # An installation that has not ended is repeated.
+  [ -e $cache/new/description.json ] || fact "swarmd build" "$(running_build)"
   state=$(setting state-dir)
   [ ! -e "${state:-/var/lib/swarmd}/node.json" ] || echo swarmd state
   for path in /etc/systemd/system/swarmd.service /usr/local/bin/swarmd /usr/local/bin/swarmctl; do
@@ -189,6 +190,8 @@ receive() { timeout 300 head -c "$2" <&4 | { cat >>"$cache/new/swarmd.$1" || { c
 # install_package FORMAT BUILD DESCRIPTION
 install_package() {
   package=$cache/new/swarmd.$1
+  printf '%s\n' "$3" >$cache/new/description.json
+  sync "$package" $cache/new/description.json $cache/new
   case $1 in
     deb)
       { is_installed nftables && is_installed ca-certificates; } || refresh_lists
@@ -198,10 +201,9 @@ install_package() {
   esac
   quiet systemctl is-enabled swarmd.service || systemctl enable swarmd.service >&2
   if [ "$(running_build)" != "$2" ] || ! quiet systemctl is-active swarmd.service; then
-    systemctl restart swarmd.service
+    quiet systemctl restart swarmd.service || fail "swarmd does not start; its log is above"
     [ "$(running_build)" = "$2" ] || fail "swarmd.service does not run the program that was installed"
   fi
-  printf '%s\n' "$3" >$cache/new/description.json
   rm -rf $cache/kept
   mv $cache/new $cache/kept
 }

@@ -22,10 +22,6 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
     let mut fleet = Fleet::of_selection(selection, args.approval).await?;
     let (client, cluster) = fleet.read_cluster().await.map_err(|error| fleet.give_up([error]))?;
     let leaver = find(&fleet, &cluster, &args.node).map_err(|error| fleet.give_up([error]))?;
-    let other_losses = match &leaver.member {
-        Some(member) => losses(&client, member).await?,
-        None => Vec::new(),
-    };
     let ssh_addresses = match &leaver.destination {
         Some(destination) => network::resolve(&ssh::real_host(destination).await).await,
         None => BTreeSet::new(),
@@ -34,7 +30,6 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
         leaver: &leaver,
         hosts: &fleet.hosts,
         cluster: &cluster,
-        other_losses: &other_losses,
         sites: &sites(&client).await?,
         ssh_addresses: &ssh_addresses,
         is_forced: args.force,
@@ -56,15 +51,6 @@ fn find(fleet: &Fleet, cluster: &Cluster, reference: &str) -> Result<Leaver, Cli
         _ => Err(CliError::Failed(format!("\"{reference}\" can mean several hosts"))
             .with_help("use the node's ID from `swarmctl node ls`")),
     }
-}
-
-async fn losses(client: &Client, member: &Member) -> Result<Vec<String>, CliError> {
-    const TOO_OLD: &str =
-        "the managers are too old to say which services depend on it (`swarmctl host upgrade` fixes that)";
-    let request = v1::GetDrainRequest { node: member.id.clone(), checks_removal: true, followed: Vec::new() };
-    let check =
-        call_if_known(DEADLINE, client.control().get_drain(request)).await?.and_then(|drain| drain.removal);
-    Ok(check.map_or_else(|| vec![TOO_OLD.into()], |check| check.losses))
 }
 
 async fn sites(client: &Client) -> Result<BTreeMap<String, BTreeSet<IpAddr>>, CliError> {
@@ -104,11 +90,14 @@ impl Removal<'_> {
     }
 
     async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
-        // A deploy may have put data here while the plan waited for approval.
-        let now = cluster::read_for_plan(client).await?;
-        if now.member(&member.id).is_some_and(|now| !now.volumes.is_subset(&member.volumes)) {
+        // Somebody may have deployed while the plan waited for approval.
+        if cluster::read_for_plan(client)
+            .await?
+            .member(&member.id)
+            .is_some_and(|now| now.duties != member.duties)
+        {
             return Err(CliError::Failed(format!(
-                "{} has got another volume since the plan was made",
+                "the services or volumes on {} have changed since the plan was made",
                 member.name
             )));
         }

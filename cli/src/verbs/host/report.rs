@@ -2,13 +2,15 @@
 
 use crate::args::host::Approval;
 use crate::error::{CliError, exit};
-use crate::stdio::{ErrorReport, print, print_warnings};
+use crate::stdio::{ErrorReport, print, print_warnings, say};
 use crate::verbs::confirm;
 use std::fmt::Display;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use swarm_hosts::{Obstacle, Outline};
 use swarm_model::Escaped;
 use tokio::time::Instant;
+
+static FIRST_STEP: OnceLock<Instant> = OnceLock::new();
 
 pub fn error_of(obstacle: Obstacle) -> CliError {
     CliError::Failed(format!("{}: {}", obstacle.subject, obstacle.cause))
@@ -51,8 +53,16 @@ pub async fn approve(outline: &Outline, approval: Approval) -> Result<bool, CliE
 
 /// Announces a step. A failure to print must not stop the work halfway.
 pub fn progress(host: &str, step: impl Display) {
-    static FIRST_STEP: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let _ = print(&format!("{:>4}s  {host}: {step}\n", FIRST_STEP.elapsed().as_secs()));
+    let _ =
+        print(&format!("{:>4}s  {host}: {step}\n", FIRST_STEP.get_or_init(Instant::now).elapsed().as_secs()));
+}
+
+pub fn interruption() {
+    say("");
+    say(match FIRST_STEP.get() {
+        Some(_) => "Interrupted. Each host finishes its current step. Repeat the command to continue.",
+        None => "Interrupted before the first step.",
+    });
 }
 
 /// For an error after the first change.

@@ -17,8 +17,8 @@ use futures::future::join_all;
 use std::net::IpAddr;
 use std::time::Duration;
 use swarm_hosts::setup::{self, Entry, HostPlan, Plan, Preparation, Request, Roles};
-use swarm_hosts::{Cluster, Host, Inheritance, Network, Notes, PackageChoice};
-use swarm_model::Role;
+use swarm_hosts::{Cluster, Host, Inheritance, Member, Network, Notes, PackageChoice};
+use swarm_model::{Availability, Role};
 use swarm_proto::v1;
 
 /// The start of the codes of findings about sites.
@@ -132,7 +132,15 @@ async fn prepare(
 ) -> Result<(), CliError> {
     let (host, session) = fleet.at(position)?;
     if steps.entry.is_some() {
-        write_notes(session, &Notes { inheritance: steps.inheritance.clone(), baseline: None }).await?;
+        write_notes(
+            session,
+            &Notes {
+                joins_paused: steps.is_activated,
+                inheritance: steps.inheritance.clone(),
+                baseline: None,
+            },
+        )
+        .await?;
     }
     for preparation in &steps.preparations {
         if let Preparation::Install(choice) = preparation {
@@ -167,8 +175,15 @@ async fn join(
     let cluster = client.persist(|| cluster::read(client)).await?;
     let managers =
         cluster.members.iter().filter_map(|member| member.voter).filter(|voter| voter.is_reachable);
-    let command =
-        ["with_secret", &token, "join", "--token-file", "-", "--advertise-addr", &address.to_string()];
+    let command = [
+        "with_secret",
+        &token,
+        "join",
+        "--token-file=-",
+        "--availability=pause",
+        "--advertise-addr",
+        &address.to_string(),
+    ];
     session.call_with(&command, managers.map(|voter| voter.address)).await.map(drop)
 }
 
@@ -196,16 +211,29 @@ async fn finish(fleet: &Fleet, plan: &Plan, client: &Client, cluster: &Cluster) 
     let ids: Vec<String> = given.iter().map(|(_, member)| member.id.clone()).collect();
     let health = cluster::eventually(FINDINGS_WAIT, async || check_health(client, &ids).await).await;
     for (position, member) in given.into_iter().filter(|_| health.is_ok()) {
-        let Some(steps) = plan.hosts.get(&position) else { continue };
-        if steps.is_promoted {
-            cluster::promote(client, member).await?;
-        }
-        if steps.inheritance.is_some() {
-            write_notes(fleet.at(position)?.1, &Notes::default()).await?;
-        }
+        put_to_work(fleet, plan, client, position, member).await?;
     }
     client.persist(|| doctor::summarize(client)).await?;
     health
+}
+
+async fn put_to_work(
+    fleet: &Fleet,
+    plan: &Plan,
+    client: &Client,
+    position: usize,
+    member: &Member,
+) -> Result<(), CliError> {
+    let Some(steps) = plan.hosts.get(&position) else { return Ok(()) };
+    if steps.is_promoted {
+        cluster::promote(client, member).await?;
+    }
+    if steps.is_activated {
+        cluster::set_availability(client, member, Availability::Active).await?;
+    }
+    let (host, session) = fleet.at(position)?;
+    let baseline = host.notes.baseline.clone().filter(|_| steps.entry.is_none());
+    write_notes(session, &Notes { baseline, ..Notes::default() }).await
 }
 
 /// A failing service says nothing about these nodes, and their web ports may be open only to a load balancer.
@@ -216,9 +244,10 @@ async fn check_health(client: &Client, ids: &[String]) -> Result<(), CliError> {
     let mut of_nodes =
         findings.iter().filter(|finding| finding.node.is_some() && !finding.code.starts_with(ROUTE_FINDINGS));
     match of_nodes.find(|finding| finding.severity() == v1::Severity::Broken) {
-        Some(finding) => {
-            Err(CliError::Failed(format!("the hosts have joined, but do not work yet: {}", finding.what)))
-        }
+        Some(finding) => Err(CliError::Failed(format!(
+            "new nodes stay paused workers until this is fixed: {}",
+            finding.what
+        ))),
         None => Ok(()),
     }
 }

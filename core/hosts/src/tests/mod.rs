@@ -77,7 +77,7 @@ fn member(n: usize, is_manager: bool) -> Member {
         version: VERSION,
         labels: Default::default(),
         is_edge: true,
-        volumes: Default::default(),
+        duties: Duties::default(),
     }
 }
 

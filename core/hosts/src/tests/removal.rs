@@ -27,7 +27,6 @@ impl Case {
             leaver: &found[0],
             hosts,
             cluster,
-            other_losses: &[],
             sites,
             ssh_addresses: &BTreeSet::new(),
             is_forced: self.is_forced,
@@ -60,7 +59,7 @@ fn force_gives_up_neither_the_quorum_nor_the_last_way_in() {
 #[test]
 fn volumes_and_sites_are_given_up_only_by_force() {
     let mut case = Case::new(1, 1);
-    case.cluster.members[1].volumes.insert("data".into());
+    case.cluster.members[1].duties.volumes.insert("data".into());
     case.sites.insert("only.test".into(), [ip("203.0.113.2"), ip("2001:db8::1")].into());
     case.sites.insert("both.test".into(), [ip("203.0.113.1"), ip("203.0.113.2")].into());
     case.sites.insert("other.test".into(), [ip("203.0.113.1")].into());
@@ -96,4 +95,12 @@ fn repeated_removal_closes_the_firewalls_but_spares_a_host_of_another_cluster() 
         Some(NodeInfo { membership: Membership::Active, cluster_id: "theirs".into(), ..NodeInfo::default() });
     let plan = case.remove("h2").unwrap();
     assert!(!plan.leaves && !plan.firewalls.contains_key(&1));
+}
+
+#[test]
+fn worker_whose_role_a_service_needs_is_not_promoted() {
+    let mut case = Case::new(3, 1);
+    case.cluster.members[3].duties.must_stay_worker = true;
+    let plan = case.remove("h1").unwrap();
+    assert!(plan.successor.is_none() && plan.outline.warnings[0].contains("two remaining managers"));
 }

@@ -128,7 +128,7 @@ fn new_host_gets_the_members_build_and_network() {
 fn reinstalled_manager_replaces_its_record_but_a_namesake_does_not() {
     let (mut hosts, mut cluster) = cluster(3, 0);
     cluster.members[2].state = NodeState::Down;
-    cluster.members[2].volumes.insert("shop_data".into());
+    cluster.members[2].duties.volumes.insert("shop_data".into());
     hosts[2] = empty_host(3);
     let plan = planned(&hosts, &cluster, Roles::Given(None)).unwrap();
     assert!(plan.hosts[&2].is_promoted && plan.hosts[&2].replaces == cluster.members[2..]);
@@ -159,4 +159,15 @@ fn interrupted_replacement_keeps_the_role_and_the_labels() {
     cluster.members.pop();
     let repeated = &planned(&hosts, &cluster, Roles::Given(None)).unwrap().hosts[&2];
     assert!(repeated.is_promoted && repeated.inheritance.as_ref().unwrap().labels.contains_key("db"));
+}
+
+#[test]
+fn repeated_command_ends_only_its_own_pause_and_spares_a_needed_worker() {
+    let (mut hosts, mut cluster) = cluster(1, 2);
+    hosts.iter_mut().for_each(|host| host.is_given = true);
+    cluster.members.iter_mut().for_each(|member| member.availability = Availability::Pause);
+    cluster.members[1].duties.must_stay_worker = true;
+    hosts[2].notes.joins_paused = true;
+    let outline = planned(&hosts, &cluster, Roles::Automatic).unwrap().outline(&hosts);
+    assert_eq!(outline.steps, [("h3".into(), "begin to take tasks".into())]);
 }

@@ -180,3 +180,12 @@ fn removal_names_a_pinned_service_and_its_bind_mount_also_if_it_is_global() {
         assert!(found.contains("no other available node") && found.contains("/srv/db"), "{found}");
     }
 }
+
+#[test]
+fn only_the_worker_with_a_task_for_workers_must_stay_one() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(replicated(1), "node.role == worker"));
+    cluster.settle();
+    let staying = cluster.state.nodes().filter(|node| must_stay_worker(&cluster.state, node));
+    assert_eq!(Vec::from_iter(staying.map(|node| node.id)), [cluster.live(1)[0].node]);
+}

@@ -4,10 +4,11 @@ use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
-use swarm_model::{Purpose, ServiceId};
+use swarm_model::{Node, Purpose, ServiceId};
 use swarm_os::now_ms;
-use swarm_planner::{DrainPhase, DrainSlot, drain_status, removal_losses};
+use swarm_planner::{DrainPhase, DrainSlot, drain_status, must_stay_worker, removal_losses};
 use swarm_proto::v1;
+use swarm_state::State;
 use tonic::Status;
 
 pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::GetDrainResponse, Status> {
@@ -24,12 +25,17 @@ pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Ge
             node: node.id.to_string(),
             hostname: node.hostname.clone(),
             is_drained: node.is_drained(),
-            removal: request
-                .checks_removal
-                .then(|| v1::RemovalCheck { losses: Vec::from_iter(removal_losses(state, node)) }),
+            removal: request.checks_removal.then(|| check_removal(state, node)),
             slots: slots.into_iter().map(to_message).collect(),
         })
     })
+}
+
+fn check_removal(state: &State, node: &Node) -> v1::RemovalCheck {
+    v1::RemovalCheck {
+        losses: Vec::from_iter(removal_losses(state, node)),
+        must_stay_worker: must_stay_worker(state, node),
+    }
 }
 
 fn to_message(slot: DrainSlot) -> v1::DrainSlot {
