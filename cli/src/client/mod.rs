@@ -5,24 +5,24 @@ mod failover;
 mod identity;
 mod lists;
 mod outage;
+mod socket;
 pub mod ssh;
 mod target;
 
 pub use failover::warn_without_failover;
 pub use identity::Identity;
 pub use outage::OUTAGE_TIMEOUT;
+pub use socket::socket_error;
 pub use target::Target;
 
-use crate::args::connection::{Host, LOCAL_SOCKET};
+use crate::args::connection::Host;
 use crate::args::context::ContextName;
 use crate::error::{CliError, OUTCOME_UNKNOWN_HELP};
 use crate::stdio::say;
 use contexts::Contexts;
 use failover::Connection;
-use hyper_util::rt::TokioIo;
+use socket::local;
 use std::future::Future;
-use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 use swarm_hosts::SshDestination;
@@ -32,8 +32,6 @@ use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::local_client::LocalClient;
 use swarm_proto::v1::{StreamOpen, StreamOpened};
 use swarm_proto::{ACCEPT_STALE, MAX_WHOLE_BYTES, STALE};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -47,7 +45,6 @@ pub const RUN_DEADLINE: Duration = Duration::from_secs(30);
 pub const LEAVE_DEADLINE: Duration = Duration::from_secs(120);
 /// Deadline for `init --force-new-cluster`, which watches the other managers for up to 20 s before it begins.
 pub const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
-const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 pub const STALE_WARNING: &str =
     "warning: this data may be out of date; the cluster has no quorum, or this manager is lagging behind";
 
@@ -223,53 +220,6 @@ fn remember(context: &ContextName, managers: &[String]) {
     }
 }
 
-async fn local(socket: &Path) -> Result<Channel, CliError> {
-    let connected = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket))
-        .await
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    channel_over(connected.map_err(|e| socket_error(socket, &e))?).await.ok_or_else(|| {
-        CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
-    })
-}
-
-async fn channel_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Option<Channel> {
-    let stream = Mutex::new(Some(stream));
-    // tonic calls the connector again to reconnect. A command uses a single connection, so a second call of the connector fails.
-    let connector = tower::service_fn(move |_: http::Uri| {
-        let taken = stream.lock().ok().and_then(|mut stream| stream.take());
-        std::future::ready(taken.map(TokioIo::new).ok_or(io::Error::from(io::ErrorKind::NotConnected)))
-    });
-    let endpoint = swarm_identity::client_endpoint("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
-    endpoint.connect_with_connector(connector).await.ok()
-}
-
-pub fn socket_error(socket: &Path, error: &io::Error) -> CliError {
-    let at = socket.display();
-    let cause = format!("cannot reach swarmd at {at}: {error}");
-    let no_daemon = CliError::Unavailable(cause)
-        .with_help("is the daemon running? Start it with `systemctl start swarmd`");
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => {
-            CliError::NotPermitted(format!("not permitted to use swarmd at {at}"))
-                .with_help("run as root or as a member of the \"swarm\" group")
-        }
-        io::ErrorKind::NotFound if socket == Path::new(LOCAL_SOCKET) => {
-            no_daemon.with_help(remote_cluster_help())
-        }
-        _ => no_daemon,
-    }
-}
-
-fn remote_cluster_help() -> String {
-    match Contexts::of_user().names().unwrap_or_default().as_slice() {
-        [_default, only] => format!("to use the context \"{only}\", run `swarmctl context use {only}`"),
-        [_default, _, ..] => {
-            "for a remote cluster, select one of `swarmctl context ls` with `swarmctl context use`".into()
-        }
-        _ => "for a remote cluster, pass `-H`, or see `swarmctl context --help`".into(),
-    }
-}
-
 /// Like [`call`], for a request that contains flags as they were typed. If the daemon finds them invalid, that is a usage error.
 pub async fn call_as_typed<T>(
     pending: impl Future<Output = Result<Response<T>, Status>>,
@@ -363,18 +313,6 @@ mod tests {
         let never = std::future::pending::<Result<(), Status>>();
         let error = within(Duration::from_millis(5), never).await.unwrap_err();
         assert_eq!(error.exit_code(), 4);
-    }
-
-    #[test]
-    fn forbidden_and_missing_sockets_have_different_exit_codes() {
-        let said = |kind: io::ErrorKind| socket_error(Path::new("/x.sock"), &kind.into());
-        let refused = said(io::ErrorKind::PermissionDenied);
-        assert_eq!(refused.exit_code(), 5);
-        assert!(refused.to_string().contains("\"swarm\" group"));
-        for kind in [io::ErrorKind::NotFound, io::ErrorKind::ConnectionRefused, io::ErrorKind::TimedOut] {
-            assert_eq!(said(kind).exit_code(), 4);
-            assert!(said(kind).to_string().contains("/x.sock"));
-        }
     }
 
     #[test]

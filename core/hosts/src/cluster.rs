@@ -75,13 +75,17 @@ impl Member {
         self.state == NodeState::Ready
     }
 
-    pub(crate) fn is_gone(&self) -> bool {
+    pub fn is_gone(&self) -> bool {
         !matches!(self.state, NodeState::Ready | NodeState::Unknown)
     }
 
     /// Also during a promotion or demotion.
     pub fn is_manager(&self) -> bool {
         self.role == Role::Manager || self.voter.is_some()
+    }
+
+    pub fn works_in_its_role(&self) -> bool {
+        if self.is_manager() { self.is_working_manager() } else { self.is_ready() }
     }
 
     pub fn is_working_manager(&self) -> bool {

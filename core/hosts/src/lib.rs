@@ -6,7 +6,7 @@
 //! Entry points:
 //!
 //! - `facts.rs`, `host.rs` and `cluster.rs`: the inputs
-//! - `setup.rs`: `init` and `add`, with `requirements.rs`, `network.rs`, `firewall.rs` and `package_choice.rs`
+//! - `setup/`: `init` and `add`, with `requirements.rs`, `network.rs`, `firewall.rs` and `package_choice.rs`
 //! - `removal.rs` and `upgrade.rs`: the other two commands
 #![no_std]
 

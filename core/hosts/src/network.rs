@@ -102,16 +102,19 @@ fn anchors(host: &Host, interface: Option<&str>) -> Vec<IpAddr> {
 
 /// Of several public addresses, the first is the host's own, and the others may float.
 fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
-    let bits = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => u128::from(ip.to_bits()),
-        IpAddr::V6(ip) => ip.to_bits(),
-    };
     let fits = |ip: &IpAddr| {
         scope(*ip) == scope(anchor) || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())
     };
     let distance = |ip: &IpAddr| if is_public(*ip) { 0 } else { bits(*ip) ^ bits(anchor) };
     let fitting = usable(host, interface).map(|address| address.ip).filter(fits);
     fitting.min_by_key(|ip| (scope(*ip) != scope(anchor), distance(ip)))
+}
+
+fn bits(ip: IpAddr) -> u128 {
+    match ip {
+        IpAddr::V4(ip) => ip.to_bits().into(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    }
 }
 
 fn no_network(new: &[(usize, &Host)], duplicate: Option<IpAddr>, interface: Option<&str>) -> Obstacle {

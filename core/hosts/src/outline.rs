@@ -1,5 +1,7 @@
 //! What a planner tells the user.
 
+use crate::cluster::Member;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Display;
@@ -35,4 +37,18 @@ impl Outline {
 
 pub(crate) fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+pub(crate) fn lost_volumes_warning(member: &Member) -> Option<String> {
+    let volumes = listed(&member.duties.volumes);
+    let consequence = "Their tasks wait until you run `swarmctl volume import`, `adopt` or `forget`";
+    (!volumes.is_empty())
+        .then(|| format!("the cluster loses the volumes of \"{}\": {volumes}. {consequence}", member.name))
+}
+
+pub(crate) fn firewall_warning(member: &Member) -> String {
+    format!(
+        "ssh does not reach the node \"{}\", so its firewall is not updated; to do that later, pass it to `swarmctl host add`",
+        member.name
+    )
 }

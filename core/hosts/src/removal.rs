@@ -3,8 +3,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::destination::SshDestination;
 use crate::host::{Host, Membership};
-use crate::outline::{Obstacle, Outline, listed};
-use crate::setup::{firewall_warning, lost_volumes_warning};
+use crate::outline::{Obstacle, Outline, firewall_warning, listed, lost_volumes_warning};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -140,7 +139,7 @@ impl Request<'_> {
         host.is_some_and(|host| host.facts.login.can_use_socket)
     }
 
-    /// Keeps the number of managers odd.
+    /// Keeps the number of managers odd. A paused worker may have failed the checks of its join.
     fn successor<'c>(&self, staying: &'c Cluster) -> Option<&'c Member> {
         if !self.is_manager() || staying.managers().count() % 2 == 1 {
             return None;
@@ -148,7 +147,8 @@ impl Request<'_> {
         let workers = staying.members.iter().filter(|member| member.is_ready() && !member.is_manager());
         workers
             .filter(|worker| self.is_way_in(worker) && !worker.duties.must_stay_worker)
-            .max_by_key(|worker| (worker.version, worker.availability == Availability::Active))
+            .filter(|worker| worker.availability == Availability::Active)
+            .max_by_key(|worker| worker.version)
     }
 
     /// `--force` does not override these.
@@ -209,11 +209,11 @@ impl Request<'_> {
             let cause = "its daemon cannot be told to leave, so its containers may keep running".into();
             found.push(loss(cause, "start swarmd there and check ssh, or wait until a dead host is Down"));
         }
-        for site in
+        for (site, _) in
             self.sites.iter().filter(|(_, addresses)| member.is_ready() && self.is_only_server(addresses))
         {
             found.push(loss(
-                format!("{} resolves only to this host, and would go down", site.0),
+                format!("{site} resolves only to this host, and would go down"),
                 "point its DNS records at other nodes",
             ));
         }

@@ -69,7 +69,7 @@ pub(super) async fn channel(destination: &SshDestination) -> Result<Channel, Cli
 
 async fn open(login: Login) -> Result<(Channel, Link), CliError> {
     let Login { input, output, mut process } = login;
-    match super::channel_over(tokio::io::join(output, input)).await {
+    match super::socket::channel_over(tokio::io::join(output, input)).await {
         Some(channel) => Ok((channel.clone(), Link::Open(channel, Box::new(process)))),
         None => Err(process.failure().await),
     }

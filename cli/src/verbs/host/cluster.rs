@@ -8,7 +8,7 @@ use crate::verbs::node::held_data::volume_names;
 use crate::verbs::poller::Poller;
 use std::time::Duration;
 use swarm_hosts::{Cluster, Duties, Member, Ports, Voter};
-use swarm_model::{Availability, NodeState};
+use swarm_model::Availability;
 use swarm_proto::{enum_field, v1};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,14 +49,14 @@ pub async fn read(client: &Client) -> Result<Cluster, CliError> {
 }
 
 pub async fn read_for_plan(client: &Client) -> Result<Cluster, CliError> {
-    let is_settled = |member: &Member| match member.state {
-        NodeState::Ready => member.is_manager() == member.is_working_manager(),
-        state => state != NodeState::Unknown,
-    };
     let poller = Poller::every(POLL_INTERVAL);
     let mut cluster = loop {
         match read(client).await {
-            Ok(cluster) if cluster.members.iter().all(is_settled) => break cluster,
+            Ok(cluster)
+                if cluster.members.iter().all(|member| member.is_gone() || member.works_in_its_role()) =>
+            {
+                break cluster;
+            }
             result if poller.waited() > SETTLE_WAIT => break result?,
             _ => poller.pause().await,
         }
@@ -128,19 +128,27 @@ async fn wait_for(
     unmet: &str,
     holds: fn(&Member) -> bool,
 ) -> Result<(), CliError> {
-    let check = async || match read(client).await?.member(id) {
-        Some(member) if holds(member) => Ok(()),
-        member => Err(CliError::Unavailable(format!(
-            "node \"{}\" {unmet}",
-            member.map_or(id, |member| &member.name)
-        ))),
-    };
+    let check = async || check_member(&read(client).await?, id, unmet, holds);
     eventually(limit, check).await.map_err(|error| error.with_help("`swarmctl doctor` shows the cause"))
 }
 
+fn check_member(
+    cluster: &Cluster,
+    id: &str,
+    unmet: &str,
+    holds: fn(&Member) -> bool,
+) -> Result<(), CliError> {
+    let member = cluster.member(id);
+    let name = member.map_or(id, |member| &member.name);
+    if member.is_some_and(holds) {
+        Ok(())
+    } else {
+        Err(CliError::Unavailable(format!("node \"{name}\" {unmet}")))
+    }
+}
+
 pub async fn wait_until_ready(client: &Client, id: &str) -> Result<(), CliError> {
-    let is_ready = |member: &Member| member.is_ready() && member.is_manager() == member.is_working_manager();
-    wait_for(client, id, HEALTH_WAIT, "is not ready", is_ready).await
+    wait_for(client, id, HEALTH_WAIT, "is not ready", Member::works_in_its_role).await
 }
 
 async fn update(client: &Client, id: &str, change: v1::UpdateNodeRequest) -> Result<(), CliError> {

@@ -2,19 +2,22 @@
 //!
 //! Every host but the founder joins as a paused worker, so that one that the others cannot reach gets no task and no vote.
 
+mod steps;
+
+pub use steps::{Entry, HostPlan, Plan, Preparation};
+
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
 use crate::host::{Host, Membership};
-use crate::network::{self, Network};
+use crate::network;
 use crate::notes::Inheritance;
-use crate::outline::{Obstacle, Outline, listed};
+use crate::outline::{Obstacle, listed};
 use crate::package_choice::{self, PackageChoice, PackageSource};
 use crate::requirements;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use swarm_model::{Availability, Role, is_dns_name, is_localhost};
 
 pub struct Request<'a> {
@@ -32,64 +35,6 @@ pub enum Roles {
     Automatic,
     /// Without a role, a new host is a worker, and one that replaces a node gets that node's role.
     Given(Option<Role>),
-}
-
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// By the host's position. Hosts of the context that are no longer members are left alone, and have no entry.
-    pub hosts: BTreeMap<usize, HostPlan>,
-    /// Never empty. The first one that passes the probes is used.
-    pub networks: Vec<Network>,
-    /// The cluster without the records that are replaced.
-    pub staying: Cluster,
-}
-
-#[derive(Debug, Clone, Default)]
-pub struct HostPlan {
-    pub preparations: Vec<Preparation>,
-    /// `None` for a member.
-    pub entry: Option<Entry>,
-    /// Records of the host from before it was reinstalled, or left.
-    pub replaces: Vec<Member>,
-    pub inheritance: Option<Inheritance>,
-    /// It has joined paused, or will.
-    pub is_activated: bool,
-    pub is_promoted: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Entry {
-    Found,
-    Join,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Preparation {
-    CancelJoin,
-    InstallDocker,
-    StartDocker,
-    Install(PackageChoice),
-    SetName(String),
-    GrantAccess { user: String },
-    OpenWeb { firewall: String, ports: [u16; 2] },
-}
-
-impl fmt::Display for Preparation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CancelJoin => f.write_str("cancel its unfinished join"),
-            Self::InstallDocker => f.write_str("install Docker"),
-            Self::StartDocker => f.write_str("start Docker, now and at every boot"),
-            Self::Install(choice) => write!(f, "install {}", choice.package),
-            Self::SetName(name) => write!(f, "name the node \"{name}\""),
-            Self::GrantAccess { user } => {
-                write!(f, "add {user} to the group swarm, which has the power of root")
-            }
-            Self::OpenWeb { firewall, ports: [http, https] } => {
-                write!(f, "open ports {http} and {https} to everyone ({firewall})")
-            }
-        }
-    }
 }
 
 /// The cluster that some of the hosts are in.
@@ -234,25 +179,20 @@ impl Request<'_> {
         let noted = host.notes.inheritance.clone().filter(|noted| noted.cluster == self.cluster.id);
         let is_manager = replaced.iter().any(Member::is_manager);
         let labels = replaced.iter().flat_map(|former| former.labels.clone()).collect();
-        noted.or((!replaced.is_empty()).then(|| Inheritance {
-            cluster: self.cluster.id.clone(),
-            is_manager,
-            labels,
-        }))
+        let found = Inheritance { cluster: self.cluster.id.clone(), is_manager, labels };
+        noted.or((!replaced.is_empty()).then_some(found))
     }
 
     /// Prefers the build that the members run, and then the client's copy of it.
     fn choose_package(&self, host: &Host) -> Result<PackageChoice, Obstacle> {
         let members =
             self.hosts.iter().enumerate().filter(|(_, host)| self.cluster.member_on(host).is_some());
-        let kept = |(position, member): (usize, &Host)| {
-            Some(PackageChoice {
-                package: member.kept_package.clone()?,
-                source: PackageSource::Host(position),
-            })
-        };
-        let mut offered: Vec<_> =
-            self.packages.iter().cloned().chain(members.clone().filter_map(kept)).collect();
+        let mut offered: Vec<_> = self
+            .packages
+            .iter()
+            .cloned()
+            .chain(members.clone().filter_map(|(position, member)| kept_on(position, member)))
+            .collect();
         offered.sort_by_key(|choice| !members.clone().any(|(_, member)| choice.package.runs_on(member)));
         package_choice::choose(
             &offered,
@@ -283,6 +223,10 @@ impl Request<'_> {
             vacancies = vacancies.saturating_sub(plan.is_promoted.into());
         }
     }
+}
+
+fn kept_on(position: usize, member: &Host) -> Option<PackageChoice> {
+    Some(PackageChoice { package: member.kept_package.clone()?, source: PackageSource::Host(position) })
 }
 
 fn is_bound_to_role(member: &Member) -> bool {
@@ -322,101 +266,4 @@ fn name_obstacles(new: &[(usize, &Host)], staying: &Cluster) -> Vec<Obstacle> {
         }
     }
     obstacles
-}
-
-impl Plan {
-    pub fn packages(&self) -> impl Iterator<Item = &PackageChoice> {
-        let preparations = self.hosts.values().flat_map(|host| &host.preparations);
-        preparations
-            .filter_map(|step| if let Preparation::Install(choice) = step { Some(choice) } else { None })
-    }
-
-    pub fn outline(&self, hosts: &[Host]) -> Outline {
-        let mut outline = Outline::default();
-        let Some(best) = self.networks.first() else { return outline };
-        for (position, host) in hosts.iter().enumerate() {
-            let Some(plan) = self.hosts.get(&position) else {
-                outline
-                    .warnings
-                    .push(format!("{} is in the context, but not in the cluster", host.destination));
-                continue;
-            };
-            for preparation in &plan.preparations {
-                outline.add(host.name(), preparation);
-            }
-            outline.add_firewall(&best.all_addresses(&self.staying), host);
-            self.describe_entry(position, host, plan, &mut outline);
-        }
-        outline.warnings.extend(best.clear_text_warning(&self.staying));
-        outline.warnings.extend(self.other_build_warning(hosts));
-        let unreached = self.staying.present().filter(|member| self.staying.host_of(member, hosts).is_none());
-        outline.warnings.extend(unreached.map(firewall_warning));
-        outline
-    }
-
-    fn describe_member(&self, host: &Host, plan: &HostPlan, outline: &mut Outline) {
-        let name = host.name();
-        if plan.is_promoted {
-            outline.add(name, "become a manager");
-        }
-        if plan.is_activated {
-            outline.add(name, "begin to take tasks");
-        } else if host.is_given
-            && self.staying.member_on(host).is_some_and(|member| member.availability != Availability::Active)
-        {
-            outline.warnings.push(format!(
-                "{name} takes no tasks until you run `swarmctl node update --availability active {name}`"
-            ));
-        }
-    }
-
-    fn other_build_warning(&self, hosts: &[Host]) -> Option<String> {
-        let members = hosts.iter().filter(|host| self.staying.member_on(host).is_some());
-        let is_new = |choice: &&PackageChoice| !members.clone().any(|member| choice.package.runs_on(member));
-        let new = self.packages().find(is_new).filter(|_| !self.staying.members.is_empty())?;
-        Some(format!("no member runs {} yet", new.package))
-    }
-
-    fn describe_entry(&self, position: usize, host: &Host, plan: &HostPlan, outline: &mut Outline) {
-        let name = host.name();
-        for former in &plan.replaces {
-            outline.add(
-                name,
-                format!(
-                    "replace the record of \"{}\", which had this address, and keep its labels",
-                    former.name
-                ),
-            );
-            outline.warnings.extend(lost_volumes_warning(former));
-        }
-        let Some(entry) = plan.entry else { return self.describe_member(host, plan, outline) };
-        let verb = match entry {
-            Entry::Found => "create the cluster",
-            Entry::Join if plan.is_promoted => "join as a manager",
-            Entry::Join => "join as a worker",
-        };
-        let mut addresses = self.networks.iter().filter_map(|network| network.addresses.get(&position));
-        let best = listed(addresses.next());
-        match listed(addresses) {
-            others if others.is_empty() || self.hosts.len() == 1 => {
-                outline.add(name, format!("{verb} at {best}"))
-            }
-            others => outline.add(name, format!("{verb} at {best} (if that network fails: {others})")),
-        }
-        outline.warnings.extend(requirements::web_port_warnings(host, self.staying.ports));
-    }
-}
-
-pub(crate) fn lost_volumes_warning(member: &Member) -> Option<String> {
-    let volumes = listed(&member.duties.volumes);
-    let consequence = "Their tasks wait until you run `swarmctl volume import`, `adopt` or `forget`";
-    (!volumes.is_empty())
-        .then(|| format!("the cluster loses the volumes of \"{}\": {volumes}. {consequence}", member.name))
-}
-
-pub(crate) fn firewall_warning(member: &Member) -> String {
-    format!(
-        "ssh does not reach the node \"{}\", so its firewall is not updated; to do that later, pass it to `swarmctl host add`",
-        member.name
-    )
 }
