@@ -87,7 +87,7 @@ impl Target {
         }
     }
 
-    fn uses_identity(&self) -> bool {
+    pub fn uses_identity(&self) -> bool {
         matches!(self.host, Host::Managers(_))
     }
 

@@ -56,7 +56,7 @@ async fn update(contexts: &Contexts, mut selection: Selection, name: &ContextNam
         selection.destination = Destination::Context(name.clone());
     }
     let mut target = Target::resolve(selection)?;
-    if before.identity.is_some() && !matches!(target.host, Host::Managers(_)) {
+    if before.identity.is_some() && !target.uses_identity() {
         return Err(CliError::Failed(format!(
             "context \"{name}\" would lose its identity, of which it may have the only copy"
         ))

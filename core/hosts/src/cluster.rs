@@ -1,4 +1,4 @@
-//! What the planners know about an existing cluster.
+//! Describes an existing cluster for the planners.
 
 use crate::host::Host;
 use crate::version::Version;
@@ -53,12 +53,12 @@ pub struct Member {
     pub duties: Duties,
 }
 
-/// What depends on a node.
+/// The volumes and services that depend on a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Duties {
     /// Those whose current data it holds.
     pub volumes: BTreeSet<String>,
-    /// What else the cluster would lose with it, as sentences.
+    /// Each sentence names a further loss that its removal would cause.
     pub other_losses: Vec<String>,
     pub must_stay_worker: bool,
 }

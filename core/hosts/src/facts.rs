@@ -74,7 +74,7 @@ pub struct Docker {
     pub state: DockerState,
     pub version: Option<Version>,
     pub is_in_swarm_mode: bool,
-    /// Its default bridge has not been moved from 172.17.0.0/16.
+    /// daemon.json sets no address pools, so Docker's bridge uses 172.17.0.0/16.
     pub has_default_bridge: bool,
 }
 

@@ -100,7 +100,7 @@ fn anchors(host: &Host, interface: Option<&str>) -> Vec<IpAddr> {
     addresses.iter().map(|address| address.ip).collect()
 }
 
-/// Of several public addresses, the first is the host's own, and the others may float.
+/// Of several public addresses, the first is the host's own, and the others may be floating addresses.
 fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
     let fits = |ip: &IpAddr| {
         scope(*ip) == scope(anchor) || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())
@@ -161,7 +161,7 @@ impl Network {
         self.addresses.get(&position).into_iter().flat_map(at).collect()
     }
 
-    /// What the host at this position must reach. A member's daemon holds its UDP ports, and lets no process send to the VXLAN port,
+    /// The ports that this host must reach. A member's daemon holds its UDP ports, and lets no process send to the VXLAN port,
     /// so those paths are checked after the join.
     pub fn probes(&self, position: usize, cluster: &Cluster) -> Vec<Probe> {
         let others = self.addresses.keys().filter(|other| **other != position);

@@ -1,4 +1,4 @@
-//! What a command writes down on a host before it destroys the evidence, so that a repeated command still knows it.
+//! A command stores these facts on a host, because a repeated command could no longer observe them.
 
 use crate::version::Version;
 use alloc::string::String;
@@ -17,7 +17,7 @@ pub struct Notes {
     pub baseline: Option<Baseline>,
 }
 
-/// What a reinstalled host takes over from its former node.
+/// The role and labels of a reinstalled host's former node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inheritance {
     pub cluster: String,
@@ -25,7 +25,7 @@ pub struct Inheritance {
     pub labels: Labels,
 }
 
-/// What worked before an upgrade, and must work after it.
+/// A host's health before an upgrade, which it must regain afterward.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
     pub version: Option<Version>,

@@ -1,4 +1,4 @@
-//! What a planner tells the user.
+//! Describes obstacles and plans to the user.
 
 use crate::cluster::Member;
 use alloc::format;

@@ -19,7 +19,7 @@ pub struct Package {
     pub glibc: Version,
     /// The digest of `swarmd` followed by `swarmctl`. It tells two builds of one version apart.
     pub build: Digest,
-    /// Of the package's file.
+    /// The checksum of the package's file.
     pub digest: Digest,
 }
 

@@ -17,7 +17,7 @@ pub struct Leaver {
     pub name: String,
     pub member: Option<Member>,
     pub destination: Option<SshDestination>,
-    /// Its position, if ssh reaches it and it has not moved on to another cluster.
+    /// The host's position. `None` if ssh does not reach the host, or if it has joined another cluster.
     pub host: Option<usize>,
 }
 

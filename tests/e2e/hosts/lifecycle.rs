@@ -23,7 +23,7 @@ mod alone {
     use super::*;
 
     #[test]
-    fn site_on_empty_servers_loses_no_request_through_interrupted_changes_of_its_hosts() {
+    fn site_loses_no_request_through_interrupted_host_commands() {
         scenario(Setup::servers(4).never_retried(), |w| {
             let laptop = &laptop::set_up(w)?;
             let pebble = &Pebble::start(w, Duration::from_secs(86_400))?;

@@ -1,4 +1,4 @@
-//! Reads the cluster for the planners, and changes its nodes. Each request outlasts an election.
+//! Reads the cluster for the planners, and changes its nodes. Each change outlasts an election.
 
 use super::report::progress;
 use crate::client::{Client, DEADLINE, call, call_if_known, request_id};

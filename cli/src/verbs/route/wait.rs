@@ -90,8 +90,7 @@ fn check_has_routes(name: &str, routes: &[v1::RouteCheck]) -> Result<(), CliErro
 }
 
 async fn is_scheduling_paused(client: &Client) -> Result<bool, CliError> {
-    let send = move |request| async move { client.control().get_cluster(request).await };
-    let overview = through_outage(|| client.read(v1::GetClusterRequest {}, send)).await?;
+    let overview = through_outage(|| client.overview()).await?;
     Ok(overview
         .cluster
         .and_then(|cluster| cluster.settings)

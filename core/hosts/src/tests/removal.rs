@@ -86,7 +86,7 @@ fn host_that_ssh_does_not_reach_is_removed_only_when_it_is_down() {
 }
 
 #[test]
-fn repeated_removal_closes_the_firewalls_but_spares_a_host_of_another_cluster() {
+fn repeated_removal_closes_firewalls_except_in_another_cluster() {
     let mut case = Case::new(1, 1);
     case.cluster.members.pop();
     case.hosts[1].node = Some(NodeInfo::default());
