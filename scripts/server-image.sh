@@ -1,20 +1,23 @@
 #!/usr/bin/env bash
 # Prints the directory of a minimal Debian server for the tests of `swarmctl host`, and creates it on first use. The server has sshd, sudo
-# and ufw. Its apt needs no network, and offers Docker and nftables.
+# and ufw. Its apt needs no network, and offers Docker and nftables. SERVER_SUITE chooses the release.
 set -euo pipefail
-image=$(realpath -m "$(dirname "$0")/../target/tools/server")
+suite=${SERVER_SUITE:-bookworm}
+image=$(realpath -m "$(dirname "$0")/../target/tools/server-$suite")
 mkdir -p "$image"
 exec 9>"$image.lock"
 flock 9
 
 create() {
   rm -rf --one-file-system "$image"
-  unshare --mount debootstrap --variant=minbase --include=systemd,dbus,openssh-server,sudo,ufw,iproute2,ca-certificates bookworm "$image"
+  unshare --mount debootstrap --variant=minbase --include=systemd,dbus,openssh-server,sudo,ufw,iproute2,ca-certificates "$suite" "$image"
   local offered=$image/srv/packages
   mkdir -p "$offered/partial"
   local apt=(apt-get -qq -y -o "Dir=$image" -o "Dir::State::status=$image/var/lib/dpkg/status" -o APT::Sandbox::User=root)
   "${apt[@]}" update
-  "${apt[@]}" -o "Dir::Cache::archives=$offered" install --download-only --no-install-recommends docker.io nftables apparmor
+  # Since trixie, Docker's client is a package of its own.
+  local docker='?exact-name(docker.io)|?exact-name(docker-cli)'
+  "${apt[@]}" -o "Dir::Cache::archives=$offered" install --download-only --no-install-recommends "$docker" nftables apparmor
   (cd "$offered" && dpkg-name ./*.deb && dpkg-scanpackages . >Packages)
   echo 'deb [trusted=yes] file:/srv/packages ./' >"$image/etc/apt/sources.list"
   rm -rf "$image"/var/cache/apt/archives/*.deb "$image"/var/lib/apt/lists/*

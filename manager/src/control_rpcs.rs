@@ -115,7 +115,7 @@ macro_rules! control_rpcs {
             GetDrain get_drain(GetDrainRequest) -> GetDrainResponse {
                 roles: Viewers, deployer: Denied, audit: denials, freshness: Current,
                 action: "view nodes",
-                handler: |call| drain::get(call.ctx, call.permit.request()),
+                handler: |call| drain::get(call.ctx, &call.permit).await,
             }
             // The handler waits for current records if it needs them, and lets only admins change a role.
             UpdateNode update_node(UpdateNodeRequest) -> UpdateNodeResponse {

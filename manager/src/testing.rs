@@ -35,6 +35,7 @@ pub fn worker(number: u8, state: NodeState) -> Node {
         features: 0,
         incarnation: None,
         engine: None,
+        keeps_stuck_tasks: false,
         is_cut_off: false,
         announced_stop: false,
     }

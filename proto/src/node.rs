@@ -54,6 +54,7 @@ impl TryFrom<v1::Node> for model::Node {
             features: node.features,
             // The message contains none of these three fields.
             incarnation: None,
+            keeps_stuck_tasks: false,
             is_cut_off: false,
             announced_stop: false,
             engine: node.engine.map(Into::into),
@@ -116,6 +117,7 @@ impl TryFrom<&v1::UpdateNodeRequest> for model::NodeUpdate {
         Ok(Self {
             role: enum_field_or_none("role", request.role)?,
             availability: enum_field_or_none("availability", request.availability)?,
+            keeps_stuck_tasks: request.keeps_stuck_tasks,
             labels_add: request.labels_add.clone(),
             labels_remove: request.labels_remove.clone(),
         })

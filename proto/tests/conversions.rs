@@ -139,7 +139,7 @@ prop_compose! {
         let (revision, features) = numbers;
         Node {
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
-            revision, features, incarnation: None, engine, is_cut_off: false, announced_stop: false,
+            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, announced_stop: false,
         }
     }
 }

@@ -58,8 +58,6 @@ pub struct Member {
 pub struct Duties {
     /// Those whose current data it holds.
     pub volumes: BTreeSet<String>,
-    /// Each sentence names a further loss that its removal would cause.
-    pub other_losses: Vec<String>,
     pub must_stay_worker: bool,
 }
 

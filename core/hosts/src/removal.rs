@@ -77,6 +77,8 @@ pub struct Request<'a> {
     pub leaver: &'a Leaver,
     pub hosts: &'a [Host],
     pub cluster: &'a Cluster,
+    /// The managers' forecast. Each sentence names a loss other than that of a volume.
+    pub other_losses: &'a [String],
     /// The names of the sites, and the addresses that they resolve to.
     pub sites: &'a BTreeMap<String, BTreeSet<IpAddr>>,
     /// What its ssh destination resolves to. Behind NAT, the host does not know that address.
@@ -199,9 +201,7 @@ impl Request<'_> {
             ));
         }
         found.extend(
-            member
-                .duties
-                .other_losses
+            self.other_losses
                 .iter()
                 .map(|problem| loss(problem.clone(), "let another node take that over first")),
         );
@@ -268,7 +268,7 @@ impl Request<'_> {
 
     fn warnings(&self, staying: &Cluster, plan: &Plan) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.leaver.member.as_ref().and_then(lost_volumes_warning));
-        warnings.extend(self.leaver.member.iter().flat_map(|member| member.duties.other_losses.clone()));
+        warnings.extend_from_slice(self.other_losses);
         for (site, addresses) in self.sites {
             let own = listed(addresses.iter().filter(|ip| self.has_address(**ip)));
             let is_direct = addresses.iter().any(|ip| self.hosts.iter().any(|host| host.has_address(*ip)));

@@ -8,6 +8,8 @@ pub const FEATURE_LEVEL: u32 = 12;
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
 /// The first level at which a user can get a further certificate.
 pub const USER_RENEWAL_LEVEL: u32 = 12;
+/// The first level at which a drain can keep the tasks that no other node takes.
+pub const KEPT_TASKS_LEVEL: u32 = 12;
 /// The first level at which files of a project travel with a release, and nodes mount them.
 pub const PROJECT_FILES_LEVEL: u32 = 12;
 /// The first level at which a node without a session keeps its tasks while its host responds.

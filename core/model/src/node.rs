@@ -19,6 +19,10 @@ pub struct Node {
     pub role: Role,
     /// Changed by `node update`.
     pub availability: Availability,
+    /// True if a task that no other node can take keeps running here, and holds up the drain. Changed with `availability`.
+    /// Since `KEPT_TASKS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub keeps_stuck_tasks: bool,
     /// Changed by `node update`.
     pub labels: Labels,
     /// Where other nodes reach its daemon. Changed by the node's own registration.
@@ -82,6 +86,9 @@ impl Node {
 pub struct NodeUpdate {
     pub role: Option<Role>,
     pub availability: Option<Availability>,
+    /// Only together with `Availability::Drain`. Since `KEPT_TASKS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub keeps_stuck_tasks: bool,
     #[serde(default)]
     pub labels_add: Labels,
     /// Removed before `labels_add` is added.

@@ -214,6 +214,7 @@ mod tests {
                 config_networks: Default::default(),
                 is_away: false,
             }),
+            keeps_stuck_tasks: false,
             is_cut_off: false,
             announced_stop: false,
         }

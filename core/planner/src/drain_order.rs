@@ -1,5 +1,8 @@
 //! Stops the tasks that cannot leave a drained node only after the others have left it. Those may need a database or an agent there to
 //! finish their work, and their replacements may need it to start.
+//!
+//! On a node that keeps its stuck tasks, a replica without another node counts as still leaving. So nothing there stops without a
+//! replacement while that replica runs.
 
 use crate::classify::keeps_failing;
 use crate::obstacle::{Prospect, Waiting};
@@ -84,18 +87,23 @@ impl<'a> DrainOrder<'a> {
         if !task.wanted {
             return self.replacements(task).next().is_some();
         }
+        if service.spec.mode.is_global() {
+            return false;
+        }
+        if state.node(&task.node).is_some_and(|node| node.keeps_stuck_tasks) {
+            return true;
+        }
         let has_no_node = |waiting: &Waiting| {
             waiting.slot == Some(task.slot_id())
                 && waiting.task.is_none()
                 && waiting.prospect != Prospect::Soon
         };
-        !service.spec.mode.is_global()
-            && !self
-                .waiting
-                .entry(service.id)
-                .or_insert_with(|| waiting(state, service, now_ms))
-                .iter()
-                .any(has_no_node)
+        !self
+            .waiting
+            .entry(service.id)
+            .or_insert_with(|| waiting(state, service, now_ms))
+            .iter()
+            .any(has_no_node)
     }
 
     fn awaits_replacement(&self, old: &Task) -> bool {

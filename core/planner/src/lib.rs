@@ -48,6 +48,7 @@ mod pace;
 mod pass;
 mod place;
 mod rebalance;
+mod rehearsal;
 mod release;
 mod replace;
 mod revival;

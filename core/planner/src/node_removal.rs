@@ -2,21 +2,36 @@
 //! global services, idle jobs and routes.
 
 use crate::obstacle::{mismatch, unavailability};
+use crate::rehearsal::Rehearsal;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{Node, NodeState, Role, Service, is_derived_job};
+use alloc::vec::Vec;
+use swarm_model::{KEPT_TASKS_LEVEL, Node, NodeState, Role, Service, is_derived_job};
 use swarm_services::data_left_behind;
 use swarm_state::State;
 
-/// Sentences for operators.
-pub fn removal_losses(state: &State, node: &Node) -> BTreeSet<String> {
+/// Sentences for operators. `random` as in [`plan`](crate::plan).
+pub fn removal_losses(
+    state: &State,
+    node: &Node,
+    now_ms: u64,
+    random: &mut dyn FnMut() -> [u8; 16],
+) -> BTreeSet<String> {
     let mut losses = lost_data(state, node);
-    for service in state.services().filter(|service| runs_only_on(state, service, node)) {
-        losses.insert(format!("no other available node can run {}", service.spec.name));
-    }
+    let (pinned, others): (Vec<_>, Vec<_>) =
+        state.services().partition(|service| runs_only_on(state, service, node));
+    losses.extend(
+        pinned.iter().map(|service| format!("no other available node can run {}", service.spec.name)),
+    );
     if node.status.state != NodeState::Ready {
         return losses;
+    }
+    losses.extend(Rehearsal::of_departure(state, node, now_ms, random).shortages(&others));
+    if state.feature_level() < KEPT_TASKS_LEVEL {
+        losses.insert(
+            "its drain may stop services until all managers are upgraded (`swarmctl host upgrade`)".into(),
+        );
     }
     let edges = state.edge_nodes().filter(|edge| edge.status.state == NodeState::Ready);
     if state.edge().is_some() && edges.map(|edge| edge.id).eq([node.id]) {

@@ -13,6 +13,7 @@ mod image_cleanup;
 mod lost;
 mod missing_data;
 mod move_results;
+mod node_removal;
 mod open_requests;
 mod paused;
 mod rebalancing;
@@ -39,6 +40,13 @@ const NODES: u64 = 5;
 
 fn id<K>(n: u64) -> Id<K> {
     format!("{n:x<25}").parse().unwrap()
+}
+
+/// The bytes of the next id.
+fn draw(drawn: &mut u128) -> [u8; 16] {
+    *drawn += 1;
+    // Names of endpoints have only the first characters of an id. The large odd factor makes these differ.
+    drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes()
 }
 
 struct Cluster {
@@ -194,11 +202,7 @@ impl Cluster {
     fn plan(&mut self, service: &Service) -> Plan {
         let drawn = &mut self.drawn;
         let now = Now { wall_ms: self.now_ms, steady_ms: self.now_ms };
-        plan(&self.state, service, now, self.timers.entry(service.id).or_default(), &mut || {
-            *drawn += 1;
-            // Names of endpoints have only the first characters of an id. The large odd factor makes these differ.
-            drawn.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes()
-        })
+        plan(&self.state, service, now, self.timers.entry(service.id).or_default(), &mut || draw(drawn))
     }
 
     /// Carries out the next step of the leader. False if there was none.

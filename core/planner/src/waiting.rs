@@ -6,6 +6,7 @@ use crate::obstacle::{Prospect, Waiting};
 use crate::pass::Pass;
 use crate::runs::next_run_ms;
 use crate::slots::ServiceView;
+use crate::steps::Steps;
 use crate::timers::{Now, Timers};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,9 +16,14 @@ use swarm_state::State;
 /// The tasks that the service should have and that cannot be placed or started now.
 pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
     let Some(service) = service.in_effect() else { return Vec::new() };
-    let (view, mut timers) = (ServiceView::new(state, &service, now_ms), Timers::default());
-    timers.observe(&view, Now { wall_ms: now_ms, steady_ms: 0 });
-    Pass::run(&view, &timers, &mut || [0; 16]).waiting
+    single_pass(&ServiceView::new(state, &service, now_ms), &mut || [0; 16]).waiting
+}
+
+/// The steps that a new leader would take.
+pub fn single_pass<'a>(view: &ServiceView<'a>, random: &mut dyn FnMut() -> [u8; 16]) -> Steps<'a> {
+    let mut timers = Timers::default();
+    timers.observe(view, Now { wall_ms: view.now_ms, steady_ms: 0 });
+    Pass::run(view, &timers, random)
 }
 
 /// Why no node could run the first task of a scheduled job now. `None` if no run is due, during a run, which [`waiting`] explains, and while a suitable

@@ -162,6 +162,7 @@ pub fn update(node: &pb::Node, version: u64, spec: &[u8]) -> Result<pb::UpdateNo
         reference: node.id.clone(),
         role: new_role.into(),
         availability: new_availability.into(),
+        keeps_stuck_tasks: false,
         labels_add: labels,
         labels_remove: removed_labels,
         if_revision: Some(version),

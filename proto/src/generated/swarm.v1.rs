@@ -5085,6 +5085,8 @@ pub struct GetDrainRequest {
     pub followed: ::prost::alloc::vec::Vec<DrainSlotRef>,
     #[prost(bool, tag = "3")]
     pub checks_removal: bool,
+    #[prost(bool, tag = "4")]
+    pub checks_promotion: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainSlotRef {
@@ -5107,15 +5109,15 @@ pub struct GetDrainResponse {
     /// only for `checks_removal`; since feature level 12
     #[prost(message, optional, tag = "5")]
     pub removal: ::core::option::Option<RemovalCheck>,
+    /// only for `checks_promotion`: a service depends on its role; since feature level 12
+    #[prost(bool, optional, tag = "6")]
+    pub must_stay_worker: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovalCheck {
     /// what the cluster would lose with the node, besides its named volumes; sentences
     #[prost(string, repeated, tag = "1")]
     pub losses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// a service depends on its role, so it cannot take a manager's place
-    #[prost(bool, tag = "2")]
-    pub must_stay_worker: bool,
 }
 /// core/planner/src/drain.rs describes the fields.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6261,6 +6263,9 @@ pub struct UpdateNodeRequest {
     pub if_revision: ::core::option::Option<u64>,
     #[prost(string, tag = "7")]
     pub request_id: ::prost::alloc::string::String,
+    /// with `drain`: a task that no other node can take keeps running; since feature level 12
+    #[prost(bool, tag = "8")]
+    pub keeps_stuck_tasks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateNodeResponse {

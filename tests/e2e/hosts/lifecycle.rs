@@ -15,9 +15,10 @@ use swarm_tests::{Host, Setup, World, eventually, scenario};
 const NAME: &str = "shop.example.test";
 const DOCKERFILE: &str =
     "FROM scratch\nCOPY busybox http-echo /bin/\nCMD [\"/bin/http-echo\", \"8000\", \"one\"]\n";
-const STACK: &str =
-    "services: {web: {build: ., x-ports: ['shop.example.test:8000/https'], deploy: {replicas: 3}}}";
+const STACK: &str = "services: {web: {build: ., x-ports: ['shop.example.test:8000/https'], \
+                     deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}}}";
 const IS_MEMBER: &str = "test -e /var/lib/swarmd/node.json";
+const IS_DRAINED: &str = "swarmctl node ls | grep Drain";
 
 mod alone {
     use super::*;
@@ -81,7 +82,9 @@ fn deploy(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     let history = laptop.ctl("stack history shop")?.ok()?;
     ensure!(history.contains("admin"), "{history}");
     laptop.ctl("update --edge-constraint node.hostname==h2")?.ok()?;
-    laptop.ctl("host rm --yes h2")?.refused_naming(&[code::FAILED], &["last edge node"])?;
+    laptop
+        .ctl("host rm --yes h2")?
+        .refused_naming(&[code::FAILED], &["last edge node", "shop_web would lose a replica"])?;
     laptop.ctl("update --edge-constraint=")?.ok()?;
     eventually("all nodes serve the site again", || site(w, pebble, 3)?.version()).map(drop)
 }
@@ -109,7 +112,8 @@ fn remove_first(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     laptop.ctl(command)?.refused_naming(&[code::FAILED], &[NAME, "DNS"])?;
     pebble.set_addresses(NAME, &[&w.host(2).ip, &w.host(3).ip])?;
     ensure!(laptop.ctl("host rm --dry-run h2")?.stderr.contains("delete the DNS record"));
-    interrupt(laptop, command, first, "swarmctl node ls | grep Drain")?;
+    lose_room_during_drain(w, laptop, command)?;
+    interrupt(laptop, command, first, IS_DRAINED)?;
     interrupt(laptop, command, first, &format!("! {IS_MEMBER}"))?;
     laptop.ctl(command)?.ok()?;
     ensure_nodes(laptop, &["h2", "h3", "h4"], &[])?;
@@ -119,6 +123,24 @@ fn remove_first(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     ensure!(!other.contains(&first.ip) && other.contains(&w.host(4).ip), "{other}");
     ensure!(containers(first)?.trim().is_empty() && !laptop.ctl("context ls")?.ok()?.contains("h1"));
     Ok(())
+}
+
+/// Only `h4` has room for the replica of `h1`. The drain waits for its daemon, until the node is paused.
+fn lose_room_during_drain(w: &World, laptop: &Project, command: &str) -> Result<()> {
+    let first = w.host(1);
+    let before = containers(first)?;
+    w.host(4).systemctl("stop swarmd")?.ok()?;
+    let failed = laptop.ctl_during(command, || pause_fourth_during_drain(first))?;
+    ensure!(failed.code == code::FAILED && failed.stderr.contains("still has tasks: shop_web"), "{failed}");
+    ensure!(containers(first)? == before, "the replica was stopped: {failed}");
+    w.host(4).systemctl("start swarmd")?.ok()?;
+    laptop.ctl("node update --availability active h4")?.ok()?;
+    eventually("the drain is undone", || ensure_nodes(laptop, &["h1", "h2", "h3"], &["h4"]))
+}
+
+fn pause_fourth_during_drain(manager: &Host) -> Result<()> {
+    eventually("the drain begins", || manager.sh(IS_DRAINED)?.ok())?;
+    manager.sh("swarmctl node update --availability pause h4")?.ok().map(drop)
 }
 
 fn containers(server: &Host) -> Result<String> {

@@ -65,23 +65,29 @@ pub async fn read_for_plan(client: &Client) -> Result<Cluster, CliError> {
     let volumes =
         call_if_known(DEADLINE, client.control().list_volumes(request)).await?.unwrap_or_default().volumes;
     for member in &mut cluster.members {
-        member.duties = duties(client, &member.id, &volumes).await?;
+        member.duties = Duties {
+            volumes: volume_names(&member.id, &volumes),
+            must_stay_worker: !member.is_manager() && must_stay_worker(client, member).await?,
+        };
     }
     Ok(cluster)
 }
 
-async fn duties(client: &Client, node: &str, volumes: &[v1::Volume]) -> Result<Duties, CliError> {
+/// True also if the managers are too old to say.
+async fn must_stay_worker(client: &Client, member: &Member) -> Result<bool, CliError> {
+    let request =
+        v1::GetDrainRequest { node: member.id.clone(), checks_promotion: true, ..Default::default() };
+    let drain = call_if_known(DEADLINE, client.control().get_drain(request)).await?;
+    Ok(drain.and_then(|drain| drain.must_stay_worker).unwrap_or(true))
+}
+
+/// What the cluster would lose with the node, besides its volumes.
+pub async fn removal_losses(client: &Client, member: &Member) -> Result<Vec<String>, CliError> {
     const TOO_OLD: &str =
         "the managers are too old to say which services depend on it (`swarmctl host upgrade` fixes that)";
-    let request = v1::GetDrainRequest { node: node.to_owned(), checks_removal: true, followed: Vec::new() };
-    let check =
-        call_if_known(DEADLINE, client.control().get_drain(request)).await?.and_then(|drain| drain.removal);
-    let check = check.unwrap_or(v1::RemovalCheck { losses: vec![TOO_OLD.into()], must_stay_worker: true });
-    Ok(Duties {
-        volumes: volume_names(node, volumes),
-        other_losses: check.losses,
-        must_stay_worker: check.must_stay_worker,
-    })
+    let request = v1::GetDrainRequest { node: member.id.clone(), checks_removal: true, ..Default::default() };
+    let drain = call_if_known(DEADLINE, client.control().get_drain(request)).await?;
+    Ok(drain.and_then(|drain| drain.removal).map_or_else(|| vec![TOO_OLD.into()], |check| check.losses))
 }
 
 fn ports(settings: &v1::ClusterSettings) -> Option<Ports> {
@@ -166,6 +172,16 @@ pub async fn set_availability(
 ) -> Result<(), CliError> {
     let availability = v1::Availability::from(availability).into();
     update(client, &member.id, v1::UpdateNodeRequest { availability, ..Default::default() }).await
+}
+
+pub async fn drain(client: &Client, member: &Member, keeps_stuck_tasks: bool) -> Result<(), CliError> {
+    let availability = v1::Availability::Drain.into();
+    update(
+        client,
+        &member.id,
+        v1::UpdateNodeRequest { availability, keeps_stuck_tasks, ..Default::default() },
+    )
+    .await
 }
 
 async fn set_role(client: &Client, member: &Member, role: v1::Role) -> Result<(), CliError> {

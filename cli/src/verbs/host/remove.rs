@@ -26,10 +26,15 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
         Some(destination) => network::resolve(&ssh::real_host(destination).await).await,
         None => BTreeSet::new(),
     };
+    let other_losses = match &leaver.member {
+        Some(member) => cluster::removal_losses(&client, member).await?,
+        None => Vec::new(),
+    };
     let plan = fleet.accept(removal::plan(&Request {
         leaver: &leaver,
         hosts: &fleet.hosts,
         cluster: &cluster,
+        other_losses: &other_losses,
         sites: &sites(&client).await?,
         ssh_addresses: &ssh_addresses,
         is_forced: args.force,
@@ -38,7 +43,7 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
         return Ok(());
     }
     fleet.remember_members(&cluster)?;
-    let mut removal = Removal { fleet, leaver: &leaver, plan: &plan, is_forced: args.force };
+    let mut removal = Removal { fleet, leaver: &leaver, plan: &plan, other_losses, is_forced: args.force };
     removal.take_out(&client).await.map_err(report::resumable)?;
     removal.clean_up(&cluster).await.map_err(report::resumable)?;
     print(&format!("{} is removed.\n", leaver.name))
@@ -70,6 +75,8 @@ struct Removal<'a> {
     fleet: Fleet,
     leaver: &'a Leaver,
     plan: &'a Plan,
+    /// Those that the plan has named.
+    other_losses: Vec<String>,
     is_forced: bool,
 }
 
@@ -91,10 +98,9 @@ impl Removal<'_> {
 
     async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
         // Somebody may have deployed while the plan waited for approval.
-        if cluster::read_for_plan(client)
-            .await?
-            .member(&member.id)
-            .is_some_and(|now| now.duties != member.duties)
+        let now = cluster::read_for_plan(client).await?;
+        if now.member(&member.id).is_some_and(|now| now.duties != member.duties)
+            || cluster::removal_losses(client, member).await? != self.other_losses
         {
             return Err(CliError::Failed(format!(
                 "the services or volumes on {} have changed since the plan was made",
@@ -103,7 +109,7 @@ impl Removal<'_> {
         }
         progress(&member.name, "move its tasks to other nodes");
         let drain = Drain::read(client, &member.id).await?;
-        cluster::set_availability(client, member, Availability::Drain).await?;
+        cluster::drain(client, member, !self.is_forced).await?;
         let error = match drain.wait(client, None).await {
             Err(error) if error.exit_code() == exit::FAILED => error.without_help(),
             result => return result,

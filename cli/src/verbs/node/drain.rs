@@ -96,7 +96,7 @@ impl Drain {
         let request = v1::GetDrainRequest {
             node: self.0.node.clone(),
             followed: followed.collect(),
-            checks_removal: false,
+            ..Default::default()
         };
         let (poller, mut has_warned) = (Poller::every(POLL_INTERVAL), false);
         loop {

@@ -54,6 +54,7 @@ async fn update(client: &Client, reference: String, args: NodeUpdateArgs) -> Res
         reference,
         role: args.role.map_or(v1::Role::Unspecified, Into::into).into(),
         availability: args.availability.map_or(v1::Availability::Unspecified, Into::into).into(),
+        keeps_stuck_tasks: false,
         labels_add: args.label_add.into_iter().collect(),
         labels_remove: args.label_rm,
         if_revision: args.if_revision,

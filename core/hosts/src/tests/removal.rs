@@ -9,6 +9,7 @@ struct Case {
     cluster: Cluster,
     context: BTreeMap<SshDestination, String>,
     sites: BTreeMap<String, BTreeSet<IpAddr>>,
+    other_losses: Vec<String>,
     is_forced: bool,
 }
 
@@ -16,7 +17,7 @@ impl Case {
     fn new(managers: usize, workers: usize) -> Self {
         let (hosts, cluster) = cluster(managers, workers);
         let context = hosts.iter().map(|host| (host.destination.clone(), host.name().into())).collect();
-        Self { hosts, cluster, context, sites: BTreeMap::new(), is_forced: false }
+        Self { hosts, cluster, context, sites: BTreeMap::new(), other_losses: Vec::new(), is_forced: false }
     }
 
     fn remove(&self, reference: &str) -> Result<Plan, Vec<Obstacle>> {
@@ -27,6 +28,7 @@ impl Case {
             leaver: &found[0],
             hosts,
             cluster,
+            other_losses: &self.other_losses,
             sites,
             ssh_addresses: &BTreeSet::new(),
             is_forced: self.is_forced,
@@ -57,17 +59,19 @@ fn force_gives_up_neither_the_quorum_nor_the_last_way_in() {
 }
 
 #[test]
-fn volumes_and_sites_are_given_up_only_by_force() {
+fn volumes_services_and_sites_are_given_up_only_by_force() {
     let mut case = Case::new(1, 1);
     case.cluster.members[1].duties.volumes.insert("data".into());
     case.sites.insert("only.test".into(), [ip("203.0.113.2"), ip("2001:db8::1")].into());
     case.sites.insert("both.test".into(), [ip("203.0.113.1"), ip("203.0.113.2")].into());
     case.sites.insert("other.test".into(), [ip("203.0.113.1")].into());
-    assert_obstacles(case.remove("h2"), &["volumes data", "only.test"]);
+    case.other_losses.push("web would stop".into());
+    assert_obstacles(case.remove("h2"), &["volumes data", "web would stop", "only.test"]);
     case.is_forced = true;
     let warnings = case.remove("h2").unwrap().outline.warnings.join("\n");
     assert!(
         warnings.contains("data")
+            && warnings.contains("web would stop")
             && warnings.contains("both.test for 203.0.113.2,")
             && !warnings.contains("other.test"),
         "{warnings}"

@@ -157,35 +157,3 @@ fn running_job_is_left_to_finish() {
         );
     }
 }
-
-#[test]
-fn removal_names_a_pinned_service_and_its_bind_mount_also_if_it_is_global() {
-    let losses = |cluster: &Cluster| {
-        Vec::from_iter(removal_losses(&cluster.state, cluster.state.node(&id(1)).unwrap()))
-    };
-    assert!(losses(&on_h1(1, "{}")).is_empty());
-    let template =
-        r#"{"ContainerSpec":{"Image":"db","Mounts":[{"Type":"bind","Source":"/srv/db","Target":"/data"}]}}"#;
-    for mode in [replicated(1).mode, ServiceMode::Global] {
-        let mut cluster = Cluster::new();
-        cluster.create(
-            1,
-            constrained(
-                StoredSpec { mode, template: template.into(), ..replicated(1) },
-                "node.hostname == h1",
-            ),
-        );
-        cluster.settle();
-        let found = losses(&cluster).join("\n");
-        assert!(found.contains("no other available node") && found.contains("/srv/db"), "{found}");
-    }
-}
-
-#[test]
-fn only_the_worker_with_a_task_for_workers_must_stay_one() {
-    let mut cluster = Cluster::new();
-    cluster.create(1, constrained(replicated(1), "node.role == worker"));
-    cluster.settle();
-    let staying = cluster.state.nodes().filter(|node| must_stay_worker(&cluster.state, node));
-    assert_eq!(Vec::from_iter(staying.map(|node| node.id)), [cluster.live(1)[0].node]);
-}

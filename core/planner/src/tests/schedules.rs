@@ -5,9 +5,9 @@ use super::*;
 const HOUR_MS: u64 = 3_600_000;
 /// 2027-01-01T00:00:00Z.
 const NEW_YEAR_MS: u64 = 1_798_761_600_000;
-const ONCE: ServiceMode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
+pub(super) const ONCE: ServiceMode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
 
-fn schedule(cron: &str) -> Option<JobSchedule> {
+pub(super) fn schedule(cron: &str) -> Option<JobSchedule> {
     Some(JobSchedule {
         cron: Some(cron.into()),
         timezone: "Europe/Berlin".into(),

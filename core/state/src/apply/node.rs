@@ -70,6 +70,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         features: admit.features,
         incarnation: None,
         engine: None,
+        keeps_stuck_tasks: false,
         is_cut_off: false,
         announced_stop: false,
     };

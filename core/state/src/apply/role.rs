@@ -9,7 +9,7 @@ use crate::size;
 use crate::{Refusal, Reply, UpdateNode};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, NodeUpdate, Role, check_label_limits, majority};
+use swarm_model::{Availability, Node, NodeId, NodeState, NodeUpdate, Role, check_label_limits, majority};
 
 pub fn update(step: &mut Step<'_>, command: &UpdateNode) -> Result<Reply, Refusal> {
     let before = active_node(step, command.node)?;
@@ -41,7 +41,13 @@ fn apply_update(before: &Node, update: &NodeUpdate) -> Result<Node, Refusal> {
     node.labels.extend(update.labels_add.clone());
     check_label_limits(&node.labels).map_err(|e| Refusal::Invalid(e.to_string()))?;
     node.role = update.role.unwrap_or(node.role);
-    node.availability = update.availability.unwrap_or(node.availability);
+    if update.keeps_stuck_tasks && update.availability != Some(Availability::Drain) {
+        return Err(Refusal::Invalid("only a drain can keep the tasks that cannot move".into()));
+    }
+    if let Some(availability) = update.availability {
+        node.availability = availability;
+        node.keeps_stuck_tasks = update.keeps_stuck_tasks;
+    }
     Ok(node)
 }
 

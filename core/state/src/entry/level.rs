@@ -9,10 +9,10 @@ use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName, FIRST_RELEASED_LEVEL,
-    GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL,
-    MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
-    RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL,
+    LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL,
+    REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -100,6 +100,7 @@ impl Command {
             Self::CreateEndpoints(create) => {
                 create.endpoints.iter().map(NewEndpoint::level).fold(LOWEST_LEVEL, u32::max)
             }
+            Self::UpdateNode(node) => highest_level(&[(node.update.keeps_stuck_tasks, KEPT_TASKS_LEVEL)]),
             Self::UpdateSettings(change) => change.level(),
             Self::RotateRoot(rotate) => highest_level(&[(rotate.force_rotate.is_some(), SERVICES_LEVEL)]),
             Self::CreateUser(create) => highest_level(&[

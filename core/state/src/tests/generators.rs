@@ -239,6 +239,7 @@ fn update_node() -> impl Strategy<Value = Command> {
             let update = NodeUpdate {
                 role,
                 availability,
+                keeps_stuck_tasks: false,
                 labels_add: add.into_iter().map(|n| (label(n), String::from("x"))).collect(),
                 labels_remove: remove.into_iter().map(label).collect(),
             };

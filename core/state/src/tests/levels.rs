@@ -75,3 +75,15 @@ fn rollout_result_needs_the_level_that_introduced_it() {
         assert_eq!(Command::JudgeVersion(judge).level(), level);
     }
 }
+
+#[test]
+fn drain_needs_a_newer_level_to_keep_stuck_tasks() {
+    for (keeps_stuck_tasks, level) in [(false, 6), (true, 12)] {
+        let update = NodeUpdate {
+            availability: Some(Availability::Drain),
+            keeps_stuck_tasks,
+            ..NodeUpdate::default()
+        };
+        assert_eq!(Command::UpdateNode(UpdateNode { node: id(1), update, if_revision: None }).level(), level);
+    }
+}

@@ -1,17 +1,36 @@
-//! Reports the progress of a node's drain.
+//! Reports the progress of a node's drain, and forecasts its removal.
 
+use super::state_copy::{StateCopy, limit_for};
+use crate::access::Authorized;
 use crate::replica::step_jobs::step_owner;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
-use swarm_model::{Node, Purpose, ServiceId};
+use swarm_identity::random;
+use swarm_model::{Purpose, ServiceId};
 use swarm_os::now_ms;
 use swarm_planner::{DrainPhase, DrainSlot, drain_status, must_stay_worker, removal_losses};
 use swarm_proto::v1;
 use swarm_state::State;
+use tokio::task::spawn_blocking;
 use tonic::Status;
 
-pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::GetDrainResponse, Status> {
+pub async fn get(
+    ctx: &ManagerContext,
+    permit: &Authorized<v1::GetDrainRequest>,
+) -> Result<v1::GetDrainResponse, Status> {
+    let mut response = report(ctx, permit.request())?;
+    if permit.request().checks_removal {
+        let _running = limit_for(permit.scope()).acquire().await;
+        let copy = StateCopy::new(ctx, permit.scope()).await?.state;
+        let node = response.node.clone();
+        let check = spawn_blocking(move || check_removal(&copy, &node)).await;
+        response.removal = Some(check.map_err(|_| Status::internal("cannot forecast the removal"))??);
+    }
+    Ok(response)
+}
+
+fn report(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::GetDrainResponse, Status> {
     let followed: Option<BTreeSet<(ServiceId, u32)>> =
         request.followed.iter().map(|slot| Some((slot.service.parse().ok()?, slot.slot))).collect();
     let followed =
@@ -25,17 +44,16 @@ pub fn get(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Ge
             node: node.id.to_string(),
             hostname: node.hostname.clone(),
             is_drained: node.is_drained(),
-            removal: request.checks_removal.then(|| check_removal(state, node)),
+            removal: None,
+            must_stay_worker: request.checks_promotion.then(|| must_stay_worker(state, node)),
             slots: slots.into_iter().map(to_message).collect(),
         })
     })
 }
 
-fn check_removal(state: &State, node: &Node) -> v1::RemovalCheck {
-    v1::RemovalCheck {
-        losses: Vec::from_iter(removal_losses(state, node)),
-        must_stay_worker: must_stay_worker(state, node),
-    }
+fn check_removal(state: &State, node: &str) -> Result<v1::RemovalCheck, Status> {
+    let node = state.resolve_node(node, Purpose::Change).map_err(|e| refusal(&e))?;
+    Ok(v1::RemovalCheck { losses: Vec::from_iter(removal_losses(state, node, now_ms(), &mut random::bytes)) })
 }
 
 fn to_message(slot: DrainSlot) -> v1::DrainSlot {
