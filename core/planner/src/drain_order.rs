@@ -2,7 +2,7 @@
 //! finish their work, and their replacements may need it to start.
 //!
 //! On a node that keeps its stuck tasks, a replica without another node counts as still leaving. So nothing there stops without a
-//! replacement while that replica runs.
+//! replacement while that replica is there.
 
 use crate::classify::keeps_failing;
 use crate::obstacle::{Prospect, Waiting};
@@ -51,7 +51,7 @@ impl<'a> DrainOrder<'a> {
         let (mut stops, mut departures) = (LastStops::default(), BTreeMap::new());
         for task in unreplaced {
             let departure = *departures.entry(task.node).or_insert_with(|| self.departure(task.node));
-            match departure.filter(|_| task.is_running()) {
+            match departure.filter(|_| self.is_worth_keeping(task)) {
                 None => stops.changes.push(TaskChange::Stop(task.id)),
                 Some(Departure::Exit) => stops.is_waiting = true,
                 Some(Departure::Replacement) => stops.due_in_ms = Some(RECHECK_MS),
@@ -60,9 +60,13 @@ impl<'a> DrainOrder<'a> {
         stops
     }
 
-    /// True if the task runs, and nothing is going to replace it or to complete it.
+    /// True if the task stops last, because nothing is going to replace it or to complete it.
     pub fn cannot_move(&mut self, task: &Task) -> bool {
-        task.is_live() && task.is_running() && !self.is_leaving(task)
+        task.is_live() && self.is_worth_keeping(task) && !self.is_leaving(task)
+    }
+
+    fn is_worth_keeping(&self, task: &Task) -> bool {
+        task.is_running() || self.keeps_stuck_tasks(task.node)
     }
 
     /// `None` unless the node is drained, and a task is still on its way out.
@@ -90,7 +94,7 @@ impl<'a> DrainOrder<'a> {
         if service.spec.mode.is_global() {
             return false;
         }
-        if state.node(&task.node).is_some_and(|node| node.keeps_stuck_tasks) {
+        if self.keeps_stuck_tasks(task.node) {
             return true;
         }
         let has_no_node = |waiting: &Waiting| {
@@ -104,6 +108,10 @@ impl<'a> DrainOrder<'a> {
             .or_insert_with(|| waiting(state, service, now_ms))
             .iter()
             .any(has_no_node)
+    }
+
+    fn keeps_stuck_tasks(&self, node: NodeId) -> bool {
+        self.state.node(&node).is_some_and(|node| node.keeps_stuck_tasks)
     }
 
     fn awaits_replacement(&self, old: &Task) -> bool {

@@ -49,9 +49,12 @@ pub fn removal_losses(
     losses
 }
 
-/// Whether a promotion would stop a task here, or leave a service without a node or without its data.
+/// Whether a promotion would stop a task or the sites here, or leave a service without a node or without its data.
 pub fn must_stay_worker(state: &State, node: &Node) -> bool {
     let promoted = Node { role: Role::Manager, ..node.clone() };
+    if state.edge().is_some() && state.is_edge_node(node) && !state.is_edge_node(&promoted) {
+        return true;
+    }
     let needs_worker = |service: &&Service| {
         mismatch(state, &service.spec, node).is_none() && mismatch(state, &service.spec, &promoted).is_some()
     };

@@ -3,14 +3,16 @@
 //! This is only a forecast. In a real drain, services take turns, and so may share out the last free room differently.
 
 use crate::commands;
-use crate::obstacle::{Prospect, WaitCause, Waiting};
+use crate::counts::finished_slots;
+use crate::lost::is_task_lost;
+use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::ServiceView;
-use crate::waiting::{next_run_obstacle, single_pass, waiting};
+use crate::waiting::{first_task_obstacle, single_pass, waiting};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, Service, ServiceId, SlotId};
+use swarm_model::{Node, NodeId, Service, ServiceId, ServiceMode, SlotId, SlotResult, Task, is_derived_job};
 use swarm_state::{Command, Entry, State, apply};
 
 pub struct Rehearsal<'a> {
@@ -60,35 +62,65 @@ impl<'a> Rehearsal<'a> {
     }
 
     fn shortage(&self, before: &Service, after: &Service) -> Option<String> {
-        let name = &before.spec.name;
         if before.spec.mode.is_job() {
-            let reason = next_run_obstacle(&self.after, after, self.now_ms)?;
-            let is_new = next_run_obstacle(self.before, before, self.now_ms).is_none();
-            return is_new.then(|| format!("{name} could not run again: {reason}"));
+            return self.job_shortage(before, after);
         }
-        let emptied = self.emptied_slots(before);
+        let name = &before.spec.name;
+        let staying: BTreeSet<SlotId> = self.tasks(&self.after, after).map(Task::slot_id).collect();
+        let on_node = self.tasks(self.before, before).filter(|task| task.node == self.node);
+        let emptied: BTreeSet<SlotId> =
+            on_node.map(Task::slot_id).filter(|slot| !staying.contains(slot)).collect();
         if emptied.is_empty() {
             return None;
         }
         let mut stuck = waiting(&self.after, after, self.now_ms);
-        // The loss of a volume is reported by its name.
-        stuck.retain(|entry| entry.prospect != Prospect::Soon && entry.cause != WaitCause::Volume);
-        let is_stopped = !self.after.tasks_of(&after.id).any(|task| task.is_live());
-        if !is_stopped {
-            stuck.retain(|entry| entry.slot.is_some_and(|slot| emptied.contains(&slot)));
+        stuck.retain(|entry| entry.prospect != Prospect::Soon && !is_about_volume(entry.cause));
+        if staying.is_empty() {
+            return Some(format!("{name} would stop: {}", stuck.first()?.reason));
         }
-        let Waiting { reason, .. } = stuck.first()?;
+        stuck.retain(|entry| entry.slot.is_some_and(|slot| emptied.contains(&slot)));
+        let reason = &stuck.first()?.reason;
         Some(match stuck.len() {
-            _ if is_stopped => format!("{name} would stop: {reason}"),
             1 => format!("{name} would lose a replica: {reason}"),
             count => format!("{name} would lose {count} replicas: {reason}"),
         })
     }
 
-    /// The slots that had a task on the node, and have got no other.
-    fn emptied_slots(&self, service: &Service) -> BTreeSet<SlotId> {
-        let had = self.before.tasks_of(&service.id).filter(|task| task.node == self.node && task.is_live());
-        let is_empty = |slot: &SlotId| !self.after.tasks_in(&service.id, *slot).any(|task| task.is_live());
-        had.map(|task| task.slot_id()).filter(is_empty).collect()
+    fn job_shortage(&self, before: &Service, after: &Service) -> Option<String> {
+        if !self.has_tasks_to_come(before) || self.job_obstacle(self.before, before).is_some() {
+            return None;
+        }
+        let blocked =
+            self.job_obstacle(&self.after, after).filter(|blocked| !is_about_volume(blocked.cause))?;
+        Some(format!("{} could not run again: {}", before.spec.name, blocked.reason))
     }
+
+    /// A task that runs makes room for the next one.
+    fn job_obstacle(&self, state: &State, job: &Service) -> Option<Blocked> {
+        first_task_obstacle(state, job, self.now_ms).filter(|_| self.tasks(state, job).next().is_none())
+    }
+
+    fn has_tasks_to_come(&self, job: &Service) -> bool {
+        match job.spec.mode {
+            _ if is_derived_job(&job.spec.labels) => false,
+            _ if job.is_scheduled() => true,
+            ServiceMode::ReplicatedJob { completions, .. } => {
+                let ended = [SlotResult::Completed, SlotResult::GaveUp]
+                    .map(|result| finished_slots(self.before, job, result).len());
+                ended.iter().sum::<usize>() + self.tasks(self.before, job).count() < completions as usize
+            }
+            _ => false,
+        }
+    }
+
+    /// Those that are neither stopping nor lost with their node.
+    fn tasks<'s>(&self, state: &'s State, service: &'s Service) -> impl Iterator<Item = &'s Task> + use<'s> {
+        let now_ms = self.now_ms;
+        state.tasks_of(&service.id).filter(move |task| task.is_live() && !is_task_lost(state, task, now_ms))
+    }
+}
+
+/// The loss of a volume is reported by its name.
+fn is_about_volume(cause: WaitCause) -> bool {
+    cause == WaitCause::Volume
 }

@@ -2,7 +2,7 @@
 
 use crate::choose::{Candidates, Request};
 use crate::load::Loads;
-use crate::obstacle::{Prospect, Waiting};
+use crate::obstacle::{Blocked, Prospect, Waiting};
 use crate::pass::Pass;
 use crate::runs::next_run_ms;
 use crate::slots::ServiceView;
@@ -32,6 +32,11 @@ pub fn next_run_obstacle(state: &State, service: &Service, now_ms: u64) -> Optio
     if next_run_ms(service).is_none() || service.runs.open().is_some() {
         return None;
     }
+    first_task_obstacle(state, service, now_ms).map(|blocked| blocked.reason)
+}
+
+/// Why no node could run the first task of a job now. `None` while a suitable node is only restarting.
+pub fn first_task_obstacle(state: &State, service: &Service, now_ms: u64) -> Option<Blocked> {
     let view = ServiceView::new(state, service, now_ms);
     let mut candidates = Candidates::new(&view, Loads::new(&view));
     let (version, spec) = (service.version, &*service.spec);
@@ -45,5 +50,5 @@ pub fn next_run_obstacle(state: &State, service: &Service, now_ms: u64) -> Optio
     } else {
         candidates.why_none(version, spec)
     };
-    (blocked.prospect != Prospect::Soon).then_some(blocked.reason)
+    (blocked.prospect != Prospect::Soon).then_some(blocked)
 }

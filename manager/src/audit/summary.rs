@@ -229,6 +229,7 @@ impl AuditSummary for v1::UpdateNodeRequest {
         let availability = match v1::Availability::try_from(self.availability) {
             Ok(v1::Availability::Active) => " availability=active",
             Ok(v1::Availability::Pause) => " availability=pause",
+            Ok(v1::Availability::Drain) if self.keeps_stuck_tasks => " availability=drain keeps-stuck-tasks",
             Ok(v1::Availability::Drain) => " availability=drain",
             Ok(v1::Availability::Unspecified) | Err(_) => "",
         };

@@ -83,6 +83,7 @@ struct Removal<'a> {
 impl Removal<'_> {
     async fn take_out(&mut self, client: &Client) -> Result<(), CliError> {
         let Some(member) = &self.leaver.member else { return self.leave().await };
+        self.check_plan(client, member).await?;
         if self.plan.drains {
             self.drain(client, member).await?;
         }
@@ -96,17 +97,23 @@ impl Removal<'_> {
         cluster::remove(client, member, self.is_forced).await
     }
 
-    async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
-        // Somebody may have deployed while the plan waited for approval.
-        let now = cluster::read_for_plan(client).await?;
-        if now.member(&member.id).is_some_and(|now| now.duties != member.duties)
+    /// While the plan waited for approval, somebody may have deployed, or a node that was Down may have returned.
+    async fn check_plan(&self, client: &Client, member: &Member) -> Result<(), CliError> {
+        let cluster = cluster::read_for_plan(client).await?;
+        let Some(now) = cluster.member(&member.id) else { return Ok(()) };
+        let changed = if now.is_ready() != member.is_ready() {
+            "the state of"
+        } else if now.duties != member.duties
             || cluster::removal_losses(client, member).await? != self.other_losses
         {
-            return Err(CliError::Failed(format!(
-                "the services or volumes on {} have changed since the plan was made",
-                member.name
-            )));
-        }
+            "what depends on"
+        } else {
+            return Ok(());
+        };
+        Err(CliError::Failed(format!("{changed} {} has changed since the plan was made", member.name)))
+    }
+
+    async fn drain(&self, client: &Client, member: &Member) -> Result<(), CliError> {
         progress(&member.name, "move its tasks to other nodes");
         let drain = Drain::read(client, &member.id).await?;
         cluster::drain(client, member, !self.is_forced).await?;

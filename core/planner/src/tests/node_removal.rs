@@ -111,7 +111,58 @@ fn scheduled_job_is_named_if_its_next_run_would_lack_room() {
     let mut cluster = crowded(3);
     cluster.create(1, reserving(4, StoredSpec { schedule: schedule("0 3 * * *"), ..spec("job", ONCE) }));
     cluster.settle_for_now();
-    assert_eq!(losses(&cluster), [format!("job could not run again: {NO_MEMORY}")]);
+    let expected = [format!("job could not run again: {NO_MEMORY}")];
+    assert_eq!(losses(&cluster), expected);
+    cluster.let_pass(24 * 3_600_000);
+    assert_eq!(cluster.hosts(1), "h1");
+    assert_eq!(losses(&cluster), expected);
+}
+
+#[test]
+fn running_job_is_named_only_if_it_has_further_tasks() {
+    for (completions, named) in [(1, 0), (2, 1)] {
+        let mut cluster = crowded(3);
+        cluster.create_on_h1(
+            1,
+            reserving(4, spec("job", ServiceMode::ReplicatedJob { concurrent: 1, completions })),
+        );
+        assert_eq!(losses(&cluster).len(), named, "{completions}");
+    }
+}
+
+#[test]
+fn task_on_a_dead_node_does_not_keep_a_global_service_up() {
+    let mut cluster = crowded(3);
+    cluster.scale(12, 0);
+    cluster.create(1, reserving(4, spec("agent", ServiceMode::Global)));
+    cluster.settle();
+    assert_eq!((cluster.hosts(1).as_str(), losses(&cluster).len()), ("h1 h2", 0));
+    cluster.lose(2);
+    assert!(losses(&cluster)[0].starts_with("agent would stop"));
+}
+
+#[test]
+fn stuck_replica_is_kept_also_while_its_container_restarts() {
+    let mut cluster = crowded(3);
+    cluster.create_on_h1(1, reserving(4, replicated(1)));
+    cluster.fail(cluster.live(1)[0].id);
+    cluster.drain_and_keep_stuck_tasks();
+    assert!(!cluster.lead());
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, true)]);
+}
+
+#[test]
+fn worker_that_is_an_edge_node_by_its_role_must_stay_one() {
+    let mut cluster = Cluster::new();
+    let staying = |cluster: &Cluster| {
+        cluster.state.nodes().filter(|node| must_stay_worker(&cluster.state, node)).count()
+    };
+    cluster.create(1, StoredSpec { routes: vec!["a.test:80".parse().unwrap()], ..replicated(1) });
+    assert_eq!(staying(&cluster), 0);
+    let edge_constraints = Some(vec!["node.role==worker".parse().unwrap()]);
+    let http = HttpSettingsChange { edge_constraints, ..HttpSettingsChange::default() };
+    cluster.ask(Command::UpdateSettings(SettingsChange { http, ..SettingsChange::default() }));
+    assert_eq!(staying(&cluster), 4);
 }
 
 #[test]
