@@ -5109,7 +5109,7 @@ pub struct GetDrainResponse {
     /// only for `checks_removal`; since feature level 12
     #[prost(message, optional, tag = "5")]
     pub removal: ::core::option::Option<RemovalCheck>,
-    /// only for `checks_promotion`: a service depends on its role; since feature level 12
+    /// only for `checks_promotion`: a service or site depends on its role; since feature level 12
     #[prost(bool, optional, tag = "6")]
     pub must_stay_worker: ::core::option::Option<bool>,
 }
