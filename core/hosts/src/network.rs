@@ -100,7 +100,7 @@ fn anchors(host: &Host, interface: Option<&str>) -> Vec<IpAddr> {
     addresses.iter().map(|address| address.ip).collect()
 }
 
-/// Of several public addresses, the first is the host's own, and the others may be floating addresses.
+/// Prefers a host's first public address, because the others may be floating addresses.
 fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
     let fits = |ip: &IpAddr| {
         scope(*ip) == scope(anchor) || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())

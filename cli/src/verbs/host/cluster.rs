@@ -81,7 +81,7 @@ async fn must_stay_worker(client: &Client, member: &Member) -> Result<bool, CliE
     Ok(drain.and_then(|drain| drain.must_stay_worker).unwrap_or(true))
 }
 
-/// What the cluster would lose with the node, besides its volumes.
+/// Returns one sentence for each loss that the removal would cause, except those of volumes.
 pub async fn removal_losses(client: &Client, member: &Member) -> Result<Vec<String>, CliError> {
     const TOO_OLD: &str =
         "the managers are too old to say which services depend on it (`swarmctl host upgrade` fixes that)";

@@ -27,7 +27,9 @@ pub async fn run(selection: Selection, args: &HostRmArgs) -> Result<(), CliError
         None => BTreeSet::new(),
     };
     let other_losses = match &leaver.member {
-        Some(member) => cluster::removal_losses(&client, member).await?,
+        Some(member) => {
+            cluster::removal_losses(&client, member).await.map_err(|error| fleet.give_up([error]))?
+        }
         None => Vec::new(),
     };
     let plan = fleet.accept(removal::plan(&Request {
