@@ -37,6 +37,7 @@ pub fn worker(number: u8, state: NodeState) -> Node {
         engine: None,
         keeps_stuck_tasks: false,
         is_cut_off: false,
+        tunnel: None,
         announced_stop: false,
     }
 }

@@ -4,6 +4,7 @@ use crate::cluster::{lineage, past};
 use crate::convert::{
     CIDR, ConvertError, ID, IP, NAME, SOCKET, each, inner, inner_or_none, narrow, parse, parse_all, required,
 };
+use crate::encryption::unless_default;
 use crate::enums::{enum_field, enum_field_or_none};
 use crate::v1;
 use std::net::Ipv4Addr;
@@ -59,6 +60,7 @@ impl From<&model::Member> for v1::Member {
             addr: member.addr.to_string(),
             is_cut_off: member.is_cut_off,
             path_target: member.path_target.as_ref().map(Into::into),
+            tunnel: member.tunnel.as_deref().map(Into::into),
         }
     }
 }
@@ -72,6 +74,7 @@ impl TryFrom<v1::Member> for model::Member {
             addr: parse("addr", &member.addr, SOCKET)?,
             is_cut_off: member.is_cut_off,
             path_target: inner_or_none("path_target", member.path_target)?,
+            tunnel: inner_or_none("tunnel", member.tunnel)?.map(Box::new),
         })
     }
 }
@@ -119,6 +122,7 @@ impl From<&model::WorkerSettings> for v1::DriverDefaults {
             gossip_keys,
             feature_level,
             address_pools,
+            encryption,
         } = settings;
         Self {
             data_path_port: (*data_path_port).into(),
@@ -128,6 +132,7 @@ impl From<&model::WorkerSettings> for v1::DriverDefaults {
             roots: roots.clone(),
             gossip_keys: gossip_keys.iter().map(Into::into).collect(),
             feature_level: *feature_level,
+            encryption: unless_default(*encryption),
             address_pools: address_pools.iter().map(ToString::to_string).collect(),
         }
     }
@@ -148,6 +153,7 @@ impl TryFrom<v1::DriverDefaults> for model::WorkerSettings {
             roots: model::pem::certificates(&defaults.roots),
             gossip_keys: each("gossip_keys", defaults.gossip_keys)?,
             feature_level: defaults.feature_level,
+            encryption: inner_or_none("encryption", defaults.encryption)?.unwrap_or_default(),
             address_pools: parse_all("address_pools", &defaults.address_pools, CIDR)?,
         })
     }

@@ -2,6 +2,7 @@
 //! contains no secrets.
 
 use crate::convert::{CIDR, ConvertError, inner_or_none, narrow, parse, parse_all};
+use crate::encryption::unless_default;
 use crate::v1;
 use swarm_model as model;
 
@@ -50,6 +51,7 @@ impl From<&model::ClusterSettings> for v1::ClusterSettings {
             is_scheduling_paused: settings.is_scheduling_paused,
             http: Some((&settings.http).into()),
             images: Some(settings.images.into()),
+            encryption: unless_default(settings.encryption),
         }
     }
 }
@@ -79,6 +81,7 @@ impl TryFrom<v1::ClusterSettings> for model::ClusterSettings {
             is_scheduling_paused: settings.is_scheduling_paused,
             http: inner_or_none("http", settings.http)?.unwrap_or_default(),
             images: settings.images.map(Into::into).unwrap_or_default(),
+            encryption: inner_or_none("encryption", settings.encryption)?.unwrap_or_default(),
         })
     }
 }

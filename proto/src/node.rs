@@ -56,6 +56,7 @@ impl TryFrom<v1::Node> for model::Node {
             incarnation: None,
             keeps_stuck_tasks: false,
             is_cut_off: false,
+            tunnel: None,
             announced_stop: false,
             engine: node.engine.map(Into::into),
         })

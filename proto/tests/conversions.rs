@@ -139,7 +139,7 @@ prop_compose! {
         let (revision, features) = numbers;
         Node {
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
-            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, announced_stop: false,
+            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false,
         }
     }
 }
@@ -216,7 +216,8 @@ prop_compose! {
             ipv6_pool: ipnet::Ipv6Net::new(v6.0, v6.1).unwrap(),
             subnet_prefix, data_path_port, cert_expiry_ms, heartbeat_ms, snapshot_interval, max_snapshots, autolock,
             cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
-            http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() }, images: Default::default() }
+            http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() }, images: Default::default(),
+            encryption: Encryption { phase: EncryptionPhase::Send, port: data_path_port, step: force_rotate } }
     }
 }
 fn manager_peer() -> impl Strategy<Value = ManagerPeer> {
@@ -244,6 +245,7 @@ fn worker_settings() -> impl Strategy<Value = WorkerSettings> {
     let keys = vec(any::<(u64, [u8; 32])>(), 0..3);
     (any::<(u16, u64, u64, u32)>(), past, roots(), keys).prop_map(
         |((data_path_port, heartbeat_ms, epoch, feature_level), past, roots, keys)| WorkerSettings {
+            encryption: Encryption { phase: EncryptionPhase::ProbeClear, port: data_path_port, step: epoch },
             address_pools: vec!["10.0.0.0/8".parse().unwrap()],
             feature_level,
             data_path_port,
@@ -263,8 +265,23 @@ fn role() -> impl Strategy<Value = Role> {
 fn member() -> impl Strategy<Value = Member> {
     let target = (text(), any::<IpAddr>())
         .prop_map(|(hostname, data_path_addr)| PathTarget { hostname, data_path_addr });
-    (id(), socket(), option::of(target), any::<bool>())
-        .prop_map(|(node, addr, path_target, is_cut_off)| Member { is_cut_off, node, addr, path_target })
+    let tunnel = any::<([u8; 32], IpAddr, Option<IpAddr>, IpAddr)>().prop_map(
+        |(key, addr, nat_gateway, outer_addr)| {
+            Box::new(MemberTunnel {
+                identity: TunnelIdentity { key: TunnelKey(key), addr, nat_gateway },
+                outer_addr,
+            })
+        },
+    );
+    (id(), socket(), option::of(target), any::<bool>(), option::of(tunnel)).prop_map(
+        |(node, addr, path_target, is_cut_off, tunnel)| Member {
+            is_cut_off,
+            node,
+            addr,
+            path_target,
+            tunnel,
+        },
+    )
 }
 prop_compose! {
     fn pair()(node in id(), incarnation in option::of(any::<[u8; 16]>()), current: u64,

@@ -128,6 +128,10 @@ impl WorkerConfig {
         self.run_dir.join("task-specs")
     }
 
+    pub(crate) fn tunnel_key_file(&self) -> PathBuf {
+        self.state_dir.join("worker/tunnel-key")
+    }
+
     pub(crate) fn departure_file(&self) -> PathBuf {
         self.state_dir.join("worker/departure")
     }

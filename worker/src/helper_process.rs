@@ -1,12 +1,13 @@
-//! Starts and kills the processes that outlive the daemon: the proxy and the standby.
+//! Starts and kills the processes that outlive the daemon: the proxy, the standby and wireguard-go.
 
 use nix::sys::signal::Signal;
 use std::ffi::{CStr, OsStr};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use swarm_netns::Process;
@@ -36,6 +37,16 @@ pub(crate) fn spawn(name: &'static CStr, flag: &str, socket: UnixListener) -> io
     Ok(process)
 }
 
+/// wireguard-go logs to its standard output.
+pub(crate) fn spawn_wireguard(program: &Path, arguments: &[&str]) -> io::Result<()> {
+    let mut command = Command::new(program);
+    // With this variable, it prints no advice to use the kernel's driver.
+    command.args(arguments).env_clear().env("WG_PROCESS_FOREGROUND", "1").current_dir("/");
+    command.stdin(Stdio::null()).stdout(log_destination()).stderr(log_destination());
+    tokio::spawn(reap(c"swarmd-wireguard", command.process_group(0).spawn()?));
+    Ok(())
+}
+
 pub(crate) async fn kill(process: Option<Process>) {
     let Some(process) = process else { return };
     match process.signal(Signal::SIGKILL) {
@@ -47,7 +58,8 @@ pub(crate) async fn kill(process: Option<Process>) {
 /// A helper shares the daemon's journal or log file. It gets no terminal, and no pipe, whose reader would wait for it to exit.
 fn log_destination() -> Stdio {
     let kind = std::fs::metadata("/proc/self/fd/2").map(|file| file.file_type());
-    if kind.is_ok_and(|kind| kind.is_file() || kind.is_socket()) { Stdio::inherit() } else { Stdio::null() }
+    let is_shared = kind.is_ok_and(|kind| kind.is_file() || kind.is_socket());
+    io::stderr().as_fd().try_clone_to_owned().ok().filter(|_| is_shared).map_or_else(Stdio::null, Stdio::from)
 }
 
 async fn reap(name: &CStr, mut child: Child) {

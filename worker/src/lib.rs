@@ -39,6 +39,7 @@ mod store;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 
 pub use cluster::dial::Dial;
 pub use cluster::gossip::NodeLiveness;
@@ -60,6 +61,7 @@ pub use standby::{STANDBY_NAME, StandbyServer, stop_standbys};
 pub use swarm_gossip::Verdict;
 pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
 // Sets the mount namespace in which network namespaces get their names, takes over what systemd has kept, and mounts sockets into containers.
+pub use swarm_kernel::wireguard::{check_port as check_tunnel_port, check_support as check_wireguard};
 pub use swarm_netns::{make_names_in_mounts_of, passed_descriptor, remount_sockets};
 pub use swarm_overlay::esp::PeerState;
 pub use swarm_overlay::{NetworkTraffic, Traffic};

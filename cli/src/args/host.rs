@@ -1,6 +1,6 @@
 //! Arguments of `host …`.
 
-use super::swarm::RoleArg;
+use super::swarm::{OnOff, RoleArg};
 use super::values::{path, reference};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use swarm_hosts::{NamedDestination, Probe};
 pub enum HostCommand {
     /// Install swarmd on servers, create a cluster of them, and select a context for it; `--context` names that context
     #[command(after_help = "Example: swarmctl host init root@host1 root@host2 root@host3")]
-    Init(HostSetupArgs),
+    Init(HostInitArgs),
     /// Install swarmd on servers, and add them to the cluster and its context
     Add(HostAddArgs),
     /// Move a host's tasks and remove it from the cluster; Docker and all data stay on it
@@ -49,6 +49,15 @@ pub struct HostSetupArgs {
     /// Where to log in with ssh, as root or as a user with sudo; NAME replaces the hostname as the node's name
     #[arg(value_name = "[NAME=][USER@]HOST[:PORT]", required = true, value_delimiter = ',')]
     pub destinations: Vec<NamedDestination>,
+}
+
+#[derive(Debug, Args)]
+pub struct HostInitArgs {
+    /// Encrypt all traffic between nodes with WireGuard [default: on, unless the hosts share a private network]
+    #[arg(long, value_name = "on|off", value_enum, ignore_case = true, hide_possible_values = true)]
+    pub encryption: Option<OnOff>,
+    #[command(flatten)]
+    pub setup: HostSetupArgs,
 }
 
 #[derive(Debug, Args)]

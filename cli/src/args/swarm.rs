@@ -47,6 +47,12 @@ pub struct InitArgs {
     /// UDP port for overlay (VXLAN) traffic, 1024 to 49151 [default: 4789]
     #[arg(long, value_name = "N", value_parser = udp_port)]
     pub data_path_port: Option<u16>,
+    /// Encrypt all traffic between nodes with WireGuard [default: off]
+    #[arg(long, value_name = "on|off", value_enum, ignore_case = true, hide_possible_values = true)]
+    pub encryption: Option<OnOff>,
+    /// UDP port for encrypted traffic, 1024 to 49151 [default: 4790]
+    #[arg(long, value_name = "N", value_parser = udp_port)]
+    pub encryption_port: Option<u16>,
     /// Address pool to allocate subnets from (repeatable) [default: 10.0.0.0/8]
     #[arg(long = "default-addr-pool", value_name = "CIDR", value_parser = ipv4_subnet, value_delimiter = ',')]
     pub default_addr_pools: Vec<Ipv4Net>,
@@ -72,7 +78,7 @@ pub struct InitArgs {
     #[arg(long, conflicts_with_all = [
         "listen_addr", "data_path_addr", "data_path_advertise_addr", "labels", "data_path_port", "default_addr_pools",
         "default_addr_pool_mask_length", "cert_expiry", "dispatcher_heartbeat", "snapshot_interval", "max_snapshots",
-        "autolock",
+        "autolock", "encryption", "encryption_port",
     ])]
     pub force_new_cluster: bool,
 }
@@ -256,6 +262,12 @@ pub struct UpdateArgs {
     /// Node heartbeat interval, 100ms to 60s; increases automatically with thousands of nodes
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub dispatcher_heartbeat: Option<u64>,
+    /// Encrypt all traffic between nodes with WireGuard; waits until the nodes have switched, and restarts nothing
+    #[arg(long, value_name = "on|off", value_enum, ignore_case = true, hide_possible_values = true)]
+    pub encryption: Option<OnOff>,
+    /// UDP port for encrypted traffic, 1024 to 49151 (initially 4790); cannot change while encryption is on
+    #[arg(long, value_name = "N", value_parser = udp_port)]
+    pub encryption_port: Option<u16>,
     /// Rotation interval of the keys for encrypted networks and gossip, 10s to 30 days (initially 12h)
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub key_rotation: Option<u64>,
@@ -298,6 +310,20 @@ pub struct UpdateArgs {
     /// Serve routes only on nodes that match, as in `node.labels.edge==true` (repeatable); replaces the list, and '' selects all nodes
     #[arg(long = "edge-constraint", value_name = "EXPR")]
     pub edge_constraints: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum OnOff {
+    #[value(alias = "true")]
+    On,
+    #[value(alias = "false")]
+    Off,
+}
+
+impl OnOff {
+    pub fn is_on(self) -> bool {
+        self == Self::On
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

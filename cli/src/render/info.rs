@@ -6,7 +6,7 @@ use super::route::HttpSettingsView;
 use super::words::{self, capital};
 use super::{Object, View};
 use serde::Serialize;
-use swarm_model::{duration, rfc3339};
+use swarm_model::{Encryption, duration, rfc3339, some_of};
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]
@@ -57,7 +57,7 @@ pub struct InfoObject {
     gossip_dropped: u64,
     /// A Docker engine is connected, whose containers can use the cluster's networks.
     docker: bool,
-    /// State of encryption with each node that shares an encrypted network with this one.
+    /// The tunnel to each node, or else IPsec with each node that shares an encrypted network with this one.
     encryption: Vec<PeerEncryption>,
     /// The cluster's data, if this node is a manager and the manager responded.
     cluster: Option<ClusterView>,
@@ -110,6 +110,7 @@ struct ClusterView {
     default_addr_pool: Vec<String>,
     subnet_size: u32,
     data_path_port: u32,
+    encryption: EncryptionView,
     cert_expiry: String,
     dispatcher_heartbeat: String,
     snapshot_interval: u64,
@@ -132,6 +133,36 @@ struct ClusterView {
     /// `None` if the manager's release has no HTTP routes.
     #[serde(rename = "HTTP")]
     http: Option<HttpSettingsView>,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct EncryptionView {
+    /// on, off or switching.
+    state: &'static str,
+    port: u16,
+    /// The rest of its line.
+    #[serde(skip)]
+    details: String,
+}
+
+impl EncryptionView {
+    fn new(Encryption { phase, port, .. }: Encryption, switch: &v1::EncryptionSwitch) -> Self {
+        // A deployer gets no switch.
+        let is_switching = switch.is_running || (phase.has_tunnels() && !phase.is_on());
+        let mut details = Vec::from_iter(phase.has_tunnels().then(|| format!("WireGuard on UDP {port}")));
+        details
+            .extend(switch.is_running.then(|| words::encryption_progress(phase, switch.turns_on).to_owned()));
+        details.extend(
+            (!switch.awaited.is_empty()).then(|| format!("waiting for {}", some_of(&switch.awaited))),
+        );
+        let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
+        Self {
+            state: if is_switching { "switching" } else { words::on_or_off(phase.is_on()) },
+            port,
+            details,
+        }
+    }
 }
 
 /// The progress of a root CA rotation.
@@ -226,6 +257,10 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
     let quorum = response.quorum.unwrap_or_default();
     ClusterView {
         id: cluster.id,
+        encryption: EncryptionView::new(
+            settings.encryption_or_default(),
+            &response.encryption_switch.unwrap_or_default(),
+        ),
         created_at: rfc3339(cluster.created_ms),
         nodes: response.nodes,
         networks: response.networks,
@@ -383,7 +418,8 @@ impl ClusterView {
         if self.scheduling_paused {
             lines.indented(1, "Scheduling", "paused");
         }
-        lines.indented(1, "Autolock", if self.autolock { "on" } else { "off" });
+        lines.indented(1, "Encryption", format!("{}{}", self.encryption.state, self.encryption.details));
+        lines.indented(1, "Autolock", words::on_or_off(self.autolock));
         lines.indented(1, "Heartbeat", &self.dispatcher_heartbeat);
         if !self.key_rotation.is_empty() {
             lines.indented(1, "Key rotation", format!("every {}", self.key_rotation));

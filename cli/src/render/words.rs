@@ -1,6 +1,6 @@
 //! Turns enum values of the protocol into words. Unknown values are shown as `unknown`.
 
-use swarm_model::{Availability, Driver, MemberState, NodeState, Readiness, Role, UserRole};
+use swarm_model::{Availability, Driver, EncryptionPhase, MemberState, NodeState, Readiness, Role, UserRole};
 use swarm_model::{Publication, PublishedPort};
 use swarm_proto::v1;
 
@@ -51,6 +51,22 @@ pub fn encryption(state: &str, reason: &str) -> String {
         ("moving", reason) => format!("encrypted, {reason}"),
         (state, "") => state.to_owned(),
         (state, reason) => format!("{state}: {reason}"),
+    }
+}
+
+pub fn on_or_off(is_on: bool) -> &'static str {
+    if is_on { "on" } else { "off" }
+}
+
+pub fn encryption_progress(phase: EncryptionPhase, turns_on: bool) -> &'static str {
+    match phase {
+        EncryptionPhase::Prepare if turns_on => "creating the tunnels",
+        EncryptionPhase::Probe => "checking the tunnels",
+        EncryptionPhase::Send => "sending traffic through the tunnels",
+        EncryptionPhase::Require => "blocking clear text",
+        EncryptionPhase::ProbeClear => "checking the paths without tunnels",
+        EncryptionPhase::Prepare => "sending traffic outside the tunnels",
+        EncryptionPhase::Off => "removing the tunnels",
     }
 }
 

@@ -322,6 +322,7 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        encryption_switch: None,
         deployer_stack: String::new(),
         manager_addresses: Vec::new(),
         cluster: Some(v1::Cluster {

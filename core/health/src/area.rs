@@ -7,6 +7,8 @@ pub enum Area {
     DataPath,
     /// Packets of encrypted networks between this node and others.
     Encryption,
+    /// WireGuard between this node and others.
+    Tunnels,
     /// TCP 2377 and gossip on port 7946.
     ControlPorts,
     /// The host's kernel, routes, firewall, clock and disk.
@@ -26,6 +28,7 @@ impl Area {
         match self {
             Self::DataPath => "the data path",
             Self::Encryption => "the encryption",
+            Self::Tunnels => "the tunnels",
             Self::ControlPorts => "the control ports",
             Self::Host => "the host",
             Self::Sandboxes => "the sandboxes",

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
+use swarm_model::TUNNEL_DEVICE;
 
 /// Quotes a word for a shell. Names of interfaces, directories and chains may have characters that are special to
 /// the shell.
@@ -60,6 +61,21 @@ pub fn remove_neighbour(ip: IpAddr, interface: &str) -> String {
 
 pub fn set_mtu(interface: &str, mtu: u32) -> String {
     format!("ip link set dev {} mtu {mtu}", quote(interface))
+}
+
+pub fn turn_encryption_on() -> String {
+    "swarmctl update --encryption on".into()
+}
+
+/// Each firewall, with the command that lets the WireGuard device's packets in. The guard admits only VXLAN and gossip there.
+pub fn accept_tunnel() -> [(&'static str, String); 4] {
+    let trust = format!("--zone=trusted --change-interface={TUNNEL_DEVICE}");
+    [
+        ("ufw", format!("ufw prepend allow in on {TUNNEL_DEVICE}")),
+        ("firewalld", format!("firewall-cmd {trust} && firewall-cmd --permanent {trust}")),
+        ("iptables", format!("iptables -I INPUT -i {TUNNEL_DEVICE} -j ACCEPT")),
+        ("nftables", format!("nft insert rule inet filter input iifname {TUNNEL_DEVICE} accept")),
+    ]
 }
 
 /// swarmd sets this at each start, so the command need not outlast a reboot.

@@ -1,6 +1,7 @@
 //! Reports nodes that encrypted packets do not reach. The probes that test each key detect this.
 
-use crate::firewall::accept_esp;
+use crate::commands::Traffic;
+use crate::firewall::accept_both_ways;
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use core::net::IpAddr;
@@ -14,7 +15,7 @@ pub fn encrypted_lost(node: &NodeRef, addr: IpAddr, other: NodeRef, other_addr: 
     Finding {
         what: format!("Encrypted packets (ESP) between {host} and {there} are lost."),
         breaks: format!("Containers on {host} and {there} cannot reach each other on encrypted networks."),
-        fix: accept_esp((host, addr), (there, other_addr)),
+        fix: accept_both_ways(Traffic::Esp, (host, addr), (there, other_addr)),
         other: Some(other.clone()),
         ..Finding::on(node, ESP_LOST, Severity::Broken)
     }

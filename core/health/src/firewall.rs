@@ -48,11 +48,11 @@ pub(crate) fn let_out(on: &str, port: u16, (to, addr): (&str, IpAddr)) -> String
     fix(&[Opening { direction: Direction::Out, traffic, on: on.into(), peer: (to.into(), addr) }])
 }
 
-/// The fix if a firewall drops encrypted packets between two hosts, or the pings in them that test the keys.
-pub(crate) fn accept_esp(first: (&str, IpAddr), second: (&str, IpAddr)) -> String {
+/// The fix if packets between two hosts are lost, and neither can tell in which direction.
+pub(crate) fn accept_both_ways(traffic: Traffic, first: (&str, IpAddr), second: (&str, IpAddr)) -> String {
     let accept = |(on, _): (&str, IpAddr), (from, from_addr): (&str, IpAddr)| Opening {
         direction: Direction::In,
-        traffic: Traffic::Esp,
+        traffic,
         on: on.into(),
         peer: (from.into(), from_addr),
     };
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn both_hosts_have_to_accept_esp() {
-        let fix = accept_esp(("h1", host(1).1), ("h2", host(2).1));
+        let fix = accept_both_ways(Traffic::Esp, ("h1", host(1).1), ("h2", host(2).1));
         assert!(
             fix.contains("on h1 from h2 (10.0.0.2)") && fix.contains("on h2 from h1 (10.0.0.1)"),
             "{fix}"

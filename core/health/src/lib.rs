@@ -9,6 +9,7 @@
 //!
 //! - `host/`, `sandbox/`: the checks of one node
 //! - `data_path/`, `control_ports/`: connectivity between nodes
+//! - `tunnels/`: the WireGuard tunnels, and when a switch of encryption may continue
 //! - `cluster/`, `merge/`: the report of `swarmctl doctor`
 //! - `sites/`: routes and their certificates
 //! - `trace/`: the steps of `swarmctl trace`
@@ -46,6 +47,7 @@ mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+pub mod tunnels;
 mod two_managers;
 
 pub use area::Area;

@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
-use swarm_model::{Availability, ClusterSettings, HttpSettings, Labels, NodeState, Role};
+use swarm_model::{Availability, ClusterSettings, Encryption, HttpSettings, Labels, NodeState, Role};
 
 /// The port of a manager that these commands set up.
 pub(crate) const CONTROL_PORT: u16 = 2377;
@@ -17,6 +17,8 @@ pub struct Cluster {
     pub id: String,
     pub members: Vec<Member>,
     pub ports: Ports,
+    /// `None` if the cluster is yet to be created, and its network decides.
+    pub is_encrypted: Option<bool>,
     /// A manager needs the unlock key after a restart.
     pub is_locked: bool,
     pub raft_applied: u64,
@@ -25,6 +27,7 @@ pub struct Cluster {
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
     pub data_path: u16,
+    pub encryption: u16,
     /// For HTTP and HTTPS.
     pub web: [u16; 2],
 }
@@ -32,7 +35,11 @@ pub struct Ports {
 impl Default for Ports {
     fn default() -> Self {
         let http = HttpSettings::default();
-        Self { data_path: ClusterSettings::DEFAULT_DATA_PATH_PORT, web: [http.http_port, http.https_port] }
+        Self {
+            data_path: ClusterSettings::DEFAULT_DATA_PATH_PORT,
+            encryption: Encryption::DEFAULT_PORT,
+            web: [http.http_port, http.https_port],
+        }
     }
 }
 

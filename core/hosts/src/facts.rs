@@ -42,6 +42,8 @@ pub struct System {
     /// The installed version, or else the one that apt offers.
     pub nftables: Option<Version>,
     pub has_apt: bool,
+    /// Neither the kernel has it, nor is wireguard-go installed.
+    pub lacks_wireguard: bool,
     /// Programs that the commands need.
     pub missing: Vec<String>,
     pub free_bytes: u64,
@@ -155,6 +157,7 @@ impl System {
             ["kernel", version, ..] => self.kernel = version.parse().ok()?,
             ["glibc", version, ..] => self.glibc = version.parse().ok(),
             ["nftables", version, ..] => self.nftables = version.parse().ok(),
+            ["lacks-wireguard"] => self.lacks_wireguard = true,
             ["apt"] => self.has_apt = true,
             ["missing", program] => self.missing.push(program.into()),
             ["free-kib", kib] => self.free_bytes = kib.parse::<u64>().ok()?.saturating_mul(1024),

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::str::FromStr;
-use swarm_model::{GOSSIP_PORT, Protocol};
+use swarm_model::{AddressScope, GOSSIP_PORT, Protocol, is_public};
 
 /// Bridges whose addresses mean nothing to other hosts.
 const LOCAL_INTERFACES: [&str; 9] =
@@ -26,36 +26,12 @@ pub struct Network {
     pub addresses: BTreeMap<usize, IpAddr>,
 }
 
-/// In the order of preference.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
-    Private,
-    /// 100.64.0.0/10, which VPNs use.
-    Shared,
-    PrivateV6,
-    Public,
-    PublicV6,
-}
-
-fn scope(ip: IpAddr) -> Scope {
-    match ip {
-        IpAddr::V4(ip) if ip.is_private() || ip.is_link_local() => Scope::Private,
-        IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..=127, ..]) => Scope::Shared,
-        IpAddr::V4(_) => Scope::Public,
-        IpAddr::V6(ip) if ip.is_unique_local() => Scope::PrivateV6,
-        IpAddr::V6(_) => Scope::PublicV6,
-    }
-}
-
-fn is_public(ip: IpAddr) -> bool {
-    scope(ip) >= Scope::Public
-}
-
 impl Host {
     /// For DNS records: at most one of each family.
     pub fn public_addresses(&self) -> Vec<IpAddr> {
-        let first = |wanted| usable(self, None).map(|address| address.ip).find(|ip| scope(*ip) == wanted);
-        [Scope::Public, Scope::PublicV6].into_iter().filter_map(first).collect()
+        let first =
+            |wanted| usable(self, None).map(|address| address.ip).find(|ip| AddressScope::of(*ip) == wanted);
+        [AddressScope::Public, AddressScope::PublicV6].into_iter().filter_map(first).collect()
     }
 }
 
@@ -96,18 +72,19 @@ fn anchors(host: &Host, interface: Option<&str>) -> Vec<IpAddr> {
         .filter(|address| is_public(address.ip))
         .map(|address| &address.interface);
     let mut addresses: Vec<&Address> = usable(host, interface).collect();
-    addresses.sort_by_key(|address| (scope(address.ip), Some(&address.interface) == uplink));
+    addresses.sort_by_key(|address| (AddressScope::of(address.ip), Some(&address.interface) == uplink));
     addresses.iter().map(|address| address.ip).collect()
 }
 
 /// Prefers a host's first public address, because the others may be floating addresses.
 fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
     let fits = |ip: &IpAddr| {
-        scope(*ip) == scope(anchor) || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())
+        AddressScope::of(*ip) == AddressScope::of(anchor)
+            || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())
     };
     let distance = |ip: &IpAddr| if is_public(*ip) { 0 } else { bits(*ip) ^ bits(anchor) };
     let fitting = usable(host, interface).map(|address| address.ip).filter(fits);
-    fitting.min_by_key(|ip| (scope(*ip) != scope(anchor), distance(ip)))
+    fitting.min_by_key(|ip| (AddressScope::of(*ip) != AddressScope::of(anchor), distance(ip)))
 }
 
 fn bits(ip: IpAddr) -> u128 {
@@ -145,31 +122,50 @@ impl Network {
         self.addresses.values().copied().chain(cluster.addresses()).collect()
     }
 
+    fn has_public_address(&self) -> bool {
+        self.addresses.values().any(|ip| is_public(*ip))
+    }
+
+    pub fn is_encrypted(&self, cluster: &Cluster) -> bool {
+        cluster.is_encrypted.unwrap_or_else(|| self.has_public_address())
+    }
+
     pub fn clear_text_warning(&self, cluster: &Cluster) -> Option<String> {
-        let is_exposed =
-            self.addresses.values().any(|ip| is_public(*ip)) && self.all_addresses(cluster).len() > 1;
-        is_exposed.then(|| {
-            "the nodes use public addresses, and traffic between their containers is not encrypted".into()
-        })
+        const WARNING: &str = "the nodes use public addresses, and traffic between their containers is not encrypted; to encrypt it, run \
+                               `swarmctl update --encryption on`";
+        let is_exposed = self.has_public_address() && self.all_addresses(cluster).len() > 1;
+        (is_exposed && !self.is_encrypted(cluster)).then(|| WARNING.into())
+    }
+
+    /// True if wireguard-go must be installed on the host at this position.
+    pub fn needs_wireguard(&self, position: usize, host: &Host, cluster: &Cluster) -> bool {
+        self.addresses.contains_key(&position)
+            && host.facts.system.lacks_wireguard
+            && self.is_encrypted(cluster)
     }
 
     /// The ports at which the host at this position must respond. Empty for a member.
-    pub fn listeners(&self, position: usize, ports: Ports) -> Vec<Probe> {
-        let at = |ip: &IpAddr| {
-            node_ports(ports).map(|(protocol, port)| Probe { protocol, address: SocketAddr::new(*ip, port) })
-        };
-        self.addresses.get(&position).into_iter().flat_map(at).collect()
+    pub fn listeners(&self, position: usize, cluster: &Cluster) -> Vec<Probe> {
+        let Some(ip) = self.addresses.get(&position) else { return Vec::new() };
+        let tunneled = [(Protocol::Tcp, CONTROL_PORT), (Protocol::Udp, cluster.ports.encryption)];
+        let ports: &[_] = if self.is_encrypted(cluster) { &tunneled } else { &node_ports(cluster.ports) };
+        ports
+            .iter()
+            .map(|&(protocol, port)| Probe { protocol, address: SocketAddr::new(*ip, port) })
+            .collect()
     }
 
     /// The ports that this host must reach. A member's daemon holds its UDP ports, and lets no process send to the VXLAN port,
     /// so those paths are checked after the join.
     pub fn probes(&self, position: usize, cluster: &Cluster) -> Vec<Probe> {
         let others = self.addresses.keys().filter(|other| **other != position);
-        let mut probes: Vec<Probe> = others.flat_map(|other| self.listeners(*other, cluster.ports)).collect();
+        let mut probes: Vec<Probe> = others.flat_map(|other| self.listeners(*other, cluster)).collect();
         if self.addresses.contains_key(&position) {
             for member in cluster.members.iter().filter(|member| member.is_ready()) {
                 let control = member.voter.map(|voter| voter.address);
-                let addresses = control.into_iter().chain([SocketAddr::new(member.address, GOSSIP_PORT)]);
+                let gossip =
+                    (!self.is_encrypted(cluster)).then_some(SocketAddr::new(member.address, GOSSIP_PORT));
+                let addresses = control.into_iter().chain(gossip);
                 probes.extend(addresses.map(|address| Probe { protocol: Protocol::Tcp, address }));
             }
         } else {

@@ -111,6 +111,14 @@ fn port_problems(host: &Host, ports: Ports) -> impl Iterator<Item = Problem> {
     busy.filter(|_| !host.facts.docker.is_in_swarm_mode).map(|cause| (cause, "stop that program"))
 }
 
+pub(crate) fn of_encryption(host: &Host, ports: Ports) -> impl Iterator<Item = Obstacle> {
+    let system = &host.facts.system;
+    let missing = (system.lacks_wireguard && !system.has_apt)
+        .then(|| ("its kernel has no WireGuard".into(), "install wireguard-go there"));
+    let busy = port_in_use(host, Protocol::Udp, ports.encryption).map(|cause| (cause, "stop that program"));
+    missing.into_iter().chain(busy).map(|(cause, help)| Obstacle::new(&host.destination, cause, help))
+}
+
 /// Only a warning, because a cluster without routes does not need these ports.
 pub(crate) fn web_port_warnings(host: &Host, ports: Ports) -> impl Iterator<Item = String> {
     let busy = ports.web.into_iter().filter_map(|port| port_in_use(host, Protocol::Tcp, port));

@@ -5,8 +5,9 @@
 //! continue from there.
 
 use crate::{
-    AssignedTask, DnsName, EdgeAssignment, Endpoint, EndpointId, GossipKey, Lineage, Network, NetworkId,
-    NodeId, Pair, RetiredAddress, Revision, Role, ServiceId, StackService, TaskId,
+    AssignedTask, DnsName, EdgeAssignment, Encryption, Endpoint, EndpointId, GossipKey, Lineage,
+    MemberTunnel, Network, NetworkId, NodeId, Pair, RetiredAddress, Revision, Role, ServiceId, StackService,
+    TaskId,
 };
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -75,6 +76,9 @@ pub struct WorkerSettings {
     /// The pools that subnets are allocated from. Empty below `SLOTS_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub address_pools: Vec<Ipv4Net>,
+    /// Since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Encryption::is_default")]
+    pub encryption: Encryption,
 }
 
 /// The address of a manager.
@@ -117,6 +121,9 @@ pub struct Member {
     /// The leader has recorded that other nodes cannot reach it. Since `REACHABILITY_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_cut_off: bool,
+    /// Since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Box<MemberTunnel>>,
 }
 
 /// The name and address with which other nodes check the data path to a node.
@@ -172,6 +179,15 @@ pub struct RevisionGapError {
 }
 
 impl NodeAssignment {
+    /// An encrypted network needs no IPsec while all traffic uses the tunnels.
+    pub fn uses_esp(&self, network: &Network) -> bool {
+        network.spec.encrypted && !self.settings.encryption.phase.uses_tunnels()
+    }
+
+    pub fn tunnel_of(&self, node: &NodeId) -> Option<&MemberTunnel> {
+        self.members.get(node)?.tunnel.as_deref()
+    }
+
     /// Applies the next message. On a gap nothing is changed.
     pub fn apply(&mut self, assignment: Assignment) -> Result<(), RevisionGapError> {
         match assignment {

@@ -2,7 +2,8 @@
 
 use crate::ca::Issuer;
 use crate::{
-    ClusterId, Epoch, HttpSettings, ImageSettings, Lineage, RootRotation, SecretRing, UnlockSecret, pem,
+    ClusterId, Encryption, EncryptionSwitch, Epoch, GOSSIP_PORT, HttpSettings, ImageSettings, Lineage,
+    RootRotation, SecretRing, UnlockSecret, pem,
 };
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -44,6 +45,9 @@ pub struct Cluster {
     /// The valid key generations.
     #[serde(default)]
     pub ring: SecretRing,
+    /// Since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_switch: Option<EncryptionSwitch>,
 }
 
 impl Cluster {
@@ -105,6 +109,9 @@ pub struct ClusterSettings {
     /// Since `IMAGES_LEVEL`.
     #[serde(default, skip_serializing_if = "ImageSettings::is_default")]
     pub images: ImageSettings,
+    /// Since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Encryption::is_default")]
+    pub encryption: Encryption,
 }
 
 fn default_grace_ms() -> u64 {
@@ -155,6 +162,7 @@ impl ClusterSettings {
             is_scheduling_paused: false,
             http: HttpSettings::default(),
             images: ImageSettings::default(),
+            encryption: Encryption::default(),
         }
     }
 
@@ -202,8 +210,17 @@ impl ClusterSettings {
         if self.snapshot_interval == 0 {
             return Err(SettingsError::SnapshotInterval);
         }
+        if self.encryption.phase.has_tunnels() || self.encryption.port != Encryption::DEFAULT_PORT {
+            self.check_encryption_port()?;
+        }
         self.http.check().map_err(SettingsError::Http)?;
         self.check_pools()
+    }
+
+    pub fn check_encryption_port(&self) -> Result<(), SettingsError> {
+        let port = self.encryption.port;
+        let is_usable = (1024..=49151).contains(&port) && ![self.data_path_port, GOSSIP_PORT].contains(&port);
+        if is_usable { Ok(()) } else { Err(SettingsError::EncryptionPort { port }) }
     }
 
     fn check_pools(&self) -> Result<(), SettingsError> {
@@ -236,6 +253,11 @@ impl ClusterSettings {
 pub enum SettingsError {
     #[error("data path port {port} is not in valid range: 1024 to 49151")]
     DataPathPort { port: u16 },
+    #[error(
+        "encryption cannot use port {port}: it must be 1024 to 49151, and differ from the ports of the data path and of gossip; choose \
+         another with `--encryption-port`"
+    )]
+    EncryptionPort { port: u16 },
     #[error("certificate expiry is out of range: 1h to 10 years")]
     CertExpiry,
     #[error("grace period of certificates is out of range: 0s to 10 years")]

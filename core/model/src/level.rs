@@ -6,6 +6,8 @@ pub const FEATURE_LEVEL: u32 = 12;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
+/// The first level at which all traffic between nodes can go through WireGuard.
+pub const TUNNELS_LEVEL: u32 = 12;
 /// The first level at which a user can get a further certificate.
 pub const USER_RENEWAL_LEVEL: u32 = 12;
 /// The first level at which a drain can keep the tasks that no other node takes.

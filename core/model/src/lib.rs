@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod access;
 mod address;
+mod address_scope;
 mod assignment;
 mod avoidance;
 mod backoff;
@@ -26,6 +27,7 @@ mod details;
 mod digest;
 pub mod duration;
 mod edge;
+mod encryption;
 mod endpoint;
 mod engine;
 mod engine_gateway;
@@ -100,6 +102,7 @@ mod zero;
 
 pub use access::{IssuedToken, MAX_USER_NAME_BYTES, TokenFault, TokenUse, User, UserRole, is_user_name};
 pub use address::{MacAddr, ParseMacError, mac_for_id, mac_for_ip};
+pub use address_scope::{AddressScope, is_public};
 pub use assignment::{
     Assignment, Change, GOSSIP_PORT, MAX_REPORTED_SUSPECTS, ManagerPeer, Member, NodeAssignment, PathTarget,
     Peer, RevisionGapError, WorkerSettings,
@@ -113,6 +116,10 @@ pub use cluster_image::{
 };
 pub use digest::{Digest, DigestError};
 pub use edge::{AssignedRoute, EdgeAssignment, LATE_READS_LEASE, OPEN_REQUESTS_WAIT};
+pub use encryption::{
+    Encryption, EncryptionPhase, EncryptionSwitch, MemberTunnel, NodeTunnel, PathFault, SwitchProblem,
+    TUNNEL_DEVICE, TunnelFault, TunnelIdentity, TunnelKey,
+};
 pub use endpoint::{Endpoint, ROUTER_PREFIX, Readiness, RetiredAddress, TASKS_PREFIX, VirtualAddress};
 pub use engine::{Engine, Resources};
 pub use engine_gateway::{EngineGateway, GATEWAY_NETWORK};
@@ -147,7 +154,8 @@ pub use level::{
     PROJECT_FILES_LEVEL, REACHABILITY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
     RELEASE_RUNS_LEVEL, RELEASES_LEVEL, REQUEST_LOG_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL,
     SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL,
-    STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL,
+    highest_level,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;

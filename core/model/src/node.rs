@@ -1,7 +1,8 @@
 //! The record of a node. It is written when the node is admitted. The comment on each field says who changes the field later. A
 //! recovery of the cluster may change fields too.
 
-use crate::{Engine, Incarnation, Labels, NodeId};
+use crate::{Engine, Incarnation, Labels, NodeId, NodeTunnel, TunnelIdentity};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -61,9 +62,21 @@ pub struct Node {
     /// Since `SERVICES_LEVEL`.
     #[serde(default)]
     pub announced_stop: bool,
+    /// `None` while encryption is off. Changed by the manager with which the node has its session. Since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Box<NodeTunnel>>,
 }
 
 impl Node {
+    pub fn tunnel_identity(&self) -> Option<TunnelIdentity> {
+        self.tunnel.as_ref()?.identity
+    }
+
+    /// True if it is behind NAT and advertises no outer address at all, so that clients cannot reach it.
+    pub fn is_hidden_by_nat(&self) -> bool {
+        self.tunnel_identity().is_some_and(|own| own.nat_gateway.is_some() && own.addr == self.addr)
+    }
+
     /// Load balancing avoids a drained node.
     pub fn is_drained(&self) -> bool {
         self.availability == Availability::Drain

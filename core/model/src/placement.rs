@@ -216,6 +216,7 @@ mod tests {
             }),
             keeps_stuck_tasks: false,
             is_cut_off: false,
+            tunnel: None,
             announced_stop: false,
         }
     }

@@ -2,9 +2,9 @@
 
 use crate::level::{
     FIRST_RELEASED_LEVEL, GROWTH_LEVEL, IMAGES_LEVEL, ROUTES_LEVEL, SERVICES_LEVEL, SLOTS_LEVEL,
-    highest_level,
+    TUNNELS_LEVEL, highest_level,
 };
-use crate::{ClusterSettings, HttpSettingsChange, ImageSettings};
+use crate::{ClusterSettings, Encryption, HttpSettingsChange, ImageSettings};
 use alloc::vec::Vec;
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,11 @@ pub struct SettingsChange {
     pub image_storage_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_retention_ms: Option<u64>,
+    /// Begins a switch. This field and the next one exist since `TUNNELS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypts: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_port: Option<u16>,
 }
 
 impl SettingsChange {
@@ -56,7 +61,12 @@ impl SettingsChange {
             (!self.added_addr_pools.is_empty(), GROWTH_LEVEL),
             (!self.http.is_empty(), ROUTES_LEVEL),
             (self.needs_images_level(), IMAGES_LEVEL),
+            (self.changes_encryption(), TUNNELS_LEVEL),
         ]))
+    }
+
+    pub fn changes_encryption(&self) -> bool {
+        self.encrypts.is_some() || self.encryption_port.is_some()
     }
 
     pub fn needs_images_level(&self) -> bool {
@@ -86,6 +96,10 @@ impl SettingsChange {
             images: ImageSettings {
                 storage_bytes: self.image_storage_bytes.unwrap_or(settings.images.storage_bytes),
                 retention_ms: self.image_retention_ms.unwrap_or(settings.images.retention_ms),
+            },
+            encryption: Encryption {
+                port: self.encryption_port.unwrap_or(settings.encryption.port),
+                ..settings.encryption
             },
             ..settings.clone()
         }

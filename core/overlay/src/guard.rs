@@ -10,7 +10,7 @@
 //! - A network accepts packets only from the addresses of its own members.
 //!
 //! On encrypted networks the guard also marks packets for IPsec, and drops those that would leave or have arrived
-//! without it.
+//! without it. While the cluster's encryption is on, it drops the packets of all networks outside the WireGuard device instead.
 //!
 //! The rules are the same for all networks. The networks and their members are elements of sets, because the kernel
 //! changes elements much faster than rules.
@@ -26,7 +26,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::{self, Write};
 use core::net::{IpAddr, Ipv4Addr};
-use swarm_model::Vni;
+use swarm_model::{EncryptionPhase, GOSSIP_PORT, TUNNEL_DEVICE, Vni};
 
 /// The guard has a table of its own, because the tables of a network's segment are created and deleted with its
 /// bridge.
@@ -51,6 +51,7 @@ pub struct Guard {
     pub vtep: IpAddr,
     /// The data-path port.
     pub port: u16,
+    pub phase: EncryptionPhase,
     pub elements: BTreeSet<GuardElement>,
 }
 
@@ -73,7 +74,7 @@ pub enum GuardSet {
 }
 
 /// The chains and their hooks, in order.
-const CHAINS: [(&str, &str); 5] = [
+const CHAINS: [(&str, &str); 6] = [
     ("own", "type filter hook output priority -160"),
     // Changing the mark makes the kernel look up the route again, and with it the IPsec policy.
     ("marking", "type route hook output priority -150"),
@@ -82,6 +83,8 @@ const CHAINS: [(&str, &str); 5] = [
     // After source translation (priority 100).
     ("translated", "type filter hook postrouting priority 150"),
     ("arriving", "type filter hook input priority -150"),
+    // After reassembly (-400), and before the translation of published ports (-100).
+    ("decrypted", "type filter hook prerouting priority -150"),
 ];
 
 impl GuardSet {
@@ -125,7 +128,12 @@ impl fmt::Display for GuardElement {
 impl Guard {
     /// Stands for an existing table that is not as it should be.
     pub fn wrong() -> Self {
-        Self { vtep: IpAddr::V4(Ipv4Addr::UNSPECIFIED), port: 0, elements: BTreeSet::new() }
+        Self {
+            vtep: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            port: 0,
+            phase: EncryptionPhase::Off,
+            elements: BTreeSet::new(),
+        }
     }
 
     pub fn covers(&self, vni: Vni) -> bool {
@@ -145,8 +153,14 @@ impl Guard {
         let (port, vtep) = (self.port, self.vtep);
         let family = if vtep.is_ipv4() { "ip" } else { "ip6" };
         let on_encrypted = format!("udp dport {port} {VNI} @{}", GuardSet::Encrypted.name());
-        let has_encrypted = self.elements.iter().any(|element| element.set() == GuardSet::Encrypted);
-        let mut rules = Vec::new();
+        let has_encrypted =
+            !self.phase.is_on() && self.elements.iter().any(|element| element.set() == GuardSet::Encrypted);
+        let unless_tunneled = |side| {
+            if self.phase.has_tunnels() { format!(" {side} != \"{TUNNEL_DEVICE}\"") } else { String::new() }
+        };
+        let esp_out = on_encrypted.clone() + &unless_tunneled("oifname");
+        let esp_in = on_encrypted.clone() + &unless_tunneled("iifname");
+        let mut rules = if self.phase.has_tunnels() { self.tunnel_rules(family) } else { Vec::new() };
         let mut put = |chain, rule: String| rules.push((chain, rule));
         // The next two rules let only VXLAN devices send to the port:
         // - Packets of our devices have no socket in this network namespace, so the second rule does not drop them.
@@ -159,8 +173,8 @@ impl Guard {
         put("own", format!("udp dport {port} meta skuid != {NO_USER} drop"));
         // Every packet of the host passes these chains, so they exist only if they are needed.
         if has_encrypted {
-            put("marking", format!("{on_encrypted} meta mark set {:#x}", Mark::DATA.0));
-            put("leaving", format!("{on_encrypted} rt ipsec missing drop"));
+            put("marking", format!("{esp_out} meta mark set {:#x}", Mark::DATA.0));
+            put("leaving", format!("{esp_out} rt ipsec missing drop"));
             // ESP packets are excepted: they keep the mark, but IPsec is not applied to them again.
             let probe = format!("meta l4proto != {ESP} meta mark {:#x}", Mark::PROBE.0);
             put("leaving", format!("{probe} rt ipsec missing drop"));
@@ -169,12 +183,59 @@ impl Guard {
         // Other nodes would accept it as one from this node.
         put("translated", format!("udp dport {port} {family} saddr {vtep} ct status snat drop"));
         if has_encrypted {
-            put("arriving", format!("{on_encrypted} meta secpath missing drop"));
+            put("arriving", format!("{esp_in} meta secpath missing drop"));
         }
         let members = GuardSet::Members.name();
         put("arriving", format!("udp dport {port} {VNI} . {family} saddr @{members} accept"));
         put("arriving", format!("udp dport {port} {VNI} @{} drop", GuardSet::Plain.name()));
         put("arriving", format!("{on_encrypted} drop"));
+        rules.sort_by_key(|(chain, _)| CHAINS.iter().position(|(name, _)| name == chain));
+        rules
+    }
+
+    /// These come first in their chains.
+    fn tunnel_rules(&self, family: &str) -> Vec<(&'static str, String)> {
+        let Self { port, vtep, .. } = self;
+        let mut rules = Vec::new();
+        for mark in [Mark::TUNNEL_PROBE, Mark::CLEAR_PROBE] {
+            rules.push(("own", format!("udp dport {port} meta mark {:#x} accept", mark.0)));
+        }
+        // An ICMP error would quote a decrypted packet, and leave outside the tunnel.
+        let (icmp, quoted_udp_port) = if vtep.is_ipv4() {
+            ("icmp", "@th,136,8 17 @th,240,16")
+        } else {
+            ("icmpv6", "@th,112,8 17 @th,400,16")
+        };
+        for kind in ["destination-unreachable", "time-exceeded"] {
+            rules.push(("own", format!("{icmp} type {kind} {quoted_udp_port} {port} drop")));
+        }
+        if vtep.is_ipv6() {
+            // The quoted packet of a failed reassembly has a fragment header.
+            rules.push(("own", format!("icmpv6 type time-exceeded @th,112,8 44 @th,464,16 {port} drop")));
+        }
+        if self.phase.is_on() {
+            for set in [GuardSet::Plain, GuardSet::Encrypted].map(GuardSet::name) {
+                rules.push((
+                    "leaving",
+                    format!("udp dport {port} oifname != \"{TUNNEL_DEVICE}\" {VNI} @{set} drop"),
+                ));
+                rules.push((
+                    "arriving",
+                    format!("udp dport {port} iifname != \"{TUNNEL_DEVICE}\" {VNI} @{set} drop"),
+                ));
+            }
+        }
+        // The tunnel bypasses the provider's firewall, so it must lead to nothing else on this host or behind it.
+        let decrypted = [
+            format!("iifname != \"{TUNNEL_DEVICE}\" accept"),
+            format!("{family} daddr != {vtep} drop"),
+            format!("udp dport {port} accept"),
+            format!("udp dport {GOSSIP_PORT} accept"),
+            format!("tcp dport {GOSSIP_PORT} accept"),
+            format!("tcp sport {GOSSIP_PORT} tcp flags & (syn | ack) != syn accept"),
+            "drop".into(),
+        ];
+        rules.extend(decrypted.map(|rule| ("decrypted", rule)));
         rules
     }
 
@@ -234,15 +295,19 @@ impl Guard {
     }
 }
 
-/// Our packet marks. A marked packet leaves through the policy for its mark, or not at all.
+/// Our packet marks. A packet with one of the first two leaves through the IPsec policy for its mark, or not at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(pub u32);
 
 impl Mark {
     /// VXLAN packets of encrypted networks.
     pub const DATA: Self = Self(0x5e00_0001);
-    /// Probes.
+    /// Probes of IPsec.
     pub const PROBE: Self = Self(0x5e00_0002);
+    /// Probes that go through the WireGuard device in every phase.
+    pub const TUNNEL_PROBE: Self = Self(0x5e00_0003);
+    /// Probes that bypass it.
+    pub const CLEAR_PROBE: Self = Self(0x5f00_0003);
 }
 
 #[cfg(test)]
@@ -255,7 +320,12 @@ mod tests {
     }
 
     fn guard(elements: &[GuardElement]) -> Guard {
-        Guard { vtep: IpAddr::from([10, 0, 0, 1]), port: 4789, elements: elements.iter().copied().collect() }
+        Guard {
+            vtep: IpAddr::from([10, 0, 0, 1]),
+            port: 4789,
+            phase: EncryptionPhase::Off,
+            elements: elements.iter().copied().collect(),
+        }
     }
 
     #[test]

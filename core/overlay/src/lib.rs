@@ -9,7 +9,8 @@
 //! - `diff.rs`: the steps that lead to it
 //! - `mesh/`: the routing mesh and virtual IPs
 //! - `dns/`: DNS responses
-//! - `policy/`, `esp/`: network policies and encryption
+//! - `policy/`: network policies
+//! - `tunnels/`, `esp/`: encryption of the cluster, and of single networks
 #![no_std]
 
 extern crate alloc;
@@ -54,6 +55,7 @@ mod simulated_kernel;
 pub mod table;
 mod tap;
 mod traffic;
+pub mod tunnels;
 mod typed_rule;
 pub mod virtual_machine;
 

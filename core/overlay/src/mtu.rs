@@ -27,24 +27,60 @@ const ESP_TRAILER: u32 = 2;
 const ESP_ALIGN: u32 = 4;
 const ESP_ICV: u32 = 16;
 
+/// UDP 8, header 16 and authentication tag 16.
+const WIREGUARD_OVERHEAD: u32 = 40;
+const WIREGUARD_BLOCK: u32 = 16;
+
 /// The MTU of a cluster network on this host.
 pub fn network_mtu(network: &Network, assigned: &NodeAssignment, facts: &HostFacts) -> u32 {
     let endpoints = assigned.endpoints.values().filter(|endpoint| endpoint.network == network.id);
     let nodes = endpoints.filter_map(|endpoint| assigned.peers.get(&endpoint.node));
-    mtu_towards(nodes.map(|peer| peer.data_path_addr), network, facts)
+    mtu_towards(nodes.map(|peer| peer.data_path_addr), network, assigned, facts)
 }
 
 /// Like [`network_mtu`], but takes the outer addresses of the other nodes on the network. All nodes come to the same
 /// result.
-pub(crate) fn mtu_towards(others: impl Iterator<Item = IpAddr>, network: &Network, facts: &HostFacts) -> u32 {
+pub(crate) fn mtu_towards(
+    others: impl Iterator<Item = IpAddr>,
+    network: &Network,
+    assigned: &NodeAssignment,
+    facts: &HostFacts,
+) -> u32 {
     let smaller = &facts.smaller_mtus;
+    let own = largest_vxlan_packet(assigned, facts);
     // Usually no node accepts less than this host. Then `others`, which may be long, is not read.
     let underlay = if smaller.is_empty() {
-        facts.underlay_mtu
+        own
     } else {
-        others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(facts.underlay_mtu, u32::min)
+        others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(own, u32::min)
     };
-    overlay_mtu(underlay, facts.data_path_addr, MtuOptions::of(&network.spec))
+    let options = MtuOptions { encrypted: assigned.uses_esp(network), ..MtuOptions::of(&network.spec) };
+    overlay_mtu(underlay, facts.data_path_addr, options)
+}
+
+/// The MTU of the interface through which this host's VXLAN packets leave.
+pub fn largest_vxlan_packet(assigned: &NodeAssignment, facts: &HostFacts) -> u32 {
+    if assigned.settings.encryption.phase.uses_tunnels() {
+        tunnel_mtu(facts.underlay_mtu, facts.data_path_addr)
+    } else {
+        facts.underlay_mtu
+    }
+}
+
+/// The MTU of the WireGuard device. It is a whole number of blocks, because a peer with a larger MTU pads its packets to those.
+pub fn tunnel_mtu(underlay: u32, local: IpAddr) -> u32 {
+    let room = underlay.min(MAX_MTU).saturating_sub(tunnel_overhead(local));
+    (room - room % WIREGUARD_BLOCK).max(if local.is_ipv4() { MIN_MTU_IPV4 } else { MIN_MTU_IPV6 })
+}
+
+/// The bytes by which a packet grows between two hosts, without IPsec.
+pub fn overhead(local: IpAddr, uses_tunnels: bool) -> u32 {
+    let vxlan = if local.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 };
+    vxlan + if uses_tunnels { tunnel_overhead(local) } else { 0 }
+}
+
+fn tunnel_overhead(local: IpAddr) -> u32 {
+    WIREGUARD_OVERHEAD + if local.is_ipv4() { IPV4_HEADER } else { IPV6_HEADER }
 }
 
 /// The MTU of an overlay whose packets leave from the address `local`, on a path that carries `underlay` bytes. The
@@ -111,6 +147,18 @@ mod tests {
         assert_eq!(overlay_mtu(1500, v4, Some(9000), false), 1450, "the option cannot exceed the path");
         assert_eq!(overlay_mtu(1280, v4, None, true), 1280, "IPv6 needs 1280");
         assert_eq!(overlay_mtu(65_536, v4, None, false), 65_486);
+    }
+
+    #[test]
+    fn padded_tunnel_packet_fits_the_underlay() {
+        for (local, overhead, usual) in [("192.0.2.1", 60, 1440), ("fd00::1", 80, 1408)] {
+            let local = local.parse().unwrap();
+            assert_eq!(tunnel_mtu(1500, local), usual);
+            assert!(
+                (1360..9100)
+                    .all(|underlay| tunnel_mtu(underlay, local).next_multiple_of(16) + overhead <= underlay)
+            );
+        }
     }
 
     /// Counts each byte by hand: the largest inner packet fits, and one byte more does not.

@@ -8,7 +8,7 @@
 //! before any container depends on it, at a cost that does not grow with the cluster.
 
 use crate::host_facts::can_send_to;
-use crate::mtu::{MtuOptions, mtu_towards, overlay_mtu};
+use crate::mtu::{MtuOptions, largest_vxlan_packet, mtu_towards, overlay_mtu};
 use crate::{Bridge, FdbEntry, HostFacts, IndexedAssignment, Segment, SharedMap, Vxlan};
 use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Unbounded};
@@ -56,7 +56,7 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     if fdb.is_empty() {
         return None;
     }
-    let mtu = check_network_mtu(facts);
+    let mtu = check_network_mtu(assigned, facts);
     let vxlan = Vxlan {
         vni: Vni::PATH_CHECK,
         port: assigned.settings.data_path_port,
@@ -75,9 +75,9 @@ pub(crate) fn segment(assigned: &NodeAssignment, facts: &HostFacts) -> Option<Se
     })
 }
 
-fn check_network_mtu(facts: &HostFacts) -> u32 {
+fn check_network_mtu(assigned: &NodeAssignment, facts: &HostFacts) -> u32 {
     let options = MtuOptions { cap: None, ipv6: false, encrypted: false };
-    overlay_mtu(facts.underlay_mtu, facts.data_path_addr, options)
+    overlay_mtu(largest_vxlan_packet(assigned, facts), facts.data_path_addr, options)
 }
 
 /// The nodes to check, and the largest packet that a network shared with each of them promises to carry.
@@ -87,11 +87,11 @@ fn check_network_mtu(facts: &HostFacts) -> u32 {
 pub fn checked_nodes(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMap<NodeId, u16> {
     let mut checked = BTreeMap::new();
     let own = assigned.own_networks().filter_map(|id| assigned.networks.get(id));
-    for network in own.filter(|network| !network.spec.encrypted) {
+    for network in own.filter(|network| !assigned.uses_esp(network)) {
         let peers = || assigned.peers_on(&network.id);
-        let network_mtu = mtu_towards(peers().map(|peer| peer.data_path_addr), network, facts);
+        let network_mtu = mtu_towards(peers().map(|peer| peer.data_path_addr), network, assigned, facts);
         // A larger packet could not be sent over the check network.
-        let size = u16::try_from(network_mtu.min(check_network_mtu(facts))).unwrap_or(u16::MAX);
+        let size = u16::try_from(network_mtu.min(check_network_mtu(assigned, facts))).unwrap_or(u16::MAX);
         for peer in peers().filter(|peer| peer.answers_checks) {
             let largest = checked.entry(peer.node).or_insert(size);
             *largest = size.max(*largest);
@@ -101,7 +101,8 @@ pub fn checked_nodes(assigned: &IndexedAssignment, facts: &HostFacts) -> BTreeMa
     for peer in assigned.own_networks().flat_map(|network| assigned.peers_on(network)) {
         unshared.remove(&peer.node);
     }
-    let size = u16::try_from(NEIGHBOR_PACKET_BYTES.min(check_network_mtu(facts))).unwrap_or(u16::MAX);
+    let size =
+        u16::try_from(NEIGHBOR_PACKET_BYTES.min(check_network_mtu(assigned, facts))).unwrap_or(u16::MAX);
     checked.extend(unshared.into_keys().map(|node| (node, size)));
     checked
 }

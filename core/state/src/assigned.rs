@@ -144,6 +144,7 @@ impl State {
             lineage: cluster.lineage(),
             roots: cluster.roots(),
             gossip_keys: cluster.ring.gossip_keys(),
+            encryption: cluster.settings.encryption,
             // Managers below `SLOTS_LEVEL` do not send these fields, and managers of all releases must send the same assignment.
             feature_level: if self.has_slots() { cluster.feature_level } else { 0 },
             address_pools: if self.has_slots() {

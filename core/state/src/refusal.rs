@@ -121,6 +121,16 @@ pub enum Refusal {
         "swarmd on node \"{host}\" is too old to be a manager (feature level {features}, the cluster uses {needed}); upgrade it first"
     )]
     TooOld { host: String, features: u32, needed: u32 },
+    #[error("swarmd on {hosts} is too old for a cluster with encryption; upgrade it first")]
+    TooOldForTunnels { hosts: String },
+    #[error(
+        "the port for encryption cannot change while encryption is on; run `swarmctl update --encryption off` first"
+    )]
+    EncryptionPortInUse,
+    #[error(
+        "encryption needs port {0}/udp, which a service or sandbox publishes; choose another with `--encryption-port`"
+    )]
+    EncryptionPortPublished(u16),
     #[error(
         "the managers are not locked; run `swarmctl update --autolock=true` to lock them and create an unlock key"
     )]
@@ -575,6 +585,9 @@ impl Refusal {
             | Self::NodeIsManager(_)
             | Self::NodeChanged { .. }
             | Self::TooOld { .. }
+            | Self::TooOldForTunnels { .. }
+            | Self::EncryptionPortInUse
+            | Self::EncryptionPortPublished(_)
             | Self::RootReplaced
             | Self::RotationOver
             | Self::NotNewestGeneration { .. }

@@ -8,12 +8,13 @@ use crate::pool::{FreeAddress, KeptAddress, Leases};
 use crate::size;
 use crate::tables::rows::Row;
 use crate::tables::{EndpointRow, Tables, VolumeKey};
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-use core::net::{IpAddr, SocketAddr};
+use core::net::IpAddr;
 use swarm_model::{
-    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, GOSSIP_PORT, Member, Network, NetworkId, Node,
+    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, Member, MemberTunnel, Network, NetworkId, Node,
     NodeId, NodeState, PathTarget, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision, SecretOrConfig,
     SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
 };
@@ -53,7 +54,7 @@ impl State {
         let before = self.tables.nodes.get(&id);
         let peer_changed = before.is_some_and(|old| {
             old.hostname != node.hostname
-                || old.data_path_addr != node.data_path_addr
+                || self.vtep(old) != self.vtep(&node)
                 || old.is_drained() != node.is_drained()
                 || (old.features >= DATA_PATH_LEVEL) != (node.features >= DATA_PATH_LEVEL)
         });
@@ -371,15 +372,18 @@ impl State {
 
     /// The node as a gossip member. `None` if it has left.
     pub(crate) fn member(&self, node: &Node) -> Option<Member> {
-        let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
+        let addr = self.gossip_addr(node);
         let answers_checks = node.features.min(self.feature_level()) >= REACHABILITY_LEVEL;
         let path_target = answers_checks
-            .then(|| PathTarget { hostname: node.hostname.clone(), data_path_addr: node.data_path_addr });
+            .then(|| PathTarget { hostname: node.hostname.clone(), data_path_addr: self.vtep(node) });
         (node.status.state != NodeState::Disconnected).then_some(Member {
             node: node.id,
             addr,
             path_target,
             is_cut_off: node.is_cut_off,
+            tunnel: node
+                .tunnel_identity()
+                .map(|identity| Box::new(MemberTunnel { identity, outer_addr: node.data_path_addr })),
         })
     }
 }

@@ -134,6 +134,8 @@ impl InitSwarm {
             autolock: autolock || self.auto_lock_managers,
             // Docker has no field for it.
             data_path_advertise_addr: String::new(),
+            encrypts: None,
+            encryption_port: 0,
             task_history: spec
                 .orchestration
                 .and_then(|orchestration| orchestration.task_history_retention_limit),

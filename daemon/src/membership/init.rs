@@ -14,7 +14,10 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use swarm_identity::{Credentials, NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random};
 use swarm_manager::{FirstNode, NewCluster};
-use swarm_model::{Availability, ClusterId, ClusterSettings, NodeId, Role, SERVICES_LEVEL, check_labels};
+use swarm_model::{
+    Availability, ClusterId, ClusterSettings, Encryption, EncryptionPhase, NodeId, Role, SERVICES_LEVEL,
+    TUNNELS_LEVEL, check_labels, is_public,
+};
 use swarm_proto::v1::control_server::Control;
 use swarm_proto::{enum_field_or, v1 as pb};
 use tonic::{Request, Status};
@@ -33,6 +36,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
     let settings = settings(&request)?;
     settings.check_requested().map_err(|e| invalid(e.to_string()))?;
     check_labels(&request.labels.clone().into_iter().collect()).map_err(|e| invalid(e.to_string()))?;
+    check_encryption(settings.encryption, daemon.config.features).await?;
 
     daemon.state.remove_images();
     daemon.launcher.check_disk_space(NO_STATE_BYTES)?;
@@ -44,6 +48,7 @@ pub async fn init(daemon: &Arc<Daemon>, request: pb::InitRequest) -> Result<pb::
             drop(guard);
             let mut warnings: Vec<String> = chosen.warning(&host::addresses()).into_iter().collect();
             warnings.extend(pool_warnings);
+            warnings.extend(clear_text_warning(&request, &chosen));
             warnings.extend(daemon.launcher.swarm_mode_conflict().await.map(str::to_owned));
             let unlock_key = if request.autolock { enable_autolock(daemon).await? } else { String::new() };
             Ok(pb::InitResponse { warnings, unlock_key, ..init_response(daemon, chosen.advertise).await? })
@@ -64,6 +69,30 @@ fn address_flags(request: &pb::InitRequest) -> AddressFlags<'_> {
         data_path: &request.data_path_addr,
         advertised_data_path: &request.data_path_advertise_addr,
     }
+}
+
+async fn check_encryption(encryption: Encryption, features: u32) -> Result<(), Status> {
+    if !encryption.is_default() && features < TUNNELS_LEVEL {
+        return Err(Status::failed_precondition(format!(
+            "encryption requires feature level {TUNNELS_LEVEL}, but swarmd runs with `--feature-level {features}`"
+        )));
+    }
+    if !encryption.phase.is_on() {
+        return Ok(());
+    }
+    let check = move || {
+        swarm_worker::check_wireguard().and_then(|()| swarm_worker::check_tunnel_port(encryption.port))
+    };
+    let checked = tokio::task::spawn_blocking(check).await.map_err(|e| Status::internal(e.to_string()))?;
+    checked.map_err(|cause| Status::failed_precondition(format!("cannot turn on encryption: {cause}")))
+}
+
+fn clear_text_warning(request: &pb::InitRequest, chosen: &ChosenAddresses) -> Option<String> {
+    let addr =
+        Some(chosen.outer_data_path()).filter(|addr| is_public(*addr) && request.encrypts.is_none())?;
+    Some(format!(
+        "{addr} is a public address, and traffic between nodes will be clear text; to encrypt it, run `swarmctl update --encryption on`"
+    ))
 }
 
 /// Warns of each address pool that the operator chose and that one of this host's routes covers completely. Subnets are taken
@@ -191,6 +220,18 @@ fn settings(request: &pb::InitRequest) -> Result<ClusterSettings, Status> {
         log_entries_kept: request.log_entries_kept,
         force_rotate: request.force_rotate.unwrap_or_default(),
         is_scheduling_paused: false,
+        encryption: Encryption {
+            phase: if request.encrypts == Some(true) {
+                EncryptionPhase::Require
+            } else {
+                EncryptionPhase::Off
+            },
+            port: match request.encryption_port {
+                0 => Encryption::DEFAULT_PORT,
+                port => swarm_proto::encryption_port(port)?,
+            },
+            step: 0,
+        },
         ..ClusterSettings::with_defaults(pools, unique_local(random::bytes()))
     })
 }

@@ -86,6 +86,8 @@ impl AuditSummary for v1::UpdateClusterRequest {
             (!self.added_addr_pools.is_empty()).then(|| {
                 format!("add address pools {}", list(self.added_addr_pools.iter().map(String::as_str)))
             }),
+            self.encrypts.map(|is_on| format!("encryption {}", if is_on { "on" } else { "off" })),
+            count("encryption port", self.encryption_port.map(u64::from)),
             count("image storage in bytes", self.image_storage_bytes),
             duration("image retention", self.image_retention_ms),
             self.http.as_ref().map(http_settings).filter(|summary| !summary.is_empty()),

@@ -5,7 +5,7 @@ use crate::rpc::ManagerContext;
 use futures::StreamExt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use swarm_model::{ExitReport, GOSSIP_PORT, NodeId, NodeState};
+use swarm_model::{ExitReport, NodeId, NodeState};
 use swarm_netns::connect_to_host;
 use swarm_os::now_ms;
 use swarm_planner::{HostWatch, Now};
@@ -73,7 +73,7 @@ impl HostProbes {
     fn start_probes(&mut self, state: &State, now: Now) {
         for id in self.watch.begin_probes(now) {
             let Some(node) = state.node(&id) else { continue };
-            let addr = SocketAddr::new(node.addr, GOSSIP_PORT);
+            let addr = state.gossip_addr(node);
             self.running.spawn(probe(id, addr, node.status.state == NodeState::Ready));
         }
     }

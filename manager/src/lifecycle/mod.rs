@@ -18,7 +18,7 @@ use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     confirm_logins, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
     remove_unused_images, run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves,
-    yield_when_full,
+    switch_encryption, yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -148,6 +148,7 @@ impl Manager {
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(switch_encryption(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(record_cut_off_nodes(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_abandoned_one_offs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));

@@ -149,6 +149,7 @@ fn creation() -> Command {
             is_scheduling_paused: false,
             http: Default::default(),
             images: Default::default(),
+            encryption: Default::default(),
         },
         join_secrets: JoinSecrets { worker: "w".repeat(25), manager: "m".repeat(25) },
         root_ca_cert: "certificate".to_owned(),

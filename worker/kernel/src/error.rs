@@ -59,6 +59,8 @@ pub enum KernelError {
     FastPath(#[from] FastPathError),
     #[error("could not {act}: the table kept changing")]
     Unsteady { act: String },
+    #[error("{0}")]
+    WireGuard(String),
 }
 
 /// Says how to create a missing parent like `eth0.10`. swarmd does not create VLAN interfaces, because they change what the host itself

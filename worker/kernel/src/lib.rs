@@ -1,8 +1,8 @@
-//! Makes this host's kernel match the desired state: netlink, nftables, sysctls, network namespaces and IPsec.
+//! Makes this host's kernel match the desired state: netlink, nftables, sysctls, network namespaces, WireGuard and IPsec.
 //!
 //! The desired state flows in one direction. [`reconcile`] decides which operations are needed and when, `scope`
-//! executes them, and `netlink` and `netfilter` send them to the kernel. [`esp`] does the same for encryption. This
-//! crate does not talk to managers: its callers give it the desired state.
+//! executes them, and `netlink` and `netfilter` send them to the kernel. [`wireguard`] and [`esp`] do the same for encryption.
+//! This crate does not talk to managers: its callers give it the desired state.
 //!
 //! Entry points:
 //!
@@ -25,6 +25,7 @@ pub mod reconcile;
 mod return_path;
 mod scope;
 mod sysctl;
+pub mod wireguard;
 
 pub use error::KernelError;
 pub use inspect::address_holders::{AddressHolders, address_holders};

@@ -5,6 +5,7 @@ pub mod engine_setup;
 pub mod engine_status;
 pub mod health_board;
 mod program;
+pub mod tunnel_board;
 
 pub(crate) use program::LastSubmission;
 
@@ -36,6 +37,7 @@ use swarm_kernel::{CachedReading, FactsWatch};
 use swarm_model::{Endpoint, EndpointId};
 use swarm_overlay::TrafficTotals;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tunnel_board::TunnelBoard;
 
 /// Sandboxes started at a time: enough to share one flush of the managers' log, and few enough for each to finish in time on a busy host.
 const MAX_STARTING: usize = 32;
@@ -78,6 +80,7 @@ pub(crate) struct ClusterLink {
 pub(crate) struct HostKernel {
     pub(crate) reconciler: ReconcilerHandle,
     pub(crate) facts: FactsWatch,
+    pub(crate) tunnels: TunnelBoard,
     pub(crate) esp: Esp,
     /// The peers to encrypt with. Until they are known this is `None`, and encryption is left as it is.
     pub(crate) esp_target: watch::Sender<Option<Arc<EspTarget>>>,
@@ -111,6 +114,16 @@ pub(crate) struct LostEndpoints {
 }
 
 impl WorkerContext {
+    /// Why this host cannot have encrypted networks. `None` if it can.
+    pub(crate) fn lacks_encryption(&self) -> Option<Arc<str>> {
+        let needs_esp = !self.uses_tunnels();
+        self.kernel.facts.facts.borrow().lacks_esp.clone().filter(|_| needs_esp)
+    }
+
+    pub(crate) fn uses_tunnels(&self) -> bool {
+        self.cluster.assignments.read(|assigned| assigned.settings.encryption.phase.uses_tunnels())
+    }
+
     /// Reads the networks that this host knows. `look` must not block.
     pub(crate) fn known<T>(&self, look: impl FnOnce(KnownNetworks<'_>) -> T) -> T {
         let own = self.sandboxes.store.read(|contents| contents.networks.clone());

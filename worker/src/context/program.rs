@@ -1,8 +1,10 @@
 //! Applies the desired state of this host to its kernel, and waits until it is applied.
 
 use super::WorkerContext;
+use super::tunnel_board::WantedTunnels;
 use crate::WorkerError;
 use crate::cluster::assignment::Unsubmitted;
+use crate::concurrency::changes::send_if_changed;
 use crate::store::{Contents, Link, Networks, Sandbox, Stage, local_endpoints};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use swarm_kernel::reconcile::Submitted;
 use swarm_model::{DnsName, Endpoint, EndpointId, NetworkId, SandboxId};
 use swarm_overlay::local::HostObjects;
 use swarm_overlay::mesh::Mesh;
+use swarm_overlay::tunnels::TunnelTarget;
 use swarm_overlay::{Desired, HostFacts, IndexedAssignment, LocalSandbox, PortMemo};
 
 /// How long an attach waits until the assignment is on disk. It succeeds even if that takes longer, because a restarted worker first asks a
@@ -46,11 +49,12 @@ struct Inputs {
     facts: HostFacts,
 }
 
-/// The desired state for the reconciler, the routing mesh and IPsec.
+/// The desired state for the reconciler, the routing mesh, IPsec and WireGuard.
 struct Derived {
     desired: Arc<Desired>,
     mesh: Arc<Mesh>,
     esp: Arc<EspTarget>,
+    tunnels: WantedTunnels,
 }
 
 impl Inputs {
@@ -59,7 +63,15 @@ impl Inputs {
             HostObjects { sandboxes: &self.sandboxes, networks: &self.networks, endpoints: &self.endpoints };
         let desired = Desired::derive_with_host_networks(assigned, here, &self.facts, memo);
         let mesh = Arc::new(Mesh::derive(assigned, &self.sandboxes, &desired));
-        Derived { desired: Arc::new(desired), mesh, esp: Arc::new(EspTarget::of(assigned, &self.facts)) }
+        let tunnels = TunnelTarget::derive(assigned, &self.facts)
+            .map(Arc::new)
+            .map_or(WantedTunnels::Off, WantedTunnels::On);
+        Derived {
+            desired: Arc::new(desired),
+            mesh,
+            tunnels,
+            esp: Arc::new(EspTarget::of(assigned, &self.facts)),
+        }
     }
 
     /// True if the new assignment may lead to another desired state.
@@ -96,14 +108,10 @@ impl WorkerContext {
                 _ => inputs.derive(assigned, &mut last.ports),
             });
         self.balancer.set_target(&derived.mesh);
-        self.kernel.esp_target.send_if_modified(|target| {
-            let changed = target.as_ref() != Some(&derived.esp);
-            if changed {
-                *target = Some(derived.esp.clone());
-            }
-            changed
-        });
+        send_if_changed(&self.kernel.esp_target, &Some(derived.esp.clone()));
         let submitted = self.kernel.reconciler.submit(derived.desired.clone());
+        // After the submission, because the tunnels load its guard first.
+        send_if_changed(&self.kernel.tunnels.wanted, &derived.tunnels);
         last.derived = Some((inputs, derived));
         Some(submitted)
     }
@@ -219,13 +227,10 @@ impl WorkerContext {
     ///
     /// Normally the result of the last check is used (`HostFacts::lacks_esp`). Before a sandbox is refused, the kernel is asked again.
     async fn refuse_if_unable_to_encrypt(&self, sandbox: SandboxId) -> Result<(), WorkerError> {
-        let data_path_addr = {
-            let facts = self.kernel.facts.facts.borrow();
-            if facts.lacks_esp.is_none() {
-                return Ok(());
-            }
-            facts.data_path_addr
-        };
+        if self.lacks_encryption().is_none() {
+            return Ok(());
+        }
+        let data_path_addr = self.kernel.facts.facts.borrow().data_path_addr;
         let Some(name) = self.encrypted_network(sandbox) else { return Ok(()) };
         if self.cluster.report.addresses.borrow().is_translated() {
             return Err(WorkerError::Precondition(format!(

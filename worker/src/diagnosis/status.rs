@@ -3,9 +3,11 @@
 use super::health;
 use crate::context::WorkerContext;
 use swarm_gossip::Verdict;
-use swarm_model::{Lineage, ManagerPeer, NodeId, Peer, Revision};
+use swarm_health::tunnels::TunnelState;
+use swarm_model::{Lineage, ManagerPeer, NodeId, PathFault, Peer, Revision};
 use swarm_overlay::esp::PeerState;
 use swarm_overlay::out_of_reach;
+use swarm_overlay::path_check::path_target;
 
 /// The state of encryption with one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +54,7 @@ pub struct WorkerStatus {
     pub down: Vec<NodeId>,
     /// Gossip frames that were rejected.
     pub gossip_dropped: u64,
-    /// Encryption with the nodes that share encrypted networks with this host.
+    /// The tunnels to all nodes, or else IPsec with those that share encrypted networks with this host.
     pub tunnels: Vec<Tunnel>,
     /// The obstacles that keep sandboxes from reaching the external network, such as firewall rules of other programs,
     /// as messages.
@@ -114,10 +116,26 @@ fn messages<T: ToString>(all: &[T]) -> Vec<String> {
 
 /// The state of encryption with each peer, with its host name.
 fn tunnels(host: &WorkerContext) -> Vec<Tunnel> {
-    let status = host.kernel.esp.status.borrow().clone();
-    let name = |node: &NodeId| {
-        host.cluster.assignments.read(|a| a.peers.get(node).map(|peer| peer.hostname.clone()))
-    };
+    let mut states = host.kernel.esp.status.borrow().peers.clone();
+    states.extend(
+        host.kernel.tunnels.status.borrow().peers.iter().map(|(node, state)| (*node, as_peer_state(*state))),
+    );
+    let name =
+        |node: &NodeId| host.cluster.assignments.read(|assigned| Some(path_target(assigned, node)?.hostname));
     let tunnel = |(node, state)| Tunnel { hostname: name(&node).unwrap_or_default(), node, state };
-    status.peers.into_iter().map(tunnel).collect()
+    states.into_iter().map(tunnel).collect()
+}
+
+/// `info` has one list for both kinds of encryption. WireGuard has no key generations.
+fn as_peer_state(state: TunnelState) -> PeerState {
+    PeerState::Pending(match state {
+        TunnelState::Connected => return PeerState::Verified { generation: 0, at_ms: 0 },
+        TunnelState::Connecting => "connecting",
+        TunnelState::Keyless => "it has no WireGuard key",
+        TunnelState::Failed(PathFault::Apart) => "it is behind another NAT gateway",
+        TunnelState::Failed(PathFault::Blocked) => {
+            "the tunnel is up, but its daemon is away or a firewall drops the packets inside"
+        }
+        TunnelState::Failed(_) => "no response through the tunnel",
+    })
 }

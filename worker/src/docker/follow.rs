@@ -114,13 +114,15 @@ async fn follow_changes(
     let mut networks_at = Instant::now();
     let mut check_at = Instant::now();
     let mut networks_pause = RetryPause::default();
+    let mut uses_tunnels = host.uses_tunnels();
     let (mut revisions, mut task_network_ids) =
         (host.cluster.assignments.watch(), BTreeSet::<NetworkId>::new());
     loop {
         tokio::select! {
             Ok(()) = revisions.changed() => {
                 let ids = host.cluster.assignments.read(|assigned| TaskNetworks::of(assigned)).ids();
-                if ids != task_network_ids {
+                if ids != task_network_ids || uses_tunnels != host.uses_tunnels() {
+                    uses_tunnels = host.uses_tunnels();
                     task_network_ids = ids;
                     networks_at = Instant::now();
                 }
@@ -197,7 +199,7 @@ impl Follower<'_> {
         }
         wanted.sort_by_key(|network| network.id);
         wanted.dedup_by_key(|network| network.id);
-        let lacks_esp = self.host.kernel.facts.facts.borrow().lacks_esp.clone();
+        let lacks_esp = self.host.lacks_encryption();
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
             wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
         let existing = remove_attachable(&self.docker, existing).await?;

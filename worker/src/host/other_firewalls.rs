@@ -23,7 +23,7 @@ const SETTLE: Duration = Duration::from_millis(200);
 const PACE: Duration = Duration::from_secs(1);
 /// The time until the next check if nothing changes.
 const AUDIT: Duration = Duration::from_secs(30);
-pub(super) const READ_BYTES: usize = 16 * 1024;
+pub(crate) const READ_BYTES: usize = 16 * 1024;
 /// The maximum number of notifications that are skipped before one check.
 const MAX_DISCARDED: usize = 65_536;
 
@@ -57,7 +57,7 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
     }
 }
 
-pub(super) fn discard_pending(socket: &EventSocket, buffer: &mut [u8]) {
+pub(crate) fn discard_pending(socket: &EventSocket, buffer: &mut [u8]) {
     for _ in 0..MAX_DISCARDED {
         if socket.discard(buffer).is_err() {
             break;

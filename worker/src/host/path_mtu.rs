@@ -6,12 +6,15 @@
 use crate::cluster::assignment::Assignments;
 use crate::cluster::gossip::Liveness;
 use crate::context::HostKernel;
+use crate::context::tunnel_board::TunnelStatus;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{GOSSIP_PORT, NodeId};
+use swarm_health::tunnels::TunnelState;
+use swarm_model::{EncryptionPhase, GOSSIP_PORT, NodeId};
+use swarm_overlay::mtu::largest_vxlan_packet;
 use swarm_overlay::paths::Paths;
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -22,9 +25,9 @@ const MAX_CONCURRENT_PROBES: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(2);
 /// The minimum pause between two rounds, however often the assignment changes.
 const PACE: Duration = Duration::from_millis(100);
-/// Every link that can carry IPv6 has at least this MTU. So a smaller value comes from a device on the path and not from the node, and is
-/// ignored.
-const MIN_MTU: u32 = 1280;
+/// Every link that can carry IPv6 has an MTU of at least 1280, which leaves this much inside a tunnel. So a smaller value comes from a
+/// device on the path and not from the node, and is ignored.
+const MIN_MTU: u32 = 1216;
 /// The MSS is at most half of the peer's window, which begins with 64 KB. So a value above this says nothing about the MTU.
 const MAX_KNOWN_MTU: u32 = 30_000;
 
@@ -37,15 +40,17 @@ pub(crate) async fn learn_paths(
 ) {
     let (mut revisions, mut facts) = (assignments.watch(), kernel.facts.facts.clone());
     let (mut paths, mut previous, begun) = (Paths::default(), None, Instant::now());
+    let mut tunnels = kernel.tunnels.status.subscribe();
     loop {
         revisions.mark_unchanged();
-        let (node, addr, mtu) = {
-            let facts = facts.borrow_and_update();
-            (facts.node, facts.data_path_addr, facts.underlay_mtu)
-        };
-        paths.set_nodes(&other_nodes(&assignments, (node, addr)));
-        if previous != Some((addr, mtu)) {
-            previous = Some((addr, mtu));
+        let own = facts.borrow_and_update().clone();
+        let addr = own.data_path_addr;
+        let mtu = assignments.read(|assigned| largest_vxlan_packet(assigned, &own));
+        paths.set_nodes(&other_nodes(&assignments, (own.node, addr)));
+        // The connections go through the tunnels, so the answers change when either end switches, or a tunnel comes up.
+        let current = Some((addr, mtu, tunnel_progress(&tunnels.borrow_and_update())));
+        if previous != current {
+            previous = current;
             paths.ask_all();
         }
         let mut due = paths.take_due(begun.elapsed(), MAX_CONCURRENT_PROBES);
@@ -72,6 +77,7 @@ pub(crate) async fn learn_paths(
             tokio::select! {
                 Ok(()) = revisions.changed() => break,
                 Ok(()) = facts.changed() => break,
+                Ok(()) = tunnels.changed() => break,
                 () = sleep_until(begun + next.unwrap_or_default()), if next.is_some() => break,
                 callers = liveness.contacts.announced() => {
                     for (peer, payload) in callers {
@@ -85,6 +91,10 @@ pub(crate) async fn learn_paths(
         }
         sleep(PACE).await;
     }
+}
+
+fn tunnel_progress(status: &TunnelStatus) -> (EncryptionPhase, usize) {
+    (status.phase, status.peers.values().filter(|state| **state == TunnelState::Connected).count())
 }
 
 /// Data-path addresses of the other nodes on this host's networks.

@@ -15,7 +15,7 @@ use crate::host::{isolation, local, other_firewalls};
 use crate::sandbox::{self, view, view_all};
 use crate::service_tasks::{TaskFigures, task_figures, task_of_process};
 use crate::standby::stop_standbys;
-use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, edge, mesh};
+use crate::{NodeAddresses, WorkerError, WorkerStatus, docker, edge, mesh, tunnels};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -321,6 +321,7 @@ impl WorkerHandle {
             if !reason.is_empty() {
                 tracing::warn!("leaving the cluster without confirmation from a manager: {reason}");
             }
+            tunnels::remove_from_kernel(host.clone()).await?;
             // If this fails, `leave` can be repeated, which needs a running reconciler. So the reconciler is stopped only afterwards.
             host.remove_everything().await?;
             shutdown.run(&host).await;

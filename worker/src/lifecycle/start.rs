@@ -13,6 +13,7 @@ use crate::config::data_path_source;
 use crate::context::edge_status::EdgeStatus;
 use crate::context::engine_status::EngineStatus;
 use crate::context::health_board::HealthBoard;
+use crate::context::tunnel_board::TunnelBoard;
 use crate::context::{ClusterLink, HostKernel, Sandboxes, WorkerContext};
 use crate::diagnosis::requests::{Answerer, findings_of};
 use crate::diagnosis::{health, membership};
@@ -23,7 +24,9 @@ use crate::live::LiveSandboxes;
 use crate::mesh::Balancer;
 use crate::served::Served;
 use crate::store::{Store, held_endpoints};
-use crate::{WorkerConfig, WorkerError, docker, edge, mesh, sandbox, service_tasks, standby, streams};
+use crate::{
+    WorkerConfig, WorkerError, docker, edge, mesh, sandbox, service_tasks, standby, streams, tunnels,
+};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::os::unix::fs::DirBuilderExt;
@@ -103,6 +106,7 @@ async fn start_kernel(
     Ok(HostKernel {
         esp: Esp::start(esp_target.subscribe(), tasks.stop.clone()),
         esp_target,
+        tunnels: TunnelBoard::default(),
         reconciler: Reconciler::start(ReconcileConfig::new(config.netns_dir())),
         facts: facts.map_err(WorkerError::Internal)?,
         obstacles: watch::Sender::default(),
@@ -154,6 +158,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(sandbox::watch_paths(host.clone()));
     tasks.spawn(sandbox::watch_ipv6(host.clone()));
     tasks.spawn(sandbox::restore_lost_endpoints(host.clone()));
+    tasks.spawn_until_stopped(tunnels::keep_tunnels(host.clone()));
     tasks.spawn(isolation::keep_isolated(host.clone()));
     tasks.spawn(other_firewalls::keep_open(kernel.clone(), stop.clone()));
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
@@ -178,6 +183,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
         trusted: cluster.report.trusted.subscribe(),
         trouble: cluster.report.trouble.subscribe(),
         unanswered: liveness.watch_unanswered(),
+        tunnel: cluster.report.tunnel.subscribe(),
         incarnation: kernel.esp.incarnation.clone(),
         readiness: host.readiness.outdated.subscribe(),
         tasks: host.task_board.outdated.subscribe(),

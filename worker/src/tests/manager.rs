@@ -394,6 +394,7 @@ impl MockManager {
                 | worker_message::Message::Readiness(_)
                 | worker_message::Message::Tasks(_)
                 | worker_message::Message::Engine(_)
+                | worker_message::Message::Tunnel(_)
                 | worker_message::Message::Stop(_),
             )
             | None => {}

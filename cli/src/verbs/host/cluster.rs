@@ -43,6 +43,7 @@ pub async fn read(client: &Client) -> Result<Cluster, CliError> {
         id: cluster.id,
         members: members.ok_or_else(invalid)?,
         ports: ports(&settings).ok_or_else(invalid)?,
+        is_encrypted: Some(settings.encryption_or_default().phase.has_tunnels()),
         is_locked: settings.autolock,
         raft_applied: overview.quorum.unwrap_or_default().applied,
     })
@@ -95,7 +96,11 @@ fn ports(settings: &v1::ClusterSettings) -> Option<Ports> {
         Some(http) => [http.http_port.try_into().ok()?, http.https_port.try_into().ok()?],
         None => Ports::default().web,
     };
-    Some(Ports { data_path: settings.data_path_port.try_into().ok()?, web })
+    Some(Ports {
+        data_path: settings.data_path_port.try_into().ok()?,
+        encryption: settings.encryption_or_default().port,
+        web,
+    })
 }
 
 fn member(node: v1::Node) -> Option<Member> {

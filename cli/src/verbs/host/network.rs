@@ -43,7 +43,7 @@ async fn set_firewall(
     }
     let function = format!("{}_peer", change.program);
     let tcp = port_list(cluster.control_ports().into_iter().chain([GOSSIP_PORT]));
-    let udp = port_list([cluster.ports.data_path, GOSSIP_PORT]);
+    let udp = port_list([cluster.ports.data_path, cluster.ports.encryption, GOSSIP_PORT]);
     for (verb, peers) in [("open", &change.open), ("close", &change.close)] {
         for peer in peers {
             session.run(&[&function, verb, &peer.to_string(), &tcp, &udp]).await?;
@@ -106,9 +106,7 @@ async fn probe(fleet: &Fleet, plan: &Plan, network: &Network) -> Result<ProbeVer
     for (position, address) in &network.addresses {
         let (host, session) = fleet.at(*position)?;
         progress(host.name(), format!("check the cluster's ports at {address}"));
-        session
-            .call_with(&["start_listening", &nonce], network.listeners(*position, plan.staying.ports))
-            .await?;
+        session.call_with(&["start_listening", &nonce], network.listeners(*position, &plan.staying)).await?;
     }
     let senders = plan
         .hosts

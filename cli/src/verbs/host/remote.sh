@@ -80,6 +80,7 @@ inspect_system() {
   getconf GNU_LIBC_VERSION
   if has nft; then nft --version; else fact nftables "$(apt_offers nftables)"; fi
   if has apt-get && has dpkg; then echo apt; fi
+  has wireguard-go || quiet unshare --net ip link add swarm-test type wireguard || echo lacks-wireguard
   [ -d /run/systemd/system ] || fact missing systemd
   for program in ip ss tar gzip useradd; do has $program || fact missing $program; done
   fact free-kib "$(df -Pk /var/lib /var/cache /usr | awk 'NR > 1 { print $4 }' | sort -n | head -n 1)"
@@ -180,6 +181,8 @@ install_docker() {
 
 start_docker() { systemctl enable --now docker.service >&2; }
 
+install_wireguard() { refresh_lists; apt_install wireguard wireguard-go; }
+
 # is_uploaded FORMAT DIGEST
 is_uploaded() { if [ "$(digest "$cache/new/swarmd.$1")" = "$2" ]; then echo yes; fi; }
 begin_upload() { rm -rf $cache/new; mkdir -p $cache/new; }
@@ -244,6 +247,9 @@ inspect_firewall() {
 
 # ufw_peer open|close ADDRESS TCP_PORTS UDP_PORTS: our rules come first, because others may deny the ports to everyone.
 ufw_peer() {
+  # The port for encryption may have changed since the rule was added.
+  added=$(ufw show added | awk -v peer="$2" '$4 == peer && / proto udp comment .swarmd.$/ { print $8; exit }')
+  [ "$1" = open ] || set -- "$1" "$2" "$3" "${added:-$4}"
   for rule in "proto tcp from $2 to any port $3" "proto udp from $2 to any port $4" "proto esp from $2"; do
     # shellcheck disable=SC2086
     if [ "$1" = open ]; then ufw prepend allow $rule comment swarmd; else ufw delete allow $rule comment swarmd; fi >&2

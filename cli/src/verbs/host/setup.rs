@@ -6,17 +6,18 @@ use super::packages::{self, Contents};
 use super::report::{self, progress};
 use super::{cluster, network};
 use crate::args::connection::Selection;
-use crate::args::host::{HostAddArgs, HostSetupArgs};
-use crate::args::swarm::RoleArg;
+use crate::args::host::{HostAddArgs, HostInitArgs, HostSetupArgs};
+use crate::args::swarm::{OnOff, RoleArg};
 use crate::client::contexts::Contexts;
 use crate::client::{Client, call, request_id, ssh};
 use crate::error::CliError;
+use crate::render::words::on_or_off;
 use crate::stdio::{print, say};
 use crate::verbs::doctor;
 use futures::future::join_all;
 use std::net::IpAddr;
 use std::time::Duration;
-use swarm_hosts::setup::{self, Entry, HostPlan, Plan, Preparation, Request, Roles};
+use swarm_hosts::setup::{self, Entry, HostPlan, INSTALL_WIREGUARD, Plan, Preparation, Request, Roles};
 use swarm_hosts::{Cluster, Host, Inheritance, Member, Network, Notes, PackageChoice};
 use swarm_model::{Availability, Role};
 use swarm_proto::v1;
@@ -27,7 +28,9 @@ const TOKEN_TTL_MS: u64 = 10 * 60_000;
 /// A node that has just joined may still be setting up its network.
 const FINDINGS_WAIT: Duration = Duration::from_secs(15);
 
-pub async fn init(selection: Selection, args: &HostSetupArgs) -> Result<(), CliError> {
+pub async fn init(selection: Selection, args: &HostInitArgs) -> Result<(), CliError> {
+    let encrypts = args.encryption.map(OnOff::is_on);
+    let args = &args.setup;
     let chosen = Inventory::chosen_name(selection)?;
     let offered = packages::list(&args.packages)?;
     let mut fleet = Fleet::new(Inventory::default(), args.approval);
@@ -38,7 +41,7 @@ pub async fn init(selection: Selection, args: &HostSetupArgs) -> Result<(), CliE
         Err(error) => fleet.errors.push(error),
     }
     fleet.inspect(&[]).await?;
-    run(&mut fleet, args, &offered, Roles::Automatic).await
+    run(&mut fleet, args, &offered, Roles::Automatic, encrypts).await
 }
 
 pub async fn add(selection: Selection, args: &HostAddArgs) -> Result<(), CliError> {
@@ -47,7 +50,7 @@ pub async fn add(selection: Selection, args: &HostAddArgs) -> Result<(), CliErro
     fleet.inspect(&args.setup.destinations).await?;
     fleet.identify_cluster()?;
     let role = args.role.map(|role| if role == RoleArg::Manager { Role::Manager } else { Role::Worker });
-    run(&mut fleet, &args.setup, &offered, Roles::Given(role)).await
+    run(&mut fleet, &args.setup, &offered, Roles::Given(role), None).await
 }
 
 async fn run(
@@ -55,6 +58,7 @@ async fn run(
     args: &HostSetupArgs,
     packages: &[PackageChoice],
     roles: Roles,
+    encrypts: Option<bool>,
 ) -> Result<(), CliError> {
     let is_init = roles == Roles::Automatic;
     let cluster = match fleet.inventory.cluster {
@@ -66,6 +70,7 @@ async fn run(
         cluster: &cluster,
         packages,
         roles,
+        encrypts,
         interface: args.interface.as_deref(),
     };
     let plan = fleet.accept(setup::plan(&request))?;
@@ -96,10 +101,16 @@ async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Cl
         }
     }
     let network = network::choose(fleet, plan).await?;
+    report::all(
+        join_all(plan.hosts.keys().map(|position| install_wireguard(fleet, *position, plan, network))).await,
+    )?;
+    let encryption = on_or_off(network.is_encrypted(&plan.staying));
     for (position, _, address) in entering(plan, network, Entry::Found) {
         let (host, session) = fleet.at(position)?;
-        progress(host.name(), format!("create the cluster at {address}"));
-        session.run(&["ctl", "init", "--advertise-addr", &address.to_string()]).await?;
+        progress(host.name(), format!("create the cluster at {address}, with encryption {encryption}"));
+        session
+            .run(&["ctl", "init", "--encryption", encryption, "--advertise-addr", &address.to_string()])
+            .await?;
         fleet.refresh().await?;
         fleet.identify_cluster()?;
     }
@@ -113,6 +124,20 @@ async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Cl
     report::all(join_all(joins).await)?;
     fleet.refresh().await?;
     Ok(client)
+}
+
+async fn install_wireguard(
+    fleet: &Fleet,
+    position: usize,
+    plan: &Plan,
+    network: &Network,
+) -> Result<(), CliError> {
+    let (host, session) = fleet.at(position)?;
+    if !network.needs_wireguard(position, host, &plan.staying) {
+        return Ok(());
+    }
+    progress(host.name(), INSTALL_WIREGUARD);
+    session.run(&["install_wireguard"]).await
 }
 
 fn entering<'p>(

@@ -1,17 +1,18 @@
 //! `init`: creates a cluster with this host as its first manager, or recovers one with `--force-new-cluster`.
 
-use super::join_command;
 use super::unlock_key::{self, instructions};
-use crate::args::swarm::InitArgs;
+use super::{encryption, join_command};
+use crate::args::swarm::{InitArgs, OnOff};
 use crate::client::{Client, DEADLINE, RECOVERY_DEADLINE, Target, call_as_typed_within};
 use crate::error::CliError;
 use crate::stdio::{print, print_warnings};
-use swarm_model::{ClusterSettings, check_labels};
+use swarm_model::{ClusterSettings, Encryption, check_labels};
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     let (recovering, autolock) = (args.force_new_cluster, args.autolock);
     let request = request(args)?;
+    let encrypts = request.encrypts == Some(true);
     let client = Client::connect(target).await?;
     let deadline = if recovering { RECOVERY_DEADLINE } else { DEADLINE };
     let response = call_as_typed_within(deadline, client.membership()?.init(request)).await?;
@@ -19,6 +20,9 @@ pub async fn run(target: &Target, args: InitArgs) -> Result<(), CliError> {
     print(&if recovering { recovery_message(&response) } else { init_message(&response) })?;
     if autolock {
         unlock_key::lock(&client, |key| format!("\n{}", instructions(key))).await?;
+    }
+    if encrypts {
+        encryption::confirm(&client).await?;
     }
     Ok(())
 }
@@ -60,6 +64,8 @@ fn request(args: InitArgs) -> Result<v1::InitRequest, CliError> {
         snapshot_interval: args.snapshot_interval.unwrap_or(0),
         max_snapshots: args.max_snapshots.unwrap_or(0),
         labels: addresses.labels.into_iter().collect(),
+        encrypts: args.encryption.map(OnOff::is_on),
+        encryption_port: args.encryption_port.unwrap_or(0).into(),
         force_new_cluster: args.force_new_cluster,
         // The lock is requested separately afterwards. If the unlock key came in the response to `init` and that response were lost, nobody
         // would know the key.
@@ -83,6 +89,10 @@ fn check(args: &InitArgs) -> Result<(), CliError> {
         heartbeat_ms: args.dispatcher_heartbeat.unwrap_or(defaults.heartbeat_ms),
         snapshot_interval: args.snapshot_interval.unwrap_or(defaults.snapshot_interval),
         max_snapshots: args.max_snapshots.unwrap_or(defaults.max_snapshots),
+        encryption: Encryption {
+            port: args.encryption_port.unwrap_or(Encryption::DEFAULT_PORT),
+            ..defaults.encryption
+        },
         ..defaults
     };
     settings.check_requested().map_err(|e| CliError::from_message(CliError::Usage, &e.to_string()))?;

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod ca;
+mod encryption;
 pub mod events;
 mod http_settings;
 pub mod info;

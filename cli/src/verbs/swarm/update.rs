@@ -1,13 +1,13 @@
 //! `update`: changes settings of the cluster.
 
-use super::{http_settings, unlock_key};
-use crate::args::swarm::{SchedulingArg, UpdateArgs};
+use super::{encryption, http_settings, unlock_key};
+use crate::args::swarm::{OnOff, SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::render::words::binary_size;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::{image, level};
-use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange};
+use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange, TUNNELS_LEVEL};
 use swarm_proto::v1;
 
 /// A smaller limit, except 0, probably lacks its unit.
@@ -21,15 +21,23 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
     let wanted = SettingsChange { http: http_settings::change(&args)?, ..settings_change(&args) };
     // Only a manager knows the pools that the new ones must not overlap, and the port that a new one must differ from.
     let http = HttpSettingsChange { http_port: None, https_port: None, ..wanted.http.clone() };
-    super::check(&SettingsChange { added_addr_pools: Vec::new(), http, ..wanted.clone() })?;
+    super::check(&SettingsChange {
+        added_addr_pools: Vec::new(),
+        http,
+        encryption_port: None,
+        ..wanted.clone()
+    })?;
     let client = Client::connect(target).await?;
-    update_settings(&client, wanted).await?;
+    let settings = update_settings(&client, wanted).await?;
     match args.autolock {
         Some(true) => {
             unlock_key::lock(&client, |key| format!("{}\n", unlock_key::instructions(key))).await?;
         }
         Some(false) => disable_autolock(&client).await?,
         None => {}
+    }
+    if let Some(wanted) = args.encryption {
+        encryption::wait(&client, wanted.is_on(), settings.encryption_or_default().step).await?;
     }
     print("Swarm updated.\n")
 }
@@ -68,15 +76,20 @@ fn settings_change(args: &UpdateArgs) -> SettingsChange {
         is_scheduling_paused: args.scheduling.map(|scheduling| scheduling == SchedulingArg::Pause),
         image_storage_bytes: args.image_storage,
         image_retention_ms: args.image_retention,
+        encrypts: args.encryption.map(OnOff::is_on),
+        encryption_port: args.encryption_port,
         added_addr_pools: args.added_addr_pools.clone(),
         ..SettingsChange::default()
     }
 }
 
-/// Changes the settings, if any was given.
-async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), CliError> {
+/// Changes the settings, if any was given, and returns the new ones.
+async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<v1::ClusterSettings, CliError> {
     if wanted == SettingsChange::default() {
-        return Ok(());
+        return Ok(v1::ClusterSettings::default());
+    }
+    if wanted.changes_encryption() {
+        level::require(client, TUNNELS_LEVEL, "encryption").await?;
     }
     let http = (!wanted.http.is_empty()).then(|| v1::HttpSettingsChange::from(&wanted.http));
     if http.is_some() {
@@ -108,6 +121,8 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
         http,
         image_storage_bytes: wanted.image_storage_bytes,
         image_retention_ms: wanted.image_retention_ms,
+        encrypts: wanted.encrypts,
+        encryption_port: wanted.encryption_port.map(u32::from),
         request_id: request_id()?,
         ..Default::default()
     };
@@ -123,7 +138,7 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<(), 
     } else if wanted.task_history.is_some() && settings.task_history.is_none() {
         "set the task history limit"
     } else {
-        return Ok(());
+        return Ok(settings);
     };
     Err(CliError::Failed(format!("cannot {ignored}: the manager runs an older release"))
         .with_help("upgrade all managers"))

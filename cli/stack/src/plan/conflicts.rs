@@ -33,10 +33,17 @@ fn similar_stack(name: &str, stack: &Stack, deployed: &Deployed) -> Option<Probl
 
 fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<String> {
     let name = &network.name;
-    let is_missing = network.spec.is_none() && !deployed.networks.contains_key(name);
-    is_missing.then(|| {
-        format!("external network \"{name}\" does not exist in the cluster; create it with `swarmctl network create {name}`")
-    })
+    match (&network.spec, deployed.networks.get(name)) {
+        (None, None) => Some(format!(
+            "external network \"{name}\" does not exist in the cluster; create it with `swarmctl network create {name}`"
+        )),
+        (Some(wanted), Some(known)) if wanted.encrypted && !known.encrypted && !deployed.is_encrypted => {
+            Some(format!(
+                "network \"{name}\" already exists without encryption, which a deploy cannot change; encrypt all networks with `swarmctl update --encryption on`"
+            ))
+        }
+        _ => None,
+    }
 }
 
 fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {

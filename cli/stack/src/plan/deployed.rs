@@ -8,6 +8,8 @@ use swarm_spec::{Driver, ServiceSpec};
 #[derive(Debug, Clone, Default)]
 pub struct Deployed {
     pub feature_level: u32,
+    /// All traffic between nodes is encrypted.
+    pub is_encrypted: bool,
     pub nodes: u32,
     /// The TCP ports on which edge nodes serve routes.
     pub proxy_ports: Vec<u16>,

@@ -324,6 +324,17 @@ fn subnet_added_to_the_file_gets_a_warning_until_the_network_has_it() {
 }
 
 #[test]
+fn existing_network_is_encrypted_only_by_the_switch() {
+    let plain = "services: {a: {image: a}}";
+    let encrypted = format!("{plain}\nnetworks: {{default: {{driver_opts: {{encrypted: ''}}}}}}");
+    let mut deployed = cluster_with(plain);
+    let errors = texts(&plan("shop", &one(&encrypted), &deployed, false).unwrap_err());
+    assert!(errors[0].ends_with("`swarmctl update --encryption on`"), "{errors:?}");
+    deployed.is_encrypted = true;
+    assert_eq!(plan_for(&encrypted, &deployed).warnings, []);
+}
+
+#[test]
 fn settings_that_an_existing_volume_or_network_keeps_get_a_warning() {
     let file = |device: &str, internal: bool| {
         format!(

@@ -62,7 +62,8 @@ fn changed_network(network: &StackNetwork, deployed: &Deployed) -> Option<String
         ("enable_ipv6", wanted.ipv6 != known.ipv6),
         (
             "driver_opts",
-            (wanted.encrypted, wanted.mtu, wanted.vni) != (known.encrypted, known.mtu, known.vni),
+            (wanted.mtu, wanted.vni) != (known.mtu, known.vni)
+                || (wanted.encrypted != known.encrypted && !deployed.is_encrypted),
         ),
         ("ipam", !wanted.ipam.is_empty() && added.is_none()),
         ("labels", !wanted.labels.iter().all(has_label)),

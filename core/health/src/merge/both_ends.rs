@@ -8,13 +8,20 @@ use super::fixes::join_fixes;
 use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, LOSS, ROUTE, SILENT};
 use crate::encryption::ESP_LOST;
+use crate::tunnels::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, NodeRef};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-/// The code of the receiver's finding and that of the sender's, for the data path and for gossip.
-const ENDS: [(&str, &str); 2] = [(SILENT, ANSWERS_LOST), (GOSSIP_SILENT, GOSSIP_LOST)];
+/// The code of the receiver's finding and that of the sender's, for the data path, gossip and the tunnels.
+const ENDS: [(&str, &str); 5] = [
+    (SILENT, ANSWERS_LOST),
+    (GOSSIP_SILENT, GOSSIP_LOST),
+    (TUNNEL_LOST, TUNNEL_UNANSWERED),
+    (TUNNEL_LOST, TUNNEL_BLOCKED),
+    (TUNNEL_BLOCKED, TUNNEL_UNANSWERED),
+];
 
 /// A node that reports something, and the node that it is about.
 type Path<'a> = (Option<&'a NodeRef>, Option<&'a NodeRef>);
@@ -60,7 +67,7 @@ fn explains(cause: &Finding, finding: &Finding) -> bool {
     let is_dropped_by_sender =
         cause.code == DROPPED_HERE && [SILENT, ANSWERS_LOST, ADDRESS].contains(&finding.code.as_str());
     // Both nodes report the same, so only the finding of the node that sorts first is kept.
-    let is_repeated = [ESP_LOST, LOSS].contains(&cause.code.as_str())
+    let is_repeated = [ESP_LOST, LOSS, TUNNEL_LOST, TUNNEL_APART].contains(&cause.code.as_str())
         && finding.code == cause.code
         && cause.node < finding.node;
     is_reported_by_receiver || is_missing_route || is_dropped_by_sender || is_repeated

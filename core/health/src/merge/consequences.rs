@@ -4,6 +4,7 @@ use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
 use crate::engine_network::DOCKER_SUBNET_OVERLAP;
 use crate::host::{DUPLICATE_ADDRESS, SUBNET_OVERLAP, TRANSLATED};
+use crate::tunnels::{TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, Severity};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -11,7 +12,17 @@ use alloc::vec::Vec;
 use swarm_model::NodeId;
 
 /// Findings that all VXLAN packets, or all gossip, between two nodes are lost.
-pub(crate) const LOST: [&str; 6] = [SILENT, ANSWERS_LOST, DROPPED_HERE, ADDRESS, GOSSIP_LOST, GOSSIP_SILENT];
+pub(crate) const LOST: [&str; 9] = [
+    SILENT,
+    ANSWERS_LOST,
+    DROPPED_HERE,
+    ADDRESS,
+    GOSSIP_LOST,
+    GOSSIP_SILENT,
+    TUNNEL_LOST,
+    TUNNEL_BLOCKED,
+    TUNNEL_UNANSWERED,
+];
 
 /// Findings about a node's own address. They explain why that node and others do not reach each other.
 const CUT_OFF: [&str; 4] = ["address-gone", "interface-down", "no-carrier", DUPLICATE_ADDRESS];
@@ -88,6 +99,7 @@ struct Causes {
     cut_off: BTreeSet<NodeId>,
     /// Nodes that cannot connect to a manager's port.
     blocked: BTreeSet<NodeId>,
+    without_tunnel: BTreeSet<NodeId>,
     /// Pairs of nodes between which all packets are lost.
     separated: BTreeSet<[NodeId; 2]>,
     /// Nodes with the names of cluster networks that a Docker network overlaps. The host has a route to that Docker network.
@@ -98,7 +110,9 @@ impl Causes {
     fn find(findings: &[Finding]) -> Self {
         let at_manager_port = findings.iter().filter(|finding| finding.code == MANAGER_PORT);
         let overlaps = findings.iter().filter(|finding| finding.code == DOCKER_SUBNET_OVERLAP);
+        let tunnels_down = findings.iter().filter(|finding| finding.code == TUNNEL_DOWN);
         Self {
+            without_tunnel: tunnels_down.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect(),
             overlapped: overlaps.filter_map(node_and_object).collect(),
             cut_off: findings.iter().filter_map(cut_off_node).collect(),
             blocked: at_manager_port.filter_map(|finding| Some(finding.node.as_ref()?.id)).collect(),
@@ -115,6 +129,9 @@ impl Causes {
         }
         if finding.code == SUBNET_OVERLAP {
             return node_and_object(finding).is_some_and(|network| self.overlapped.contains(&network));
+        }
+        if LOST.contains(&finding.code.as_str()) && involves(&self.without_tunnel) {
+            return true;
         }
         let is_about_path = finding.other.is_some();
         let is_at_control_port = [GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT].contains(&finding.code.as_str());

@@ -83,6 +83,8 @@ pub struct Underlay {
     pub interface: String,
     /// Packets that the security association has encrypted since the trace began. `None`: the network is not encrypted.
     pub encrypted: Option<u64>,
+    /// Set if the packets travel inside WireGuard.
+    pub wireguard_port: Option<u16>,
 }
 
 /// The path between two endpoints of one network, and what was seen there.
@@ -486,9 +488,10 @@ impl Direction<'_> {
 impl Underlay {
     /// The user-facing name of the packets that the hosts exchange.
     pub(super) fn packets(&self) -> String {
-        match self.encrypted {
-            Some(_) => "ESP (IP protocol 50)".to_string(),
-            None => format!("UDP {}", self.port),
+        match (self.encrypted, self.wireguard_port) {
+            (Some(_), _) => "ESP (IP protocol 50)".to_string(),
+            (None, Some(outer)) => format!("WireGuard (UDP {outer}, with UDP {} inside)", self.port),
+            (None, None) => format!("UDP {}", self.port),
         }
     }
 
@@ -505,9 +508,12 @@ impl Underlay {
     }
 
     fn describe(&self) -> String {
-        let Self { from, to, port, interface, encrypted } = self;
+        let Self { from, to, port, interface, encrypted, wireguard_port } = self;
         let by = if interface.is_empty() { String::new() } else { format!("via {interface} ") };
         match encrypted {
+            None if wireguard_port.is_some() => {
+                format!("{by}from {from} to {to}, encrypted by {}", self.packets())
+            }
             None => format!("{by}from {from} to {to}, in VXLAN (UDP {port})"),
             Some(1) => format!("{by}from {from} to {to}, encrypted: ESP has counted 1 packet"),
             Some(packets) => format!("{by}from {from} to {to}, encrypted: ESP has counted {packets} packets"),

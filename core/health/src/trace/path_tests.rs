@@ -21,7 +21,14 @@ const ALL: [CapturePoint; 3] = [CapturePoint::Port, CapturePoint::Vxlan, Capture
 /// Plays a trace from `a` on h1 to `b` on h2 that got no answer.
 fn silent(sender: HostView, receiver: Result<HostView, String>) -> (Vec<Step>, Step) {
     let (from, to) = (end("a", "h1"), end("b", "h2"));
-    let underlay = Underlay { from: HERE, to: THERE, port: 4789, interface: "eth0".into(), encrypted: None };
+    let underlay = Underlay {
+        from: HERE,
+        to: THERE,
+        port: 4789,
+        interface: "eth0".into(),
+        encrypted: None,
+        wireguard_port: None,
+    };
     let path = path(&from, &to, Some(underlay), sender, receiver);
     let mut steps = path.steps(false);
     let last = steps.pop().unwrap();
@@ -53,7 +60,14 @@ fn rule() -> Option<Rule> {
 fn answered_trace_shows_every_step() {
     let (from, to) = (end("a", "h1"), end("b", "h2"));
     let encrypted = Some(2);
-    let underlay = Underlay { from: HERE, to: THERE, port: 4789, interface: "eth0".into(), encrypted };
+    let underlay = Underlay {
+        from: HERE,
+        to: THERE,
+        port: 4789,
+        interface: "eth0".into(),
+        encrypted,
+        wireguard_port: None,
+    };
     let path = path(&from, &to, Some(underlay), seen(&ALL, &ALL), Ok(seen(&ALL, &ALL)));
     let steps = path.steps(true);
     let names: Vec<&str> = steps.iter().map(|step| step.name.as_str()).collect();

@@ -291,7 +291,7 @@ mod tests {
 
     fn underlay() -> Underlay {
         let [from, to] = [1, 2].map(|number| [10, 88, 0, number].into());
-        Underlay { from, to, port: 4789, interface: "ens3".into(), encrypted: None }
+        Underlay { from, to, port: 4789, interface: "ens3".into(), encrypted: None, wireguard_port: None }
     }
 
     #[test]

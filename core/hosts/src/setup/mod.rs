@@ -4,7 +4,7 @@
 
 mod steps;
 
-pub use steps::{Entry, HostPlan, Plan, Preparation};
+pub use steps::{Entry, HostPlan, INSTALL_WIREGUARD, Plan, Preparation};
 
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
@@ -27,6 +27,8 @@ pub struct Request<'a> {
     pub packages: &'a [PackageChoice],
     pub roles: Roles,
     pub interface: Option<&'a str>,
+    /// From `--encryption`.
+    pub encrypts: Option<bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,10 +78,23 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     staying.members.retain(|member| !hosts.values().any(|plan| plan.replaces.contains(member)));
     obstacles.extend(name_obstacles(&new, &staying));
     request.choose_managers(&mut hosts, &staying);
-    match network::candidates(&new, &staying, request.interface) {
+    staying.is_encrypted = staying.is_encrypted.or(request.encrypts);
+    obstacles.extend(
+        request.encrypts.filter(|wanted| Some(*wanted) != staying.is_encrypted).map(other_encryption),
+    );
+    let networks = network::candidates(&new, &staying, request.interface);
+    if networks.iter().flatten().next().is_some_and(|best| best.is_encrypted(&staying)) {
+        obstacles.extend(new.iter().flat_map(|(_, host)| requirements::of_encryption(host, staying.ports)));
+    }
+    match networks {
         Ok(networks) if obstacles.is_empty() => Ok(Plan { hosts, networks, staying }),
         networks => Err(obstacles.into_iter().chain(networks.err()).collect()),
     }
+}
+
+fn other_encryption(wanted: bool) -> Obstacle {
+    let help = format!("run `swarmctl update --encryption {}`", if wanted { "on" } else { "off" });
+    Obstacle::new("the cluster", "it exists already, with another setting for encryption", help)
 }
 
 fn access(host: &Host) -> Option<Preparation> {

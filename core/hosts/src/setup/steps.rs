@@ -14,6 +14,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use swarm_model::Availability;
 
+/// This is no [`Preparation`], because it depends on the network that the probes choose.
+pub const INSTALL_WIREGUARD: &str = "install wireguard-go, because the kernel has no WireGuard";
+
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// By the host's position. Hosts of the context that are no longer members are left alone, and have no entry.
@@ -92,6 +95,9 @@ impl Plan {
             for preparation in &plan.preparations {
                 outline.add(host.name(), preparation);
             }
+            if best.needs_wireguard(position, host, &self.staying) {
+                outline.add(host.name(), INSTALL_WIREGUARD);
+            }
             outline.add_firewall(&best.all_addresses(&self.staying), host);
             self.describe_entry(position, host, plan, &mut outline);
         }
@@ -115,6 +121,16 @@ impl Plan {
             outline.warnings.push(format!(
                 "{name} takes no tasks until you run `swarmctl node update --availability active {name}`"
             ));
+        }
+    }
+
+    fn describe_encryption(&self) -> &'static str {
+        match self.networks.iter().position(|network| network.is_encrypted(&self.staying)) {
+            Some(0) => "encrypt all traffic between nodes",
+            Some(_) if self.hosts.len() > 1 => {
+                "leave encryption off, unless the nodes must use public addresses"
+            }
+            _ => "leave encryption off",
         }
     }
 
@@ -150,6 +166,9 @@ impl Plan {
                 outline.add(name, format!("{verb} at {best}"))
             }
             others => outline.add(name, format!("{verb} at {best} (if that network fails: {others})")),
+        }
+        if entry == Entry::Found {
+            outline.add(name, self.describe_encryption());
         }
         outline.warnings.extend(requirements::web_port_warnings(host, self.staying.ports));
     }

@@ -56,7 +56,7 @@ fn package(version: Version, build: u8) -> PackageChoice {
 fn cluster(managers: usize, workers: usize) -> (Vec<Host>, Cluster) {
     let members: Vec<Member> = (1..=managers + workers).map(|n| member(n, n <= managers)).collect();
     let hosts = (1..).zip(&members).map(|(n, member)| member_host(n, member)).collect();
-    (hosts, Cluster { id: "ours".into(), members, ..Cluster::default() })
+    (hosts, Cluster { id: "ours".into(), members, is_encrypted: Some(false), ..Cluster::default() })
 }
 
 fn member(n: usize, is_manager: bool) -> Member {

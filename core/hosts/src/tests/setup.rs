@@ -4,7 +4,14 @@ use super::*;
 use crate::setup::{Entry, Plan, Preparation, Request, Roles, common_cluster, plan};
 
 fn planned(hosts: &[Host], cluster: &Cluster, roles: Roles) -> Result<Plan, Vec<Obstacle>> {
-    plan(&Request { hosts, cluster, packages: &[package(VERSION, 2)], roles, interface: None })
+    plan(&Request {
+        encrypts: None,
+        hosts,
+        cluster,
+        packages: &[package(VERSION, 2)],
+        roles,
+        interface: None,
+    })
 }
 
 fn init(hosts: &[Host]) -> Result<Plan, Vec<Obstacle>> {
@@ -73,7 +80,7 @@ fn private_network_comes_first_and_floating_addresses_are_avoided() {
     ];
     let plan = init(&hosts).unwrap();
     assert_eq!(networks(&plan), ["203.0.113.1, 198.51.100.2"]);
-    assert!(plan.outline(&hosts).warnings[0].contains("not encrypted"));
+    assert!(plan.networks[0].is_encrypted(&plan.staying));
 }
 
 #[test]
@@ -170,4 +177,37 @@ fn repeated_command_ends_only_its_own_pause_and_spares_a_needed_worker() {
     hosts[2].notes.joins_paused = true;
     let outline = planned(&hosts, &cluster, Roles::Automatic).unwrap().outline(&hosts);
     assert_eq!(outline.steps, [("h3".into(), "begin to take tasks".into())]);
+}
+
+#[test]
+fn public_network_is_encrypted_and_needs_only_two_ports() {
+    let public = |n, report: &str| host_with(n, &format!("address eth0 203.0.113.{n}; {report}"));
+    let hosts = [public(1, ""), public(2, "apt; lacks-wireguard")];
+    let plan = init(&hosts).unwrap();
+    let steps = plan.outline(&hosts).steps;
+    assert!(steps.contains(&("h1".into(), "encrypt all traffic between nodes".into())), "{steps:?}");
+    assert!(steps.iter().filter(|(_, step)| step.contains("wireguard-go")).map(|(host, _)| host).eq(["h2"]));
+    let probes = plan.networks[0].probes(0, &plan.staying);
+    assert_eq!(crate::outline::listed(probes), "203.0.113.2:2377/tcp, 203.0.113.2:4790/udp");
+    assert_obstacles(init(&[public(1, "listener udp 4790 vpn")]), &["4790/udp"]);
+
+    let plan = init(&[1, 2].map(empty_host)).unwrap();
+    assert!(plan.networks.iter().map(|network| network.is_encrypted(&plan.staying)).eq([false, true]));
+}
+
+#[test]
+fn flag_decides_about_encryption_only_for_a_new_cluster() {
+    let hosts = [1, 2].map(|n| host_with(n, &format!("address eth0 203.0.113.{n}")));
+    let request = Request {
+        hosts: &hosts,
+        cluster: &Cluster::default(),
+        packages: &[package(VERSION, 2)],
+        roles: Roles::Automatic,
+        interface: None,
+        encrypts: Some(false),
+    };
+    assert!(plan(&request).unwrap().outline(&hosts).warnings[0].contains("not encrypted"));
+    let (hosts, cluster) = cluster(1, 0);
+    let request = Request { hosts: &hosts, cluster: &cluster, encrypts: Some(true), ..request };
+    assert_obstacles(plan(&request), &["update --encryption on"]);
 }

@@ -9,6 +9,7 @@ use crate::mtu::mtu_towards;
 use crate::names::{OverlayNs, PortName};
 use crate::port::{GatewayPort, ports_on_bridge};
 use crate::sandbox::{Local, local_endpoints};
+use crate::tunnels::source_addresses;
 use crate::{
     Bridge, FastPath, Filter, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
     SandboxKind, Scope, Segment, Vxlan, gateway, path_check,
@@ -61,7 +62,7 @@ impl Desired {
         for (id, locals) in &local {
             let Some(network) = assigned.networks.get(id) else { continue };
             // If the kernel lacks ESP or AES-GCM, nothing of an encrypted network is built, not even its namespace.
-            if network.spec.encrypted && facts.lacks_esp.is_some() {
+            if assigned.uses_esp(network) && facts.lacks_esp.is_some() {
                 continue;
             }
             desired.add_overlay(network, locals, &Context { assigned, facts }, memo);
@@ -86,6 +87,7 @@ impl Desired {
     /// The rules for the VXLAN packets of all networks that have a VXLAN device here.
     fn guard(&self, assigned: &IndexedAssignment, facts: &HostFacts) -> Option<Guard> {
         let has_device = |scope: Scope| self.segment(scope).is_some_and(|segment| segment.vxlan.is_some());
+        let phase = assigned.settings.encryption.phase;
         let networks = assigned.networks.values();
         let mut elements = BTreeSet::new();
         for network in networks.filter(|network| has_device(Scope::Overlay(OverlayNs::of(network.id)))) {
@@ -96,17 +98,26 @@ impl Desired {
             } else {
                 GuardElement::Plain(vni)
             });
-            let vteps = assigned.peers_on(&network.id).map(|peer| peer.data_path_addr);
+            let vteps = assigned
+                .peers_on(&network.id)
+                .flat_map(|peer| source_addresses(assigned, &peer.node).chain([peer.data_path_addr]));
             let reachable = vteps.filter(|to| can_send_to(facts.data_path_addr, *to));
             elements.extend(reachable.map(|to| GuardElement::Member(vni, to)));
         }
         if let Some(path_check) = self.segment(Scope::Overlay(OverlayNs::PATH_CHECK)) {
             elements.insert(GuardElement::Plain(Vni::PATH_CHECK));
             let vteps = path_check.fdb.values().filter_map(|entry| entry.vtep);
-            elements.extend(vteps.map(|to| GuardElement::Member(Vni::PATH_CHECK, to)));
+            let probing = assigned
+                .members
+                .keys()
+                .take_while(|_| phase.has_tunnels())
+                .flat_map(|node| source_addresses(assigned, node));
+            let senders = vteps.chain(probing.filter(|from| can_send_to(facts.data_path_addr, *from)));
+            elements.extend(senders.map(|from| GuardElement::Member(Vni::PATH_CHECK, from)));
         }
-        let (vtep, port) = (facts.data_path_addr, assigned.settings.data_path_port);
-        (!elements.is_empty()).then_some(Guard { vtep, port, elements })
+        let guard =
+            Guard { vtep: facts.data_path_addr, port: assigned.settings.data_path_port, phase, elements };
+        (phase.has_tunnels() || !guard.elements.is_empty()).then_some(guard)
     }
 
     /// Replaces the guard, which is part of the gateway's segment.
@@ -237,7 +248,7 @@ fn overlay_segment(
 ) -> Segment {
     let (facts, settings) = (context.facts, &context.assigned.settings);
     let others = context.assigned.peers_on(&network.id).map(|peer| peer.data_path_addr);
-    let mtu = mtu_towards(others, network, facts);
+    let mtu = mtu_towards(others, network, context.assigned, facts);
     let vxlan = Vxlan {
         vni: network.vni,
         port: settings.data_path_port,

@@ -10,7 +10,10 @@ use swarm_model::{NetworkId, NodeAssignment, NodeId};
 impl Wanted {
     /// Every node that has an endpoint on an encrypted network is a peer, if this node has one there too.
     pub fn derive(assigned: &IndexedAssignment, node: NodeId, vtep: IpAddr) -> Self {
-        let encrypted = |id: &&NetworkId| assigned.networks.get(*id).is_some_and(|n| n.spec.encrypted);
+        // During a switch, the keys are kept ready.
+        let is_needed = !assigned.settings.encryption.phase.is_on();
+        let encrypted =
+            |id: &&NetworkId| is_needed && assigned.networks.get(*id).is_some_and(|n| n.spec.encrypted);
         let own_encrypted_networks = || assigned.own_networks().filter(encrypted);
         let nodes = own_encrypted_networks().flat_map(|id| assigned.peers_on(id)).map(|peer| peer.node);
         let peers: BTreeMap<NodeId, WantedPeer> =

@@ -9,7 +9,7 @@ pub struct Standing {
     pub node: NodeId,
     pub readiness: Readiness,
     pub is_drained: bool,
-    /// The endpoint is on an encrypted network.
+    /// The endpoint is on a network that uses IPsec.
     pub is_encrypted: bool,
 }
 
@@ -27,7 +27,7 @@ impl Standing {
     pub fn of(endpoint: &Endpoint, assigned: &NodeAssignment) -> Self {
         let is_drained = assigned.peers.get(&endpoint.node).is_some_and(|peer| peer.is_drained);
         let is_encrypted =
-            assigned.networks.get(&endpoint.network).is_some_and(|network| network.spec.encrypted);
+            assigned.networks.get(&endpoint.network).is_some_and(|network| assigned.uses_esp(network));
         Self { node: endpoint.node, readiness: endpoint.readiness, is_drained, is_encrypted }
     }
 

@@ -11,4 +11,5 @@ mod local;
 mod mesh;
 mod other_firewalls;
 mod resolv_conf;
+mod tunnels;
 mod virtual_machine;

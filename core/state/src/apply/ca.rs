@@ -9,7 +9,7 @@
 //! Certificates are only text here. The proposer has checked them.
 
 use super::cluster::MAX_PEM_BYTES;
-use super::{Step, access, routes};
+use super::{Step, access, encryption, routes};
 use crate::size::check_text;
 use crate::{Event, Refusal, Reply, RotateRoot};
 use alloc::collections::BTreeSet;
@@ -22,6 +22,7 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
     let settings = change.applied_to(&cluster(step)?.settings);
     settings.check().map_err(|e| Refusal::Invalid(e.to_string()))?;
     settings.images.check().map_err(Refusal::Invalid)?;
+    encryption::check_change(step.state, change, &settings)?;
     let http = step.state.http_settings();
     if settings.http != http {
         routes::check_settings(step.state, &settings.http)?;
@@ -41,7 +42,11 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
     if !change.added_addr_pools.is_empty() {
         step.state.note_manager_routes(&change.avoid);
     }
-    change_cluster(step, |cluster| cluster.settings = settings)
+    change_cluster(step, |cluster| cluster.settings = settings)?;
+    if let Some(turns_on) = change.encrypts {
+        encryption::begin_switch(step, turns_on);
+    }
+    Ok(Reply::Done)
 }
 
 /// Begins a rotation and replaces an unfinished one. That is safe, because the new root of an unfinished rotation was never the

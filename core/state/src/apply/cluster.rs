@@ -1,6 +1,6 @@
 //! Rules for creating the cluster, its join secrets and its feature level.
 
-use super::{Step, global_volume, name_owners, network, node, ownership, slot, volume};
+use super::{Step, encryption, global_volume, name_owners, network, node, ownership, slot, volume};
 use crate::size;
 use crate::{CreateCluster, CreateNetwork, Event, LeaderRecords, Refusal, Reply, RotateJoinSecret};
 use alloc::string::ToString;
@@ -49,8 +49,12 @@ pub fn create(step: &mut Step<'_>, create: &CreateCluster) -> Result<Reply, Refu
         unlock_key: None,
         rotation: None,
         ring: SecretRing::default(),
+        encryption_switch: None,
     }));
     step.events.push(Event::SettingsChanged);
+    if create.settings.encryption.phase.is_on() {
+        encryption::begin_switch(step, true);
+    }
     step.state.note_manager_routes(&create.avoid);
     network::commit(step, plan);
     Ok(node::insert(step, &create.first, Some(create.manager.clone())))

@@ -9,6 +9,7 @@ pub(crate) mod capacity;
 mod certificates;
 mod closing_networks;
 mod cluster;
+mod encryption;
 mod endpoint;
 mod eviction;
 mod gates;
@@ -202,6 +203,8 @@ impl Step<'_> {
             Command::AdvanceHook(advance) => hook::advance(self, advance),
             Command::Promote(promote) => releases::promote(self, promote),
             Command::AdvanceRelease(advance) => releases::advance(self, advance),
+            Command::NoteTunnel(note) => encryption::note_tunnel(self, note),
+            Command::AdvanceEncryption(advance) => Ok(encryption::advance(self, advance)),
             Command::SetCutOff { node, is_cut_off } => node::set_cut_off(self, *node, *is_cut_off),
         }
     }

@@ -1,6 +1,6 @@
 //! Rules for nodes: admission, registration, status, membership in Raft, leaving.
 
-use super::{Step, eviction, key_generations};
+use super::{Step, encryption, eviction, key_generations};
 use crate::limits::{MAX_HOSTNAME_BYTES, MAX_MESSAGE_BYTES, MAX_NODES, MAX_VERSION_BYTES};
 use crate::size;
 use crate::tables::Session;
@@ -13,6 +13,7 @@ use swarm_model::{
 
 pub fn check_admission(step: &Step<'_>, admit: &AdmitNode) -> Result<(), Refusal> {
     check_texts(&admit.hostname, &admit.version)?;
+    encryption::check_features(step.state, &admit.hostname, admit.features)?;
     check_label_limits(&admit.labels).map_err(|e| Refusal::Invalid(e.to_string()))?;
     size::check_object("the node", size::of_node(&admit.hostname, &admit.labels))?;
     let nodes = &step.state.tables.nodes;
@@ -72,6 +73,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         engine: None,
         keeps_stuck_tasks: false,
         is_cut_off: false,
+        tunnel: None,
         announced_stop: false,
     };
     put(step, node)
@@ -100,6 +102,7 @@ pub fn active_node(step: &Step<'_>, id: NodeId) -> Result<Arc<Node>, Refusal> {
 pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, Refusal> {
     check_texts(&register.hostname, &register.version)?;
     let mut node = active_node_copy(step, register.node)?;
+    encryption::check_features(step.state, &register.hostname, register.features)?;
     size::check_object("the node", size::of_node(&register.hostname, &node.labels))?;
     node.hostname.clone_from(&register.hostname);
     node.addr = register.addr;
@@ -254,6 +257,7 @@ pub fn leave(step: &mut Step<'_>, id: NodeId) -> Result<Reply, Refusal> {
     step.state.tables.sessions.remove(&id);
     node.manager = None;
     node.engine = None;
+    node.tunnel = None;
     set_state(&mut node, NodeState::Disconnected, "left the cluster", step.wall_ms);
     put(step, node);
     key_generations::mark_newest_exposed(step);

@@ -124,10 +124,12 @@ pub fn sandbox_name(endpoint: &Endpoint) -> DnsName {
 /// The purpose for which the nodes themselves use the port; `None` if it is free.
 pub fn reserved_for(state: &State, port: HostPort) -> Option<&'static str> {
     let data_path = state.cluster().map(|cluster| cluster.settings.data_path_port);
+    let encryption = state.encryption();
     let is_manager_port = || state.managers().iter().any(|manager| manager.addr.port() == port.port);
     match port.protocol {
         _ if port.port == GOSSIP_PORT => Some("gossip among nodes"),
         Protocol::Udp if Some(port.port) == data_path => Some("the data path"),
+        Protocol::Udp if port.port == encryption.port && encryption.phase.has_tunnels() => Some("encryption"),
         Protocol::Tcp if is_manager_port() => Some("managers"),
         Protocol::Udp | Protocol::Tcp => None,
     }

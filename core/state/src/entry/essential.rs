@@ -18,6 +18,8 @@ impl Command {
             | Self::EndGrace { .. }
             | Self::SetCutOff { .. }
             | Self::NoteIncarnation(_)
+            | Self::NoteTunnel(_)
+            | Self::AdvanceEncryption(_)
             | Self::NoteEngine(_) => true,
             // Endpoints, including each node's router for published ports and routes.
             Self::CreateEndpoints(_)

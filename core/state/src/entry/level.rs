@@ -12,7 +12,8 @@ use swarm_model::{
     GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL,
     LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL,
     REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SCHEDULES_LEVEL,
-    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL,
+    highest_level,
 };
 
 impl Command {
@@ -86,6 +87,7 @@ impl Command {
             Self::AddImage(_) | Self::RemoveImage { .. } => IMAGES_LEVEL,
             Self::EndGrace { .. } | Self::NoteExits { .. } => CRASH_GRACE_LEVEL,
             Self::SetCutOff { .. } => REACHABILITY_LEVEL,
+            Self::NoteTunnel(_) | Self::AdvanceEncryption(_) => TUNNELS_LEVEL,
             Self::RenewUser { .. } => USER_RENEWAL_LEVEL,
             Self::AdvanceRelease(_) => RELEASE_RUNS_LEVEL,
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,

@@ -8,6 +8,7 @@
 //! managers have reported that they know it.
 
 pub mod access;
+pub mod encryption;
 mod essential;
 pub mod gates;
 pub mod jobs;
@@ -26,6 +27,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
+use encryption::{AdvanceEncryption, NoteTunnel};
 use gates::{AdvanceHook, Promote};
 use ipnet::{IpNet, Ipv4Net};
 use jobs::ChangeRun;
@@ -275,6 +277,10 @@ pub enum Command {
         user: UserId,
         expires_ms: u64,
     },
+    /// Since `TUNNELS_LEVEL`. Rejected if a newer session exists. → `Done`.
+    NoteTunnel(NoteTunnel),
+    /// From the leader, since `TUNNELS_LEVEL`. → `Done`.
+    AdvanceEncryption(AdvanceEncryption),
 }
 
 impl Command {

@@ -1,6 +1,7 @@
 //! Reads the state: objects by id, by name or by the reference that a user types.
 
 pub mod address_usage;
+pub mod encryption;
 mod hand_overs;
 mod hooks;
 mod image_turnover;
@@ -168,7 +169,7 @@ impl State {
         Some(Peer {
             node: node.id,
             hostname: node.hostname.clone(),
-            data_path_addr: node.data_path_addr,
+            data_path_addr: self.vtep(node),
             is_drained: node.is_drained(),
             // A node answers checks only if the manager of its session has sent it this field. Managers of an older release do not
             // send it, so the cluster's level counts too.

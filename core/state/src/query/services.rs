@@ -28,11 +28,12 @@ pub(crate) fn publishes_on_ingress(spec: &StoredSpec) -> bool {
 }
 
 impl State {
-    /// True if its tasks are on an overlay network without encryption. The data path check says nothing about other networks.
+    /// True if its tasks are on an overlay network without IPsec. The data path check says nothing about other networks.
     pub fn uses_plain_overlay(&self, spec: &StoredSpec) -> bool {
         let ingress = self.indices.predefined.first().filter(|_| needs_ingress(spec));
         let ids = spec.overlays().map(|attachment| &attachment.network).chain(ingress);
-        ids.filter_map(|id| self.network(id)).any(|network| !network.spec.encrypted)
+        ids.filter_map(|id| self.network(id))
+            .any(|network| !network.spec.encrypted || self.encryption().phase.uses_tunnels())
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&Service> {

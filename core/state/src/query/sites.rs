@@ -70,7 +70,7 @@ impl State {
     /// An encrypted network of the spec, if its routes' requests cross `ingress` in clear text.
     pub fn network_with_clear_text_hop<'s>(&'s self, spec: &'s StoredSpec) -> Option<&'s Network> {
         spec.routes.iter().find_map(HttpRoute::target)?;
-        self.ingress().filter(|ingress| !ingress.spec.encrypted)?;
+        self.ingress().filter(|ingress| !ingress.spec.encrypted && !self.encryption().phase.is_on())?;
         self.networks_of_task(spec).find(|network| network.spec.encrypted)
     }
 
@@ -132,7 +132,9 @@ impl State {
     /// True if the node serves the routes, or would if there were any. It may be down.
     pub fn is_edge_node(&self, node: &Node) -> bool {
         let mut constraints = self.cluster().into_iter().flat_map(|c| &c.settings.http.edge_constraints);
+        let is_hidden = node.is_hidden_by_nat() && self.encryption().phase.uses_tunnels();
         node.features >= ROUTES_LEVEL
+            && (!is_hidden || constraints.clone().next().is_some())
             && node.status.state != NodeState::Disconnected
             && constraints.all(|constraint| constraint.allows(node))
     }

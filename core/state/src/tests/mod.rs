@@ -8,6 +8,7 @@ mod builders;
 mod ca;
 mod capacity;
 mod closing_networks;
+mod encryption;
 mod endpoints;
 mod generators;
 mod growth;

@@ -45,7 +45,9 @@ pub async fn attempt(
     let csr = key.csr().map_err(|e| Status::internal(e.to_string()))?;
     let issued = request_certificate(daemon, pending, &token, csr, cancellation).await?;
     let skew_warning = ahead_ms(issued.now_ms).and_then(clock_warning);
-    let nat_warning = translation_warning(pending, &issued.caller_addr);
+    let has_tunnels =
+        issued.settings.as_ref().is_some_and(|settings| settings.encryption_or_default().phase.has_tunnels());
+    let nat_warning = translation_warning(pending, &issued.caller_addr).filter(|_| !has_tunnels);
     let (start, managers) = store_identity(daemon, pending, &token, key, &issued)?;
     let credentials = start.credentials.clone();
     let joined = if cancellation.is_cancelled() {
@@ -149,6 +151,10 @@ fn issue_request(
         features: daemon.config.features,
         request_id: pending.request.to_string(),
         listen_port: listen_port.into(),
+        lacks_wireguard: swarm_worker::check_wireguard()
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default(),
     }
 }
 
@@ -229,7 +235,7 @@ fn translation_warning(pending: &PendingJoin, seen: &str) -> Option<String> {
     Some(format!(
         "the manager sees this host at {external}, so a NAT gateway translates its address {own}, and containers here \
          can reach only hosts that can send to {own}. If the gateway forwards UDP and TCP for {external} to this host, \
-         run `swarmctl rejoin --data-path-advertise-addr {external} {}`",
+         run `swarmctl rejoin --data-path-advertise-addr {external} {}`. Otherwise, run `swarmctl update --encryption on` on a manager",
         pending.remotes.first().map_or("MANAGER", String::as_str)
     ))
 }

@@ -9,10 +9,11 @@ use crate::rpc::api::service_warnings::cut_off_warning;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::StackScope;
+use swarm_health::tunnels::SwitchFacts;
 use swarm_identity::{CaDigest, JoinToken, random};
-use swarm_model::{Cluster, Role};
+use swarm_model::{Cluster, Role, SwitchProblem};
 use swarm_proto::{enum_field, v1};
-use swarm_state::{Command, Reply, RotateJoinSecret};
+use swarm_state::{Command, Reply, RotateJoinSecret, State};
 use tonic::Status;
 
 pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClusterResponse, Status> {
@@ -36,6 +37,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             endpoints: count(state.endpoints().len()),
             warnings,
             rotation: rotation(state),
+            encryption_switch: encryption_switch(state),
             deployer_stack: String::new(),
             manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
@@ -52,6 +54,18 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
                 ..Default::default()
             },
         })
+    })
+}
+
+fn encryption_switch(state: &State) -> Option<v1::EncryptionSwitch> {
+    let facts = SwitchFacts::of(state.cluster()?, state.nodes())?;
+    let to_wire = |SwitchProblem { what, fix }| v1::SwitchProblem { what, fix };
+    Some(v1::EncryptionSwitch {
+        is_running: facts.switch.is_running,
+        turns_on: facts.switch.turns_on,
+        awaited: facts.awaited().map(|node| node.hostname.clone()).collect(),
+        problems: facts.problems().into_iter().map(to_wire).collect(),
+        warnings: facts.warnings(),
     })
 }
 

@@ -58,6 +58,8 @@ fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, 
         http: params.http.clone().map(http_change).transpose()?.unwrap_or_default(),
         image_storage_bytes: params.image_storage_bytes,
         image_retention_ms: params.image_retention_ms,
+        encrypts: params.encrypts,
+        encryption_port: params.encryption_port.map(swarm_proto::encryption_port).transpose()?,
     })
 }
 

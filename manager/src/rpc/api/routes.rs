@@ -115,6 +115,6 @@ pub fn clear_text_warning(state: &State, spec: &StoredSpec) -> Option<String> {
     let encrypted = state.network_with_clear_text_hop(spec)?.name();
     let ingress = state.ingress()?.name();
     Some(format!(
-        "network \"{encrypted}\" is encrypted, but the requests of routes cross network \"{ingress}\" in clear text"
+        "network \"{encrypted}\" is encrypted, but the requests of routes cross network \"{ingress}\" in clear text; `swarmctl update --encryption on` encrypts them too"
     ))
 }

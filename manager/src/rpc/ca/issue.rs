@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Instant;
 use swarm_identity::{JoinToken, Subject, hash_with_request_key, probe, random};
-use swarm_model::{Availability, Cluster, IssuedToken, RequestId, Role, check_labels};
+use swarm_model::{Availability, Cluster, Escaped, IssuedToken, RequestId, Role, check_labels};
 use swarm_proto::{ConvertError, enum_field_or, optional, v1};
 use swarm_state::{AdmitByToken, AdmitNode, Command, Reply};
 use tonic::{Code, Status};
@@ -33,6 +33,12 @@ pub async fn issue(
     let role = token.role();
     let admit = new_record(params, role, from)?;
     check_claim(ctx, &admit, from, params.is_translated)?;
+    if cluster.settings.encryption.phase.has_tunnels() && !params.lacks_wireguard.is_empty() {
+        let cause = Escaped(&params.lacks_wireguard);
+        return Err(Status::failed_precondition(format!(
+            "the cluster is encrypted, but on this host {cause}"
+        )));
+    }
     // Signed once before the node is recorded, as a check: an invalid request must not leave a node behind.
     let subject = Subject { node: admit.node, role, cluster: cluster.id };
     certificate(&cluster, &subject, &params.csr_der)?;

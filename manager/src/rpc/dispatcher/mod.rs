@@ -130,6 +130,7 @@ async fn first_message(inbound: &mut Streaming<v1::WorkerMessage>) -> Result<v1:
             | Message::Readiness(_)
             | Message::Tasks(_)
             | Message::Engine(_)
+            | Message::Tunnel(_)
             | Message::Stop(_),
         )
         | None => Err(expected()),

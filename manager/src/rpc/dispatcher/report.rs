@@ -1,4 +1,4 @@
-//! Records what a node reports about its endpoints, its tasks and its engine.
+//! Records what a node reports about its endpoints, its tasks, its engine and its tunnel.
 //!
 //! A node reports the complete list of objects whose record is out of date. While one command is being written, further reports only
 //! replace the list. So the changes of many containers that start together share a few entries of the log.
@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{
-    EndpointId, Engine, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, Readiness, SessionId, TaskId, TaskStatus,
+    EndpointId, Engine, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, NodeTunnel, Readiness, SessionId, TaskId,
+    TaskStatus,
 };
 use swarm_proto::v1;
 use swarm_state::{
-    Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, ReportTasks, SetReadiness, State,
+    Command, MAX_READINESS_PER_COMMAND, MAX_TASKS_PER_COMMAND, NoteEngine, NoteTunnel, ReportTasks,
+    SetReadiness, State,
 };
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -41,6 +43,13 @@ impl<R> Default for Reports<R> {
 }
 
 impl<R: Report> Reports<R> {
+    /// Compares the last report with the records again.
+    pub fn recheck(&self) {
+        if let Some(latest) = &self.latest {
+            latest.send_modify(|_| {});
+        }
+    }
+
     pub fn update(&mut self, ctx: &Arc<ManagerContext>, node: NodeId, report: R) {
         match &self.latest {
             Some(latest) => {
@@ -180,6 +189,20 @@ impl Report for ReportedEngine {
             session,
             engine,
         }))
+    }
+}
+
+#[derive(Clone)]
+pub struct ReportedTunnel {
+    pub session: SessionId,
+    pub report: NodeTunnel,
+}
+
+impl Report for ReportedTunnel {
+    fn next(&self, state: &State, node: NodeId) -> Option<Command> {
+        state.session(&node).filter(|current| current.id == self.session)?;
+        state.tunnel_to_record(state.node(&node)?, &self.report)?;
+        Some(Command::NoteTunnel(NoteTunnel { node, session: self.session, report: self.report.clone() }))
     }
 }
 

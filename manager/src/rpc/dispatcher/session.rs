@@ -4,7 +4,7 @@ use super::incarnation::IncarnationReport;
 use super::node_problem::ProblemReport;
 use super::pairs;
 use super::registration::{Registration, SessionValidity, session_validity};
-use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, Reports};
+use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, ReportedTunnel, Reports};
 use super::write_registration;
 use crate::access::Authorized;
 use crate::peers::NoAnswerReport;
@@ -50,6 +50,7 @@ pub struct LiveSession {
     readiness: Reports<ReportedReadiness>,
     tasks: Reports<ReportedTasks>,
     engine: Reports<ReportedEngine>,
+    tunnel: Reports<ReportedTunnel>,
 }
 
 /// How a session ended.
@@ -127,6 +128,7 @@ impl LiveSession {
             readiness: Reports::default(),
             tasks: Reports::default(),
             engine: Reports::default(),
+            tunnel: Reports::default(),
         };
         // The session is not told of a change between the registration and the opening of its queue, such as the node's removal.
         if let Some(status) = live.follow_record().and_then(|end| end.status()) {
@@ -251,6 +253,13 @@ impl LiveSession {
                 let (session, engine) = (self.outbox.session, report.engine.map(Into::into));
                 self.engine.update(&self.ctx, self.registration.node, ReportedEngine { session, engine });
             }
+            Some(worker_message::Message::Tunnel(report)) => match report.try_into() {
+                Ok(report) => {
+                    let reported = ReportedTunnel { session: self.outbox.session, report };
+                    self.tunnel.update(&self.ctx, self.registration.node, reported);
+                }
+                Err(error) => tracing::warn!(node = %self.registration.node, %error, "invalid tunnel report"),
+            },
             Some(_) | None => {}
         }
     }
@@ -270,6 +279,8 @@ impl LiveSession {
         self.note_renewed();
         self.note_problem();
         self.note_incarnation();
+        // Another node may have given up the address that this one reports.
+        self.tunnel.recheck();
     }
 
     /// Notes that the node has renewed its certificate, in a task of its own. Repeated with each heartbeat

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_model::{NodeId, destinations_in_use};
+use swarm_model::{NodeId, TUNNEL_DEVICE, destinations_in_use};
 use swarm_overlay::{GATEWAY_BRIDGE, HostFacts, gateway};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
@@ -311,8 +311,12 @@ pub fn outbound_interfaces() -> Result<BTreeSet<String>, KernelError> {
         let mut hops = ipv4_hops(&routes).filter(|hop| hop.interface == link.index);
         if link.kind == "bridge" { hops.any(|hop| hop.via.is_some()) } else { hops.next().is_some() }
     };
-    let out =
-        |link: &Link| link.up && !link.loopback && link.name != GATEWAY_BRIDGE && leads_out_of_host(link);
+    let out = |link: &Link| {
+        link.up
+            && !link.loopback
+            && ![GATEWAY_BRIDGE, TUNNEL_DEVICE].contains(&link.name.as_str())
+            && leads_out_of_host(link)
+    };
     Ok(links(&mut route)?.into_iter().filter(out).map(|link| link.name).collect())
 }
 

@@ -24,14 +24,14 @@ const UP: [u8; 16] = {
     [0, 0, 0, 0, 0, 0, 0, 0, a, b, c, d, a, b, c, d]
 };
 
-fn attr_ip(messages: &mut Messages, kind: u16, ip: IpAddr) {
+pub fn attr_ip(messages: &mut Messages, kind: u16, ip: IpAddr) {
     match ip {
         IpAddr::V4(ip) => messages.attr(kind, &ip.octets()),
         IpAddr::V6(ip) => messages.attr(kind, &ip.octets()),
     };
 }
 
-fn family(ip: IpAddr) -> u8 {
+pub fn family(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { AF_INET } else { AF_INET6 }
 }
 

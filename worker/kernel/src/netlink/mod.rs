@@ -8,6 +8,7 @@ pub mod read;
 pub mod routes;
 pub mod socket;
 pub mod tc;
+pub mod tunnel_routing;
 pub mod uapi;
 pub mod wire;
 pub mod xfrm;

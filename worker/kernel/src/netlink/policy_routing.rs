@@ -9,7 +9,7 @@ use swarm_overlay::ROUTE_PROTOCOL;
 use swarm_overlay::mesh::{RoutingRule, Selector, TableRoute};
 
 /// `FR_ACT_TO_TBL`
-const LOOK_UP_TABLE: u8 = 1;
+pub const LOOK_UP_TABLE: u8 = 1;
 /// `RTNH_F_ONLINK`: the gateway is on the link, whatever the other routes say.
 const ON_LINK: u32 = 4;
 /// `RTN_THROW`: the lookup continues with the next rule.

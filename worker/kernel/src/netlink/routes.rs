@@ -4,6 +4,7 @@ use super::query::{dump_routes, links};
 use super::read;
 use super::read::{NextHop, ROUTE_HEADER, RouteWithHops, route_with_hops};
 use super::socket::NetlinkSocket;
+use super::tunnel_routing::is_of_tunnel_table;
 use super::uapi::*;
 use super::wire::{Messages, attr, u32_at};
 use crate::KernelError;
@@ -13,11 +14,11 @@ use std::net::{IpAddr, Ipv6Addr};
 use swarm_model::{HostRoutes, destinations_in_use};
 use swarm_overlay::GATEWAY_BRIDGE;
 
-/// The routes of the socket's namespace.
+/// The routes of the socket's namespace, except those into our WireGuard device.
 pub fn read_all(route: &mut NetlinkSocket) -> Result<Vec<RouteWithHops>, KernelError> {
     let mut unresolved = Vec::new();
     let mut routes = Vec::new();
-    for answer in dump_routes(route)? {
+    for answer in dump_routes(route)?.into_iter().filter(|answer| !is_of_tunnel_table(&answer.body)) {
         let Some(mut parsed) = route_with_hops(&answer.body) else { continue };
         // If `net.ipv4.nexthop_compat_mode` is off, a route that uses a next-hop object has only its ID. The hops are looked up below.
         match attr(&answer.body, ROUTE_HEADER, RTA_NH_ID).and_then(|id| u32_at(id, 0)) {

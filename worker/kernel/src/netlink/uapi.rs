@@ -51,9 +51,11 @@ pub const GROUP_LINK: u32 = 1;
 pub const GROUP_NEIGH: u32 = 3;
 pub const GROUP_IPV4_ADDR: u32 = 5;
 pub const GROUP_IPV4_ROUTE: u32 = 7;
+pub const GROUP_IPV4_RULE: u32 = 8;
 pub const GROUP_IPV6_ADDR: u32 = 9;
 pub const GROUP_IPV6_ROUTE: u32 = 11;
 /// `RTNLGRP_IPV4_NETCONF`.
+pub const GROUP_IPV6_RULE: u32 = 19;
 pub const GROUP_IPV4_SETTINGS: u32 = 24;
 pub const GROUP_NEXT_HOP: u32 = 32;
 /// `NFNLGRP_NFTABLES`.
@@ -174,8 +176,10 @@ pub const FRA_FWMARK: u16 = 10;
 pub const FRA_SUPPRESS_IFGROUP: u16 = 13;
 pub const FRA_SUPPRESS_PREFIXLEN: u16 = 14;
 pub const FRA_TABLE: u16 = 15;
+pub const FRA_FWMASK: u16 = 16;
 pub const FRA_PROTOCOL: u16 = 21;
 pub const FRA_IP_PROTO: u16 = 22;
+pub const FRA_SPORT_RANGE: u16 = 23;
 pub const FRA_DPORT_RANGE: u16 = 24;
 pub const FRA_DPORT_MASK: u16 = 29;
 /// `FIB_RULE_INVERT`: the rule matches what its selectors do not.

@@ -106,6 +106,13 @@ impl EventSocket {
         )
     }
 
+    /// Notifications about everything that leads packets into an interface, or lets them out of it.
+    pub fn for_routing() -> Result<Self, KernelError> {
+        let groups =
+            INTERFACE_GROUPS.into_iter().chain([GROUP_IPV4_RULE, GROUP_IPV6_RULE, GROUP_IPV4_SETTINGS]);
+        Self::open(netlink_sys::protocols::NETLINK_ROUTE, groups)
+    }
+
     pub fn for_links() -> Result<Self, KernelError> {
         Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_LINK].into_iter())
     }
@@ -140,7 +147,7 @@ impl EventSocket {
     }
 
     /// True if no notification is waiting, and none was lost.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub fn is_quiet(&self) -> bool {
         recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT) == Err(Errno::EAGAIN)
     }
 

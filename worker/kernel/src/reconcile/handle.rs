@@ -223,6 +223,11 @@ impl ReconcilerHandle {
         self.submit(desired).wait_all().await
     }
 
+    /// Loads the guard of the last submission, unless a scope has done that. Blocks.
+    pub fn load_guard(&self) -> Result<(), crate::KernelError> {
+        self.registry.shared.guard_loader.admit_new_nodes()
+    }
+
     pub fn counters(&self) -> Counters {
         let counters = self.registry.counters.lock().clone();
         Counters { last_error: self.registry.first_failure(), ..counters }

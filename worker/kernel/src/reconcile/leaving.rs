@@ -3,11 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use swarm_model::EncryptionPhase;
 use swarm_overlay::esp::{Guard, GuardElement};
 use swarm_overlay::{Desired, Scope, Segment, Vxlan};
 
 #[derive(Default)]
-pub struct LeavingNetworks(BTreeMap<Scope, Leaving>);
+pub struct LeavingNetworks {
+    networks: BTreeMap<Scope, Leaving>,
+    /// That of the last desired guard, so that a node that leaves sends no clear text from its last devices.
+    phase: EncryptionPhase,
+}
 
 struct Leaving {
     vxlan: Vxlan,
@@ -25,8 +30,11 @@ impl LeavingNetworks {
         devices: impl IntoIterator<Item = (Scope, Vxlan)>,
         elements: &BTreeSet<GuardElement>,
     ) {
+        if let Some(guard) = desired.segment(Scope::Gateway).and_then(|gateway| gateway.guard.as_ref()) {
+            self.phase = guard.phase;
+        }
         let is_desired = |scope: Scope, vxlan: &Vxlan| has_vni(desired.segment(scope), vxlan);
-        self.0.retain(|scope, leaving| !is_desired(*scope, &leaving.vxlan));
+        self.networks.retain(|scope, leaving| !is_desired(*scope, &leaving.vxlan));
         for (scope, vxlan) in devices {
             if is_desired(scope, &vxlan) {
                 continue;
@@ -34,25 +42,27 @@ impl LeavingNetworks {
             let encrypted = GuardElement::Encrypted(vxlan.vni);
             let element =
                 if elements.contains(&encrypted) { encrypted } else { GuardElement::Plain(vxlan.vni) };
-            self.0.insert(scope, Leaving { vxlan, element });
+            self.networks.insert(scope, Leaving { vxlan, element });
         }
     }
 
     /// Call it when the kernel matches `segment`. Returns true if the guard has covered a network that no longer has a device.
     pub fn remove_if_gone(&mut self, scope: Scope, segment: &Arc<Segment>) -> bool {
-        let is_gone = self.0.get(&scope).is_some_and(|leaving| !has_vni(Some(segment), &leaving.vxlan));
+        let is_gone =
+            self.networks.get(&scope).is_some_and(|leaving| !has_vni(Some(segment), &leaving.vxlan));
         if is_gone {
-            self.0.remove(&scope);
+            self.networks.remove(&scope);
         }
         is_gone
     }
 
     /// Adds the networks to the guard of the gateway's desired segment.
     pub fn cover(&self, gateway: &Arc<Segment>) -> Arc<Segment> {
-        let Some(Leaving { vxlan, .. }) = self.0.values().next() else { return gateway.clone() };
-        let new = || Guard { vtep: vxlan.local, port: vxlan.port, elements: BTreeSet::new() };
+        let Some(Leaving { vxlan, .. }) = self.networks.values().next() else { return gateway.clone() };
+        let new =
+            || Guard { vtep: vxlan.local, port: vxlan.port, phase: self.phase, elements: BTreeSet::new() };
         let mut guard = gateway.guard.as_deref().cloned().unwrap_or_else(new);
-        guard.elements.extend(self.0.values().map(|leaving| leaving.element));
+        guard.elements.extend(self.networks.values().map(|leaving| leaving.element));
         Arc::new(Segment { namespace: true, guard: Some(Arc::new(guard)), ..Segment::clone(gateway) })
     }
 }

@@ -194,7 +194,7 @@ fn load_with(ns: &NetNs, [plain, encrypted]: [&[u32]; 2], members: &[(u32, u8)])
     let plain = plain.iter().map(|number| GuardElement::Plain(vni(number)));
     let encrypted = encrypted.iter().map(|number| GuardElement::Encrypted(vni(number)));
     let elements = plain.chain(encrypted).chain(members.iter().map(member)).collect();
-    let guard = Guard { vtep: IpAddr::from([192, 0, 2, 2]), port: 4789, elements };
+    let guard = Guard { vtep: IpAddr::from([192, 0, 2, 2]), port: 4789, phase: Default::default(), elements };
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, Guard::removal() + &guard.creation()).unwrap();
     must(ns, &format!("nft -f {}", file.path().display()));

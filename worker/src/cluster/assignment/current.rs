@@ -2,6 +2,7 @@
 
 use super::FormerCallers;
 use super::zones::Zones;
+use crate::concurrency::changes::send_if_changed;
 use parking_lot::{Mutex, RwLock};
 use std::time::Duration;
 use swarm_model::{
@@ -70,15 +71,6 @@ impl Unsubmitted {
             Some(_) | None => self.others = true,
         }
     }
-}
-
-/// Sets the value, and wakes the receivers only if it differs.
-fn send_if_changed<T: Clone + PartialEq>(sender: &watch::Sender<T>, value: &T) {
-    sender.send_if_modified(|current| {
-        let changed = *current != *value;
-        current.clone_from(value);
-        changed
-    });
 }
 
 impl Assignments {
@@ -250,6 +242,10 @@ impl Assignments {
     pub(crate) fn set_locked(&self, is_locked: bool) -> bool {
         send_if_changed(&self.locked, &is_locked);
         *self.saved_as_locked.borrow() == Some(is_locked)
+    }
+
+    pub(crate) fn is_saved(&self, revision: Revision) -> bool {
+        *self.written.borrow() >= Some(revision)
     }
 
     /// Waits until this revision or a later one is on disk; false after the timeout.

@@ -6,7 +6,7 @@ use crate::cluster::readiness::Outdated;
 use crate::cluster::task_board::{self, EngineOffer};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{EndpointId, Incarnation, MAX_REPORTED_SUSPECTS, NodeId, Readiness, Revision};
+use swarm_model::{EndpointId, Incarnation, MAX_REPORTED_SUSPECTS, NodeId, NodeTunnel, Readiness, Revision};
 use swarm_proto::AssignmentDecoder;
 use swarm_proto::v1;
 use swarm_proto::v1::worker_message;
@@ -29,6 +29,7 @@ pub struct OpenSession {
     pub readiness: watch::Receiver<Outdated>,
     pub tasks: watch::Receiver<task_board::Outdated>,
     pub engine: watch::Receiver<EngineOffer>,
+    pub tunnel: watch::Receiver<Option<NodeTunnel>>,
     pub findings: watch::Receiver<u64>,
     pub questions: PendingRequests,
     pub beat: Duration,
@@ -92,6 +93,11 @@ impl OpenSession {
                 self.send(worker_message::Message::Incarnation(v1::Incarnation { drawn: drawn.to_vec() }))
             }
         }
+    }
+
+    pub fn send_tunnel(&mut self) -> Result<(), SessionFailure> {
+        let report = self.tunnel.borrow_and_update().clone();
+        report.map_or(Ok(()), |report| self.send(worker_message::Message::Tunnel(report.into())))
     }
 
     pub fn send_tasks(&mut self) -> Result<(), SessionFailure> {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_model::{EndpointId, Incarnation, NodeId, Revision};
+use swarm_model::{EndpointId, Incarnation, NodeId, NodeTunnel, Revision};
 use swarm_proto::v1;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +39,7 @@ pub(crate) struct Registration {
     /// The tasks of this node whose status is not recorded correctly.
     pub(crate) tasks: watch::Receiver<task_board::Outdated>,
     pub(crate) engine: watch::Receiver<EngineOffer>,
+    pub(crate) tunnel: watch::Receiver<Option<NodeTunnel>>,
     pub(crate) findings: FindingSource,
     /// Handles a manager's request.
     pub(crate) answer: AnswerQuestion,

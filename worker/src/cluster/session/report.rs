@@ -1,7 +1,7 @@
 //! Holds the values that this node reports to its manager besides its endpoints. The session sends every change at once.
 
 use crate::config::NodeAddresses;
-use swarm_model::Revision;
+use swarm_model::{NodeTunnel, Revision};
 use tokio::sync::watch;
 
 pub(crate) struct NodeReport {
@@ -13,6 +13,8 @@ pub(crate) struct NodeReport {
     pub(crate) trouble: watch::Sender<String>,
     /// The revision that the kernel matches, with its load-balancing rules; 0 if none yet.
     pub(crate) programmed: watch::Sender<Revision>,
+    /// `None` while encryption is off.
+    pub(crate) tunnel: watch::Sender<Option<NodeTunnel>>,
 }
 
 impl NodeReport {
@@ -22,6 +24,7 @@ impl NodeReport {
             trusted: watch::Sender::new(None),
             trouble: watch::Sender::default(),
             programmed: watch::Sender::new(0),
+            tunnel: watch::Sender::new(None),
         }
     }
 }

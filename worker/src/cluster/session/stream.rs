@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 /// The time for a manager to answer the first message.
 const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
 /// The maximum number of messages that may wait for a slow connection. One of each kind is enough.
-const OUTGOING: usize = 11;
+const OUTGOING: usize = 12;
 /// How long a complete assignment is refused if its revision is lower than the current one. In this time the manager may catch up, or
 /// another one may answer. After this time the lower revision is accepted, because the cluster has probably returned to an earlier state.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
@@ -138,6 +138,7 @@ impl Session<'_> {
             readiness: unseen(&report.readiness),
             tasks: unseen(&report.tasks),
             engine: unseen(&report.engine),
+            tunnel: unseen(&report.tunnel),
             findings: unseen(&report.findings.changes),
             questions: PendingRequests { answers, tasks: JoinSet::new() },
             beat,
@@ -223,6 +224,7 @@ impl Session<'_> {
                 Ok(()) = open.readiness.changed() => open.send_readiness(),
                 Ok(()) = open.tasks.changed() => open.send_tasks(),
                 Ok(()) = open.engine.changed() => open.send_engine(),
+                Ok(()) = open.tunnel.changed() => open.send_tunnel(),
                 // The manager ends the session once it has recorded this.
                 () = announced.cancelled(), if !has_announced_stop => {
                     has_announced_stop = true;

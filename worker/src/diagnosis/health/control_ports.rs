@@ -108,7 +108,7 @@ impl ControlPortsTask {
 
     fn report(&mut self) {
         if !self.ports.is_examining() {
-            self.check.report(self.ports.findings());
+            self.check.report(self.host.kernel.tunnels.without_superseded(self.ports.findings()));
         }
     }
 }

@@ -17,7 +17,7 @@ use swarm_kernel::PathSocket;
 use swarm_model::{Avoidance, GOSSIP_PORT, NodeId};
 use swarm_netns::{HostResponse, probe_host};
 use swarm_overlay::blocking_routes::VxlanFlow;
-use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
+use swarm_overlay::mtu::overhead;
 use swarm_overlay::path_check::{checked_nodes, path_target};
 use swarm_overlay::{HostFacts, IndexedAssignment};
 use tokio::time::Instant;
@@ -81,6 +81,7 @@ impl DataPathTask {
         let (mut revisions, mut facts) =
             (self.host.cluster.assignments.watch(), self.host.kernel.facts.facts.clone());
         let liveness = self.host.cluster.liveness.clone();
+        let mut tunnels = self.host.kernel.tunnels.status.subscribe();
         let mut refresh_at = Instant::now();
         loop {
             if Instant::now() >= refresh_at {
@@ -107,6 +108,7 @@ impl DataPathTask {
                 },
                 nodes = liveness.contacts.to_greet() => nodes.into_iter().for_each(|node| self.greet(node)),
                 Ok(()) = revisions.changed() => refresh_at = refresh_at.min(Instant::now() + self.refresh_delay()),
+                Ok(()) = tunnels.changed() => {}
                 Ok(()) = facts.changed() => refresh_at = refresh_at.min(Instant::now() + CHANGES),
                 due = self.check.due(next.saturating_duration_since(Instant::now())) => self.tick(due),
             }
@@ -264,9 +266,11 @@ impl DataPathTask {
     }
 
     fn report(&mut self) {
-        self.host.cluster.liveness.set_avoided(Avoidance::Unreachable, &self.path.broken_paths());
+        let tunnels = &self.host.kernel.tunnels;
+        let unreachable = &self.path.broken_paths() | &tunnels.status.borrow().unreachable;
+        self.host.cluster.liveness.set_avoided(Avoidance::Unreachable, &unreachable);
         if !self.path.is_examining() {
-            self.check.report(self.path.findings());
+            self.check.report(tunnels.without_superseded(self.path.findings()));
         }
     }
 }
@@ -279,7 +283,7 @@ pub(super) async fn receive(socket: &mut Option<PathSocket>) -> std::io::Result<
 }
 
 fn here(host: &WorkerContext, port: u16, facts: &HostFacts, interface: String) -> Here {
-    let overhead = if facts.data_path_addr.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 };
+    let overhead = overhead(facts.data_path_addr, host.uses_tunnels());
     Here {
         node: host.health.node.clone(),
         addr: facts.data_path_addr,

@@ -17,7 +17,10 @@ pub(crate) async fn check_encryption(host: Arc<WorkerContext>) {
             Ok(()) = status.changed() => {}
             _ = check.due(INTERVAL) => {}
         }
-        let silent = status.borrow_and_update().silent.clone();
+        let mut silent = status.borrow_and_update().silent.clone();
+        if host.uses_tunnels() {
+            silent.clear();
+        }
         // Only a doubt, because the probes also fail while the other daemon is away.
         host.cluster.liveness.set_avoided(Avoidance::Doubted, &silent);
         check.report(silent.iter().filter_map(|node| finding(&host, node)).collect());

@@ -222,8 +222,12 @@ fn clock(host: &WorkerContext) -> Option<Clock> {
     Some(Clock { ahead_ms, manager: host.cluster.assignments.read(name) })
 }
 
-/// The addresses at which other nodes see this node. Empty if an operator has configured the advertised data-path address.
+/// The addresses at which other nodes see this node. Empty if an operator has configured the advertised data-path address, or if
+/// the tunnels make that unnecessary.
 fn seen_at(host: &WorkerContext, here: &crate::NodeAddresses) -> Vec<IpAddr> {
+    if host.uses_tunnels() {
+        return Vec::new();
+    }
     let managers = &host.cluster.managers;
     let seen_from = if managers.session_manager().is_some() { managers.seen_from() } else { None };
     match here.outer_data_path {
@@ -234,7 +238,7 @@ fn seen_at(host: &WorkerContext, here: &crate::NodeAddresses) -> Vec<IpAddr> {
 
 fn kernel(host: &WorkerContext) -> KernelReading {
     let counters = host.kernel.reconciler.counters();
-    let lacks = host.kernel.facts.facts.borrow().lacks_esp.clone();
+    let lacks = host.lacks_encryption();
     let used: BTreeSet<NetworkId> = host
         .sandboxes
         .store

@@ -3,8 +3,10 @@
 use super::data_path::receive;
 use crate::context::WorkerContext;
 use crate::context::health_board::ms;
+use crate::context::tunnel_board::TunnelStatus;
 use std::time::Duration;
 use swarm_health::data_path::{ETHERTYPE, JoinCheck, JoinStep};
+use swarm_health::tunnels::TunnelState;
 use swarm_kernel::PathSocket;
 use swarm_model::NodeId;
 use swarm_overlay::path_check::{neighbors, path_target};
@@ -12,11 +14,16 @@ use tokio::time::{Instant, timeout};
 
 /// How long to wait for the first assignment, which lists the other nodes.
 const ASSIGNMENT_DEADLINE: Duration = Duration::from_secs(2);
+/// Enough for three handshakes.
+const TUNNEL_DEADLINE: Duration = Duration::from_secs(12);
 
 /// A warning if no other node answers over the data path.
 pub(crate) async fn data_path_warning(host: &WorkerContext) -> Option<String> {
     let mut revisions = host.cluster.assignments.watch();
     drop(timeout(ASSIGNMENT_DEADLINE, revisions.wait_for(Option::is_some)).await);
+    if host.uses_tunnels() {
+        return tunnel_warning(host).await;
+    }
     let begun = Instant::now();
     let mut socket: Option<PathSocket> = None;
     loop {
@@ -39,6 +46,17 @@ pub(crate) async fn data_path_warning(host: &WorkerContext) -> Option<String> {
             return None;
         }
     }
+}
+
+async fn tunnel_warning(host: &WorkerContext) -> Option<String> {
+    let mut status = host.kernel.tunnels.status.subscribe();
+    let has_tunnel =
+        |status: &TunnelStatus| status.peers.values().any(|state| *state == TunnelState::Connected);
+    if timeout(TUNNEL_DEADLINE, status.wait_for(has_tunnel)).await.is_ok() {
+        return None;
+    }
+    let cause = status.borrow().findings.first().map(|finding| format!("{} {}", finding.what, finding.fix));
+    Some(cause.unwrap_or_else(|| "this node has no tunnel to any other; run `swarmctl doctor`".into()))
 }
 
 fn read_check(host: &WorkerContext) -> JoinCheck {

@@ -11,7 +11,7 @@ use swarm_health::trace::{
     Stopped, Underlay, is_answered, policy_step,
 };
 use swarm_kernel::{Outgoing, RouteTo};
-use swarm_overlay::mtu::{OVERHEAD_IPV4, OVERHEAD_IPV6};
+use swarm_overlay::mtu::overhead;
 
 /// Bytes that ESP adds to a packet at least: header, initialization vector, trailer and checksum.
 const ESP_BYTES: u32 = 8 + 8 + 2 + 16;
@@ -162,13 +162,19 @@ fn underlay(tunnel: &VxlanTunnel, encrypted: Option<u64>) -> Underlay {
         Ok(RouteTo::Leads(Outgoing { interface, .. })) => interface,
         Ok(RouteTo::Missing | RouteTo::Refuses) | Err(_) => String::new(),
     };
-    Underlay { from: tunnel.own, to: tunnel.other, port: tunnel.encapsulation.port, interface, encrypted }
+    Underlay {
+        from: tunnel.own,
+        to: tunnel.other,
+        port: tunnel.encapsulation.port,
+        interface,
+        encrypted,
+        wireguard_port: tunnel.wireguard_port,
+    }
 }
 
 /// Bytes by which a packet grows between the hosts.
 fn added_bytes(tunnel: &VxlanTunnel) -> u32 {
-    let vxlan = if tunnel.own.is_ipv4() { OVERHEAD_IPV4 } else { OVERHEAD_IPV6 };
-    vxlan + if tunnel.is_encrypted { ESP_BYTES } else { 0 }
+    overhead(tunnel.own, tunnel.wireguard_port.is_some()) + if tunnel.is_encrypted { ESP_BYTES } else { 0 }
 }
 
 /// Finds out to which endpoint the sandbox's packets to a virtual IP go: sends some, and reads the address that they have when they

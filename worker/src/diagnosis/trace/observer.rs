@@ -12,7 +12,7 @@ use swarm_health::trace::{
     CapturePoint, Encapsulation, HostView, Listening, PacketPattern, Pair, PathProblem, listening,
 };
 use swarm_kernel::RouteTo;
-use swarm_model::{HostPort, SandboxId};
+use swarm_model::{HostPort, SandboxId, TUNNEL_DEVICE};
 use swarm_netns::NetNs;
 use swarm_overlay::blocking_routes::VxlanFlow;
 use swarm_overlay::{OverlayNs, PortName, SandboxKind, VXLAN};
@@ -36,6 +36,8 @@ pub(super) struct VxlanTunnel {
     pub(super) other: IpAddr,
     pub(super) encapsulation: Encapsulation,
     pub(super) is_encrypted: bool,
+    /// Set if the packets go through the WireGuard device.
+    pub(super) wireguard_port: Option<u16>,
 }
 
 pub(super) struct Observer {
@@ -67,11 +69,13 @@ impl VxlanTunnel {
             let network = assigned.networks.get(&pair.network)?;
             let peer = assigned.peers.get(&pair.other.node).filter(|peer| peer.node != host.config.node)?;
             let (port, vni) = (assigned.settings.data_path_port, network.vni.get());
+            let encryption = assigned.settings.encryption;
             Some(Self {
                 own,
                 other: peer.data_path_addr,
                 encapsulation: Encapsulation { ipv4: own.is_ipv4(), port, vni },
-                is_encrypted: network.spec.encrypted,
+                is_encrypted: assigned.uses_esp(network),
+                wireguard_port: encryption.phase.uses_tunnels().then_some(encryption.port),
             })
         })
     }
@@ -306,6 +310,7 @@ fn firewalls(sandbox: Option<(&NetNs, &str)>, tunnel: Option<VxlanTunnel>) -> Ve
     let plain_tunnel = tunnel.filter(|tunnel| !tunnel.is_encrypted);
     let host = plain_tunnel.and_then(|tunnel| {
         let interface = swarm_kernel::interface_with(tunnel.own).ok().filter(|name| !name.is_empty());
+        let interface = tunnel.wireguard_port.map(|_| TUNNEL_DEVICE.to_owned()).or(interface);
         let (netns, encapsulation) = (NetNs::current().ok()?, Some(tunnel.encapsulation));
         Some(RulePlace { netns, is_inside: false, encapsulation, interface })
     });

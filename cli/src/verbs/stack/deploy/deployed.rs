@@ -36,10 +36,13 @@ pub async fn read(
         (name.clone(), network.subnets.iter().map(|subnet| subnet.cidr.clone()).collect())
     };
     let v1::Cluster { feature_level, settings, .. } = overview.cluster.unwrap_or_default();
+    let is_encrypted =
+        settings.as_ref().is_some_and(|settings| settings.encryption_or_default().phase.is_on());
     let http = settings.and_then(|settings| settings.http);
     let proxy_ports = http.into_iter().flat_map(|http| [http.http_port, http.https_port]);
     let mut deployed = Deployed {
         feature_level,
+        is_encrypted,
         proxy_ports: proxy_ports.filter_map(|port| u16::try_from(port).ok()).collect(),
         nodes: overview.nodes,
         networks: cluster.networks.iter().filter_map(network).collect(),

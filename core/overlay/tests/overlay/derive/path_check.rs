@@ -96,7 +96,10 @@ fn with_members(mut cluster: Cluster, count: u8) -> Cluster {
         let path_target =
             (number != 3).then(|| PathTarget { hostname: format!("h{number}"), data_path_addr });
         let addr = (data_path_addr, GOSSIP_PORT).into();
-        cluster.assigned.members.insert(node, Member { node, addr, path_target, is_cut_off: false });
+        cluster
+            .assigned
+            .members
+            .insert(node, Member { node, addr, path_target, is_cut_off: false, tunnel: None });
     }
     cluster
 }

@@ -1,0 +1,147 @@
+//! Tests the probes of the tunnels, and the leader's decisions in a switch.
+
+use super::*;
+use alloc::format;
+use alloc::string::String;
+use swarm_model::*;
+
+fn id(n: u8) -> NodeId {
+    NodeId::from_random([n; 16])
+}
+
+/// What arrives from a peer that has stopped answering.
+#[derive(Clone, Copy, PartialEq)]
+enum Signs {
+    Nothing,
+    Keepalives,
+    Probes,
+}
+
+/// Returns the state after 100 s, and the first round in which the peer was avoided.
+fn after_last_answer(signs: Signs) -> (TunnelState, Option<u64>) {
+    let mut probes = PeerProbes::default();
+    probes.follow(&[(id(2), false)].into());
+    probes.receive(mac_for_id(id(2)), true);
+    let mut avoided_at = None;
+    for round in 1..200 {
+        probes.next_round();
+        probes.note_device(&id(2), if signs == Signs::Nothing { 0 } else { round / 22 }, Some(0));
+        if signs == Signs::Probes {
+            probes.receive(mac_for_id(id(2)), false);
+        }
+        avoided_at = avoided_at.or(probes.unreachable().contains(&id(2)).then_some(round));
+    }
+    (probes.states()[&id(2)], avoided_at)
+}
+
+#[test]
+fn peer_is_avoided_for_a_broken_tunnel_but_not_for_a_stopped_daemon() {
+    assert_eq!(after_last_answer(Signs::Nothing), (TunnelState::Failed(PathFault::Lost), Some(36)));
+    assert_eq!(after_last_answer(Signs::Probes), (TunnelState::Failed(PathFault::Unanswered), Some(24)));
+    assert_eq!(after_last_answer(Signs::Keepalives), (TunnelState::Failed(PathFault::Blocked), None));
+}
+
+#[test]
+fn pair_behind_different_gateways_blocks_only_if_it_works_today() {
+    let tunnels = &[(id(2), TunnelState::Failed(PathFault::Apart))].into();
+    let faults = |clear| {
+        PathStates { tunnels, clear: &[(id(2), clear)].into(), without_esp: &[].into() }
+            .faults(EncryptionPhase::Probe)
+    };
+    assert_eq!(faults(TunnelState::Connecting), None);
+    assert_eq!(faults(TunnelState::Failed(PathFault::Apart)), Some(Vec::new()));
+    assert_eq!(faults(TunnelState::Connected), Some([TunnelFault::Path(id(2), PathFault::Lost)].into()));
+}
+
+proptest::proptest! {
+    #[test]
+    fn probe_survives_the_wire_and_any_bytes_are_read(from: [u8; 6], is_answer: bool, is_clear: bool, bytes: Vec<u8>) {
+        let probe = Probe { from: MacAddr(from), is_answer, route: if is_clear { ProbeRoute::Clear } else { ProbeRoute::Tunnel } };
+        assert_eq!(Probe::decode(&probe.encode(MacAddr([2; 6]))[8..]), Some(probe));
+        assert!(Probe::decode(&bytes).is_none() || bytes.len() >= 16);
+    }
+}
+
+const STEP: Revision = 7;
+const BEGAN_MS: u64 = 1_000_000;
+
+/// It is Ready, and has confirmed the phase.
+fn node(n: u8, faults: &[TunnelFault]) -> Node {
+    Node {
+        id: id(n),
+        hostname: format!("h{n}"),
+        role: Role::Worker,
+        availability: Availability::Active,
+        keeps_stuck_tasks: false,
+        labels: Labels::new(),
+        addr: [192, 0, 2, n].into(),
+        data_path_addr: [192, 0, 2, n].into(),
+        version: String::new(),
+        status: NodeStatus { state: NodeState::Ready, message: String::new(), since_ms: 0 },
+        manager: None,
+        joined_ms: 0,
+        revision: 1,
+        features: FEATURE_LEVEL,
+        incarnation: None,
+        engine: None,
+        is_cut_off: false,
+        announced_stop: false,
+        tunnel: Some(NodeTunnel { identity: None, step: STEP, faults: faults.into() }.into()),
+    }
+}
+
+fn down_since(since_ms: u64) -> Node {
+    Node {
+        status: NodeStatus { state: NodeState::Down, message: String::new(), since_ms },
+        tunnel: None,
+        ..node(2, &[])
+    }
+}
+
+/// Returns after how many seconds the leader acts, and the problems if it gives up.
+fn outcome(phase: EncryptionPhase, turns_on: bool, nodes: &[Node]) -> Option<(u64, String)> {
+    let mut settings = ClusterSettings::with_defaults(Vec::new(), "fd00::/48".parse().unwrap());
+    settings.encryption = Encryption { phase, step: STEP, ..Encryption::default() };
+    let switch = EncryptionSwitch { turns_on, is_running: true, began_ms: BEGAN_MS, failure: Vec::new() };
+    let facts = SwitchFacts::new(&settings, &switch, nodes.iter());
+    let mut watch = SwitchWatch::default();
+    for second in 0..600 {
+        match watch.judge(&facts, second * 1000) {
+            SwitchVerdict::Wait => {}
+            SwitchVerdict::Advance => return Some((second, String::new())),
+            SwitchVerdict::GiveUp(problems) => {
+                return Some((second, problems.into_iter().map(|problem| problem.what).collect()));
+            }
+        }
+    }
+    None
+}
+
+#[test]
+fn switch_waits_for_a_node_whose_containers_may_still_serve() {
+    use EncryptionPhase::{Probe, Send};
+    let with = |phase, other: Node| outcome(phase, true, &[node(1, &[]), other]);
+    let given_up = Some((120, "h2 has not confirmed the change.".into()));
+    assert_eq!(with(Probe, down_since(BEGAN_MS - 1)), Some((0, String::new())));
+    assert_eq!(with(Probe, down_since(BEGAN_MS)), given_up);
+    assert_eq!(with(Probe, Node { announced_stop: true, ..down_since(BEGAN_MS - 1) }), given_up);
+    assert_eq!(with(Send, down_since(BEGAN_MS)), Some((120, String::new())));
+    assert_eq!(with(Send, Node { tunnel: None, ..node(2, &[]) }), None);
+}
+
+#[test]
+fn lasting_fault_names_the_pair_once() {
+    let lost = |n, peer| node(n, &[TunnelFault::Path(id(peer), PathFault::Lost)]);
+    let expected = "WireGuard packets (UDP 4790) between h1 and h2 are lost.";
+    assert_eq!(outcome(EncryptionPhase::Probe, true, &[lost(1, 2), lost(2, 1)]), Some((12, expected.into())));
+}
+
+#[test]
+fn broken_device_does_not_keep_encryption_on() {
+    let nodes = [node(1, &[TunnelFault::NoDevice("why".into())])];
+    assert_eq!(outcome(EncryptionPhase::ProbeClear, false, &nodes), Some((0, String::new())));
+    assert_eq!(
+        outcome(EncryptionPhase::Prepare, true, &nodes),
+        Some((12, "h1 cannot set up WireGuard: why.".into()))
+    );
+}
