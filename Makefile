@@ -6,10 +6,10 @@ export CARGO_TERM_COLOR ?= auto
 PROGRAMS := -p swarmd -p swarmctl -p swarm-cni
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
-PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3
+PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
 PACKAGES += $(if $(shell command -v npm),,npm)
-FULL_PACKAGES := iperf3 tcpdump podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev postgresql testssl.sh nginx
+FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx
 # For the servers on which `swarmctl host` is tested.
 FULL_PACKAGES += debootstrap debian-archive-keyring dpkg-dev openssh-client
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
@@ -131,7 +131,7 @@ fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_
 
 # Installs QEMU and unpacks a Debian kernel, which only the virtual machines boot. Not part of `test`, because emulation
 # in software takes too long for every change.
-test-vm: ## test encrypted networks in virtual machines (root, ten minutes)
+test-vm: ## test WireGuard and IPsec in virtual machines (root, twenty minutes)
 	cargo build --locked --workspace --bins
 	cargo test --locked --workspace --no-run --test kernel
 	bash tests/vm/run.sh
@@ -144,6 +144,7 @@ build-macos: ## build swarmctl for macOS on Apple silicon, without running it (n
 
 bench-vm: bench-packages ## measure encryption in virtual machines: make bench-vm PAIRS=5 ROTATIONS=100 (root, half an hour)
 	cargo build --locked --workspace --bins
+	bash tests/vm/bench-tunnels.sh
 	bash tests/vm/bench.sh
 
 crash: packages ## run the full storage crash test (root)

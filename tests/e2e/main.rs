@@ -102,6 +102,7 @@ mod support;
 mod tokens;
 mod top;
 mod trace;
+mod tunnels;
 mod ui;
 mod unit;
 mod volume_commands;

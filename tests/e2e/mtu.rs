@@ -12,7 +12,7 @@ const PING_HEADERS: u32 = 28;
 const VXLAN_OVERHEAD: u32 = 50;
 
 /// Checks that packets of `mtu` bytes arrive, that larger ones do not, and that a TCP connection works.
-fn carries_exactly(from: &Sandbox<'_>, to: &Sandbox<'_>, mtu: u32) -> Result<()> {
+pub fn carries_exactly(from: &Sandbox<'_>, to: &Sandbox<'_>, mtu: u32) -> Result<()> {
     let address = to.ip()?;
     let ping =
         |size: u32, seconds: u64| from.sh(&format!("ping -n -M do -c 1 -W {seconds} -s {size} {address}"));

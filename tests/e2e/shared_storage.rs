@@ -17,7 +17,7 @@ const MIN_ROWS: usize = 10;
 const USER: u32 = 65534;
 /// The container takes the programs and their libraries from the machine.
 const SYSTEM_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
-const SERVER: &str = "if ! test -e /data/PG_VERSION; then initdb -U test --no-locale --no-sync; \
+pub const SERVER: &str = "if ! test -e /data/PG_VERSION; then initdb -U test --no-locale --no-sync; \
     echo host all all all trust >>/data/pg_hba.conf; fi; exec postgres -h 0.0.0.0 -k \"\"";
 
 /// Reaches the database through its published port.
@@ -59,20 +59,27 @@ impl Client<'_> {
 }
 
 /// The directory with the programs of the newest installed version.
-fn find_programs(host: &Host) -> Result<String> {
+pub fn find_programs(host: &Host) -> Result<String> {
     let found = host.sh("ls /usr/lib/postgresql/*/bin/initdb | sort -V | tail -n 1")?.ok()?;
     Ok(found.strip_suffix("/initdb").context("no initdb (package postgresql)")?.to_owned())
 }
 
-/// The service has no `update_config`, so the defaults must keep its data safe.
-fn deploy_database(w: &World, programs: &str) -> Result<()> {
+/// The keys of a service that runs PostgreSQL's programs in `script`.
+pub fn postgres_keys(w: &World, programs: &str, script: &str) -> Result<String> {
     w.host(1).sh(&format!("install -d -o {USER} -m 700 {}/share", w.dir().display()))?.ok()?;
     let system = SYSTEM_PATHS.into_iter().filter(|path| Path::new(path).exists());
     let mounts = system.map(|path| format!("'{path}:{path}:ro'")).collect::<Vec<_>>().join(", ");
+    Ok(format!(
+        "image: {IMAGE}, command: [sh, -ec, '{script}'], user: '{USER}', stop_signal: SIGINT, \
+         environment: {{PGDATA: /data, PATH: '{programs}:/bin'}}, volumes: ['./share:/data', {mounts}]"
+    ))
+}
+
+/// The service has no `update_config`, so the defaults must keep its data safe.
+fn deploy_database(w: &World, programs: &str) -> Result<()> {
+    let server = postgres_keys(w, programs, SERVER)?;
     let service = format!(
-        "image: {IMAGE}, command: [sh, -ec, '{SERVER}'], user: '{USER}', stop_signal: SIGINT, ports: ['5432:5432'], \
-         environment: {{PGDATA: /data, PATH: '{programs}:/bin'}}, volumes: ['./share:/data', {mounts}], \
-         deploy: {{placement: {{constraints: [node.role==worker]}}}}"
+        "{server}, ports: ['5432:5432'], deploy: {{placement: {{constraints: [node.role==worker]}}}}"
     );
     deploy(w, &format!("services: {{db: {{{service}}}}}"))
 }

@@ -15,6 +15,8 @@ mount -t sysfs -o ro sysfs sys 2>/dev/null || mount --bind -o ro /sys sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 for scratch in run dev; do mount -t tmpfs -o mode=755 tmpfs $scratch; done
 for device in null zero full random urandom tty ptmx; do cp -a /dev/$device dev; done
+mkdir dev/net
+cp -a /dev/net/tun dev/net
 
 hostname >etc/hostname
 echo "127.0.0.1 localhost $(hostname)" >etc/hosts

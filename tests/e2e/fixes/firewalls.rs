@@ -30,7 +30,7 @@ fn ensure_closed_to_others(w: &World, host: &Host, dropped: &str) -> Result<()> 
 }
 
 /// Loads the chains that nftables' own service would load, with these rules. Earlier ones are replaced.
-fn load_filter(host: &Host, input: &str, output: &str) -> Result<()> {
+pub fn load_filter(host: &Host, input: &str, output: &str) -> Result<()> {
     let rules = format!(
         "table inet filter {{ chain input {{ type filter hook input priority filter; {input} }}; \
          chain output {{ type filter hook output priority filter; {output} }}; }}"
@@ -97,7 +97,7 @@ fn iptables_rules_let_the_named_nodes_through_only() {
 }
 
 /// Lets a host change a directory of /etc without changing the machine's.
-fn own_directory(host: &Host, name: &str) -> Result<()> {
+pub fn own_directory(host: &Host, name: &str) -> Result<()> {
     let script = format!(
         "mkdir -p /run/own/{name} /run/work/{name} && mount -t overlay overlay \
          -o lowerdir=/etc/{name},upperdir=/run/own/{name},workdir=/run/work/{name} /etc/{name}"
@@ -137,17 +137,22 @@ fn ufw_lets_the_named_nodes_through_only() {
     });
 }
 
+pub fn start_firewalld(host: &Host) -> Result<()> {
+    own_directory(host, "firewalld")?;
+    let start = "mkdir -p /run/dbus && dbus-daemon --system --fork --nopidfile; \
+                 (setsid firewalld --nofork --nopid --log-file /run/firewalld.log </dev/null >/dev/null 2>&1 &)";
+    host.sh(start)?.ok()?;
+    eventually("firewalld runs", || host.sh("firewall-cmd --state")?.ok())?;
+    Ok(())
+}
+
 #[test]
 fn firewalld_lets_the_named_nodes_through_only() {
     scenario(Setup::hosts(3).never_retried(), |w| {
         w.form(&["worker", "worker"])?;
         let (_outside, sandboxes) = with_sandboxes(w)?;
         let (h1, h2) = (w.host(1), w.host(2));
-        own_directory(h2, "firewalld")?;
-        let start = "mkdir -p /run/dbus && dbus-daemon --system --fork --nopidfile; \
-                     (setsid firewalld --nofork --nopid --log-file /run/firewalld.log </dev/null >/dev/null 2>&1 &)";
-        h2.sh(start)?.ok()?;
-        eventually("firewalld runs", || h2.sh("firewall-cmd --state")?.ok())?;
+        start_firewalld(h2)?;
         h2.sh("firewall-cmd --add-port=7946/udp --add-port=7946/tcp")?.ok()?;
         Fix::new("data-path-silent", commands::firewalld_accept(VXLAN, &addresses(&[1, 3])))
             .clears_finding(h1, h2)?;

@@ -3,7 +3,7 @@
 
 mod cluster;
 mod containers;
-mod firewalls;
+pub mod firewalls;
 mod hosts;
 mod services;
 

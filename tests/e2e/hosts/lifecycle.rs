@@ -1,4 +1,5 @@
-//! From empty servers to an HTTPS site, which then loses no request while its hosts change. Every command is interrupted and repeated.
+//! From empty servers to an encrypted HTTPS site, which then loses no request while its hosts change.
+//! Every command is interrupted and repeated.
 
 use super::laptop::{self, daemon_pid, ensure_nodes, firewall_rules, interrupt, make_install};
 use crate::code;
@@ -39,6 +40,7 @@ mod alone {
             laptop.ctl("host add --yes root@h4")?.ok()?;
             ensure_nodes(laptop, &["h1", "h2", "h3"], &["h4"])?;
             load.ensure_no_loss("host add")?;
+            crate::tunnels::wait_for_tunnels(w.host(4), 3)?;
             let load_on_new_host = Load::start(&[site(w, pebble, 4)?])?;
 
             remove_first(w, laptop, pebble)?;
@@ -57,7 +59,7 @@ fn site(w: &World, pebble: &Pebble, server: usize) -> Result<Site> {
 }
 
 fn init(w: &World, laptop: &Project) -> Result<()> {
-    let command = "host init --yes admin@h1 root@h2 root@h3";
+    let command = "host init --yes --encryption on admin@h1 root@h2 root@h3";
     interrupt(laptop, command, w.host(1), "test -e /var/cache/swarmd/installing-docker")?;
     interrupt(laptop, command, w.host(2), IS_MEMBER)?;
     let output = laptop.ctl(command)?.ok()?;

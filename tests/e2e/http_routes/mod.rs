@@ -2,6 +2,7 @@
 
 mod certificates;
 mod edge_nodes;
+mod encryption;
 mod faults;
 mod logins;
 mod main_path;
