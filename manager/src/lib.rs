@@ -29,6 +29,7 @@ mod blobs;
 mod config;
 mod consensus;
 mod control_rpcs;
+mod encryption;
 mod leader;
 mod lifecycle;
 mod peers;

@@ -24,6 +24,8 @@ type Reports = BTreeMap<NodeId, Vec<Finding>>;
 pub struct ReadyNode {
     /// According to its record.
     pub is_cut_off: bool,
+    /// According to its tunnel. Without tunnels, a finding says so.
+    pub is_behind_nat: bool,
     pub endpoints: usize,
     pub joined_ms: u64,
 }
@@ -73,7 +75,8 @@ impl CutOffWatch {
 fn find_cut_off(nodes: &BTreeMap<NodeId, ReadyNode>, reports: &Reports) -> BTreeSet<NodeId> {
     let translated =
         reports.iter().filter(|(_, findings)| findings.iter().any(|finding| finding.code == TRANSLATED));
-    let behind_nat: BTreeSet<NodeId> = translated.map(|(id, _)| *id).collect();
+    let tunneled = nodes.iter().filter(|(_, node)| node.is_behind_nat).map(|(id, _)| *id);
+    let behind_nat: BTreeSet<NodeId> = translated.map(|(id, _)| *id).chain(tunneled).collect();
     let mut paths = broken_paths(nodes, reports);
     let blame = |id: &NodeId, broken_paths| Some(nodes.get(id)?.blame(behind_nat.contains(id), broken_paths));
     let mut queue: BinaryHeap<_> = paths.iter().map(|(id, others)| (blame(id, others.len()), *id)).collect();
@@ -114,7 +117,7 @@ fn broken_paths(
 
 impl ReadyNode {
     fn blame(&self, is_behind_nat: bool, broken_paths: usize) -> Blame {
-        let Self { is_cut_off, endpoints, joined_ms } = *self;
+        let Self { is_cut_off, endpoints, joined_ms, .. } = *self;
         Blame { is_behind_nat, broken_paths, is_cut_off, endpoints: Reverse(endpoints), joined_ms }
     }
 }
@@ -130,7 +133,12 @@ mod tests {
     }
 
     fn nodes(count: u8) -> BTreeMap<NodeId, ReadyNode> {
-        let node = |number: u8| ReadyNode { is_cut_off: false, endpoints: 0, joined_ms: number.into() };
+        let node = |number: u8| ReadyNode {
+            is_cut_off: false,
+            is_behind_nat: false,
+            endpoints: 0,
+            joined_ms: number.into(),
+        };
         (1..=count).map(|number| (id(number), node(number))).collect()
     }
 
@@ -169,6 +177,11 @@ mod tests {
     #[test]
     fn nodes_behind_nat_do_not_outvote_their_manager() {
         let mut reports = reports(&[(2, 1), (3, 1)]);
+        let mut tunneled = nodes(3);
+        for (node, facts) in &mut tunneled {
+            facts.is_behind_nat = *node != id(1);
+        }
+        assert_eq!(find_cut_off(&tunneled, &reports), [id(2), id(3)].into());
         reports.values_mut().for_each(|findings| findings.push(Finding::new(TRANSLATED, Severity::Risk)));
         assert_eq!(find_cut_off(&nodes(3), &reports), [id(2), id(3)].into());
     }

@@ -71,8 +71,8 @@ impl EncryptionPhase {
             (Self::Require, true) | (Self::Off, false) => None,
             (Self::Off, true) | (Self::ProbeClear, false) => Some(Self::Prepare),
             (Self::Prepare, true) => Some(Self::Probe),
-            (Self::Probe | Self::ProbeClear, true) => Some(Self::Send),
-            (Self::Send, true) => Some(Self::Require),
+            (Self::Probe, true) => Some(Self::Send),
+            (Self::Send | Self::ProbeClear, true) => Some(Self::Require),
             (Self::Send | Self::Require, false) => Some(Self::ProbeClear),
             (Self::Prepare | Self::Probe, false) => Some(Self::Off),
         }

@@ -55,7 +55,15 @@ pub(crate) fn mtu_towards(
         others.filter_map(|vtep| smaller.get(&vtep)).copied().fold(own, u32::min)
     };
     let options = MtuOptions { encrypted: assigned.uses_esp(network), ..MtuOptions::of(&network.spec) };
+    let tunneled_cap = options.cap.filter(|_| assigned.settings.encryption.phase.uses_tunnels());
+    let underlay =
+        tunneled_cap.map_or(underlay, |cap| underlay.min(tunnel_mtu_for_cap(cap, facts.data_path_addr)));
     overlay_mtu(underlay, facts.data_path_addr, options)
+}
+
+/// An operator lowers a network's MTU because a path is narrow, so encryption must not make the packets on the wire larger.
+fn tunnel_mtu_for_cap(cap: u16, local: IpAddr) -> u32 {
+    tunnel_mtu(u32::from(cap) + overhead(local, false), local)
 }
 
 /// The MTU of the interface through which this host's VXLAN packets leave.

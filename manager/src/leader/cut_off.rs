@@ -53,8 +53,15 @@ fn ready_nodes(state: &State, reports: &BTreeMap<NodeId, Vec<Finding>>) -> BTree
     let mut nodes = BTreeMap::new();
     for node in state.nodes().filter(|node| node.status.state == NodeState::Ready) {
         let endpoints = if has_path_findings { state.endpoints_of(&node.id).count() } else { 0 };
-        nodes
-            .insert(node.id, ReadyNode { is_cut_off: node.is_cut_off, endpoints, joined_ms: node.joined_ms });
+        nodes.insert(
+            node.id,
+            ReadyNode {
+                is_cut_off: node.is_cut_off,
+                is_behind_nat: node.is_hidden_by_nat(),
+                endpoints,
+                joined_ms: node.joined_ms,
+            },
+        );
     }
     nodes
 }

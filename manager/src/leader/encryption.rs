@@ -1,10 +1,11 @@
 //! Leads a switch of encryption through its phases. `swarm_health::tunnels::SwitchWatch` decides.
 
+use crate::encryption::switch_facts;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_health::tunnels::{SwitchFacts, SwitchVerdict, SwitchWatch};
+use swarm_health::tunnels::{SwitchVerdict, SwitchWatch};
 use swarm_state::{AdvanceEncryption, Command, State};
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +34,7 @@ async fn run(ctx: &ManagerContext) {
 }
 
 fn next_step(state: &State, watch: &mut SwitchWatch, elapsed: Duration) -> Option<AdvanceEncryption> {
-    let facts = SwitchFacts::of(state.cluster()?, state.nodes())?;
+    let facts = switch_facts(state)?;
     let failure = match watch.judge(&facts, u64::try_from(elapsed.as_millis()).ok()?) {
         SwitchVerdict::Wait => return None,
         SwitchVerdict::Advance => Vec::new(),

@@ -90,11 +90,11 @@ fn kill_leaders(w: &World, first: &Host, is_over: impl Fn() -> bool) -> Result<(
     as_soon_as(DEFAULT_LIMIT, "the switch begins", || {
         (encryption_state(first)? == "switching" || is_over()).then_some(()).context("not yet")
     })?;
-    crash(first)?;
+    crash(w, first)?;
     while !is_over() {
         for (host, seen) in w.hosts().iter().zip(&mut seen) {
             if ended_phases(host) > *seen {
-                crash(host)?;
+                crash(w, host)?;
                 *seen = ended_phases(host);
             }
         }
@@ -103,8 +103,12 @@ fn kill_leaders(w: &World, first: &Host, is_over: impl Fn() -> bool) -> Result<(
     Ok(())
 }
 
-fn crash(leader: &Host) -> Result<()> {
+/// It stays away until another manager leads, or it would continue its term.
+fn crash(w: &World, leader: &Host) -> Result<()> {
     leader.kill()?;
     eprintln!("killed the leader {}", leader.name);
+    eventually("another manager leads", || {
+        (w.leader()?.name != leader.name).then_some(()).context("not yet")
+    })?;
     leader.start()
 }

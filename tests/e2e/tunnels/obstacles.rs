@@ -45,8 +45,10 @@ mod slow {
             filter_wire(w, "accept")?;
             run_as_operator(h1, &commands::turn_encryption_on())?.ok()?;
             filter_wire(w, "ether type ip th dport != { 2377, 4790 } th sport != 2377 drop")?;
-            switch(h1, "off")?
-                .refused_naming(&[code::FAILED], &["stays on", "(UDP 4789) between h1 and h2"])?;
+            switch(h1, "off")?.refused_naming(
+                &[code::FAILED],
+                &["stays on", "(UDP 4789) between h1 and h2", "port 7946"],
+            )?;
             ensure!(encryption_state(h1)? == "on");
             reach_each_other(&all)?;
             eventually("two ports are enough", || ensure_healthy(h1))?;
@@ -69,6 +71,7 @@ mod slow {
             switch(h1, "on")?.refused_naming(&[code::FAILED], &["swarm-wg on h2", &rule])?;
             h2.sh(&rule)?.ok()?;
             switch(h1, "on")?.ok()?;
+            h2.sh("ufw disable")?.ok()?;
             for (firewall, rule) in others {
                 turn_on_firewall(h2, firewall)?;
                 // firewalld would let the probes continue as an established flow.

@@ -27,8 +27,11 @@ fn check_sizes(prefix: &str, mtus: [u32; 3], fragment: &str) {
         h1.ctl(&format!("init {}", flags(1)))?.ok()?;
         join(h1, w.host(2), &flags(2))?.ok()?;
         let all = sandboxes(w.hosts())?;
+        h1.ctl(&format!("network create --attachable --opt mtu={} narrow", mtus[2]))?.ok()?;
+        let narrow = h1.run("narrow", "--network narrow")?;
         switch(h1, "on")?.ok()?;
         ensure_mtu(w, &all, mtus[0], fragment)?;
+        ensure!(narrow.mtu("eth0")? == mtus[1], "a network for a path of 1400 bytes sends larger packets");
         w.host(2).sh("ip link set eth0 mtu 1400")?.ok()?;
         ensure_mtu(w, &all, mtus[1], fragment)?;
         eventually("doctor finds nothing", || h1.ctl("doctor")?.ok())?;

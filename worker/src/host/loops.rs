@@ -21,6 +21,7 @@ const RELEASE_AT_ONCE: usize = 250;
 const RELEASE_DEADLINE: Duration = Duration::from_secs(10);
 /// The pause after a manager refused or did not answer.
 const RELEASE_PAUSE: Duration = Duration::from_secs(1);
+const RESUBMIT_PAUSE: Duration = Duration::from_secs(15);
 
 /// Applies every new assignment and every change of the host at once, without waiting for earlier ones, and reports which revision the
 /// kernel matches.
@@ -40,6 +41,7 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
             }
             Ok(()) = revisions.changed() => {}
             Ok(()) = facts.changed() => {}
+            () = tokio::time::sleep(RESUBMIT_PAUSE), if is_awaited_by_switch(&host) => {}
             () = host.tasks.stop.cancelled() => return,
             else => return,
         }
@@ -53,6 +55,12 @@ pub(crate) async fn apply_assignments(host: Arc<WorkerContext>) {
             newest.changed.notify_one();
         }
     }
+}
+
+/// A revision that has failed is acknowledged only with a later submission. While a switch of encryption waits, no assignment causes one.
+fn is_awaited_by_switch(host: &WorkerContext) -> bool {
+    let step = host.cluster.assignments.read(|assigned| assigned.settings.encryption.step);
+    *host.cluster.report.programmed.borrow() < step
 }
 
 /// Releases endpoints that are assigned to this node but belong to no sandbox here.

@@ -18,6 +18,8 @@ use zeroize::Zeroizing;
 #[derive(Default)]
 pub(super) struct PassResult {
     pub key: Option<Arc<PrivateKey>>,
+    /// False until a manager has seen where this node's packets come from.
+    pub knows_nat: bool,
     pub nat_gateway: Option<IpAddr>,
     pub peers: BTreeMap<TunnelKey, ObservedPeer>,
     /// The guard and the routes match the phase, with or without a device.
@@ -52,6 +54,8 @@ impl Pass {
         let kernel = self.host.kernel.clone();
         let is_removed = kernel.tunnels.is_removed.lock();
         if !*is_removed {
+            self.result.knows_nat =
+                self.target.own.is_some() || self.host.cluster.managers.session_manager().is_some();
             self.result.nat_gateway = self.nat_gateway();
             self.result.failure = self.apply().err().map(|error| error.to_string());
         }

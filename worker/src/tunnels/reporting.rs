@@ -21,12 +21,19 @@ pub(super) struct Reading<'a> {
 
 impl Reading<'_> {
     pub fn report(&self) -> NodeTunnel {
-        let key = self.pass.key.as_ref().map(|key| key.public);
-        let identity =
-            key.map(|key| TunnelIdentity { key, addr: self.target.addr, nat_gateway: self.pass.nat_gateway });
-        match self.faults().filter(|_| self.has_carried_out_step()) {
-            Some(faults) => NodeTunnel { identity, step: self.target.encryption.step, faults }.bounded(),
-            None => NodeTunnel { identity, ..NodeTunnel::default() },
+        self.confirmation().unwrap_or_else(|| self.interim_report()).bounded()
+    }
+
+    fn interim_report(&self) -> NodeTunnel {
+        let key = self.pass.key.as_ref().filter(|_| self.pass.knows_nat).map(|key| key.public);
+        NodeTunnel {
+            identity: key.map(|key| TunnelIdentity {
+                key,
+                addr: self.target.addr,
+                nat_gateway: self.pass.nat_gateway,
+            }),
+            step: 0,
+            faults: Vec::from_iter(self.pass.failure.clone().map(TunnelFault::NoDevice)),
         }
     }
 
@@ -35,26 +42,35 @@ impl Reading<'_> {
         let step = self.target.encryption.step;
         let cluster = &self.host.cluster;
         self.pass.has_phase
+            && self.pass.knows_nat
             && *cluster.report.programmed.borrow() >= step
             && cluster.assignments.is_saved(step)
     }
 
-    /// `None` while probes are undecided.
-    fn faults(&self) -> Option<Vec<TunnelFault>> {
+    /// `None` until the step is carried out, and its probes are decided.
+    fn confirmation(&self) -> Option<NodeTunnel> {
         let phase = self.target.encryption.phase;
-        let mut faults = Vec::from_iter(self.pass.failure.clone().map(TunnelFault::NoDevice));
+        let step = self.has_carried_out_step().then_some(self.target.encryption.step)?;
+        let mut report = NodeTunnel { step, ..self.interim_report() };
         if phase == EncryptionPhase::ProbeClear
             && let Some(reason) = self.missing_esp()
         {
-            return Some(vec![TunnelFault::NoEsp(reason)]);
+            return Some(NodeTunnel { faults: vec![TunnelFault::NoEsp(reason)], ..report });
         }
         let paths = PathStates {
             tunnels: &self.prober.tunnels.states(),
             clear: &self.prober.clear.states(),
             without_esp: &self.peers_without_esp(),
         };
-        faults.extend(paths.faults(phase)?);
-        Some(faults)
+        report.faults.extend(paths.faults(phase)?);
+        if let Some(identity) = report.identity.as_mut().filter(|own| own.nat_gateway.is_some())
+            && phase == EncryptionPhase::Probe
+            && report.faults.is_empty()
+            && paths.is_reached_directly()?
+        {
+            identity.nat_gateway = None;
+        }
+        Some(report)
     }
 
     fn missing_esp(&self) -> Option<String> {

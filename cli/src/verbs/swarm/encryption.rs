@@ -35,7 +35,11 @@ async fn follow(
     let mut shown_nodes = String::new();
     loop {
         let (encryption, switch) = client.persist(|| read(client)).await?;
-        if !switch.is_running && encryption.step >= first_step {
+        // The node that has made a switch fail may not confirm the way back either.
+        let has_failed = !switch.problems.is_empty()
+            && poller.waited() > NAME_NODES_AFTER
+            && shown_step == Some(encryption.step);
+        if (!switch.is_running || has_failed) && encryption.step >= first_step {
             return conclude(encryption, &switch, turns_on);
         }
         if shown_step.replace(encryption.step) != Some(encryption.step) {

@@ -1,7 +1,7 @@
 //! The texts about tunnels, for `doctor` and for a switch that fails.
 
 use crate::commands::{Traffic, accept_tunnel, turn_encryption_on};
-use crate::firewall::{accept, accept_both_ways};
+use crate::firewall::{accept, accept_both_ways, join};
 use crate::{Finding, NodeRef, Severity, encrypted_lost};
 use alloc::format;
 use alloc::string::String;
@@ -35,13 +35,12 @@ impl TunnelPath {
         let here = self.here.node.hostname.as_str();
         let there = self.there.node.hostname.as_str();
         let both = format!("{} and {}", here.min(there), here.max(there));
-        let open =
-            |port| accept_both_ways(Traffic::Udp(port), (here, self.here.addr), (there, self.there.addr));
+        let open = |traffic| accept_both_ways(traffic, (here, self.here.addr), (there, self.there.addr));
         let (code, what, fix) = match fault {
             PathFault::Lost => (
                 TUNNEL_LOST,
                 format!("WireGuard packets (UDP {tunnel_port}) between {both} are lost."),
-                open(tunnel_port),
+                open(Traffic::Udp(tunnel_port)),
             ),
             PathFault::Unanswered => (
                 TUNNEL_UNANSWERED,
@@ -67,7 +66,8 @@ impl TunnelPath {
                 format!(
                     "Without the tunnel, VXLAN packets (UDP {data_path_port}) between {both} are lost. Gossip needs UDP and TCP {GOSSIP_PORT} too."
                 ),
-                open(data_path_port),
+                join(&[&open(Traffic::Udp(data_path_port)), &open(Traffic::UdpAndTcp(GOSSIP_PORT))])
+                    .unwrap_or_default(),
             ),
             PathFault::EspLost => {
                 return encrypted_lost(
@@ -135,7 +135,12 @@ pub(super) fn needs_tunnel(node: &NodeRef) -> Finding {
 
 pub(super) fn unconfirmed(node: &NodeRef) -> Finding {
     let what = format!("{} has not confirmed the change.", node.hostname);
-    tunnel_down(node, "", what, "Check that swarmd runs there, and that its disk is not full.".into())
+    tunnel_down(
+        node,
+        "",
+        what,
+        "Start swarmd there, or remove the node. If swarmd runs, see `swarmctl doctor`.".into(),
+    )
 }
 
 /// Says whether traffic is encrypted, unless it stays between private addresses in clear text.

@@ -40,6 +40,15 @@ pub struct PathStates<'a> {
 }
 
 impl PathStates<'_> {
+    /// True if the peers reach this node without the tunnels too, so that no NAT hides it. `None` while probes are undecided.
+    pub fn is_reached_directly(&self) -> Option<bool> {
+        let live =
+            self.clear.iter().filter(|(node, _)| self.tunnels.get(node) == Some(&TunnelState::Connected));
+        let states: Vec<TunnelState> = live.map(|(_, state)| *state).collect();
+        let is_reached = !states.is_empty() && states.iter().all(|state| *state == TunnelState::Connected);
+        (!states.contains(&TunnelState::Connecting)).then_some(is_reached)
+    }
+
     /// The paths that the next phase would break. `None` while probes are undecided.
     pub fn faults(&self, phase: EncryptionPhase) -> Option<Vec<TunnelFault>> {
         use EncryptionPhase::{Probe, ProbeClear};

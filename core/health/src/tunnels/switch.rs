@@ -10,8 +10,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    Cluster, ClusterSettings, EncryptionSwitch, MemberTunnel, Node, NodeId, NodeState, PathFault, Revision,
-    SwitchProblem, TunnelFault, some_of,
+    ClusterSettings, EncryptionPhase, EncryptionSwitch, MemberTunnel, Node, NodeId, NodeState, PathFault,
+    Revision, SwitchProblem, TunnelFault, some_of,
 };
 
 /// How long the switch waits for a node.
@@ -24,6 +24,8 @@ pub struct SwitchFacts<'a> {
     settings: &'a ClusterSettings,
     pub switch: &'a EncryptionSwitch,
     members: BTreeMap<NodeId, &'a Node>,
+    /// The nodes whose tasks are known to run without their daemon.
+    unattended: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,18 +84,14 @@ impl SwitchWatch {
 }
 
 impl<'a> SwitchFacts<'a> {
-    /// `None` if encryption was never switched.
-    pub fn of(cluster: &'a Cluster, nodes: impl Iterator<Item = &'a Node>) -> Option<Self> {
-        Some(Self::new(&cluster.settings, cluster.encryption_switch.as_ref()?, nodes))
-    }
-
-    pub(super) fn new(
+    pub fn new(
         settings: &'a ClusterSettings,
         switch: &'a EncryptionSwitch,
         nodes: impl Iterator<Item = &'a Node>,
+        unattended: BTreeSet<NodeId>,
     ) -> Self {
         let members = nodes.filter(|node| node.status.state != NodeState::Disconnected);
-        Self { settings, switch, members: members.map(|node| (node.id, node)).collect() }
+        Self { settings, switch, members: members.map(|node| (node.id, node)).collect(), unattended }
     }
 
     fn participants(&self) -> impl Iterator<Item = &'a Node> {
@@ -104,6 +102,7 @@ impl<'a> SwitchFacts<'a> {
     fn takes_part(&self, node: &Node) -> bool {
         match node.status.state {
             NodeState::Ready | NodeState::Unknown => true,
+            NodeState::Down if self.unattended.contains(&node.id) => true,
             NodeState::Down => {
                 let grace_ms = if node.announced_stop { NODE_WAIT_MS } else { 0 };
                 node.status.since_ms.saturating_add(grace_ms) >= self.switch.began_ms
@@ -133,9 +132,10 @@ impl<'a> SwitchFacts<'a> {
     pub fn warnings(&self) -> Vec<String> {
         let is_on = self.settings.encryption.phase.is_on();
         let has_default_edge = self.settings.http.edge_constraints.is_empty();
-        let absent = self.names(|node| is_down(node) && !self.has_confirmed(node));
+        let has_changed = self.settings.encryption.step != 0;
+        let absent = self.names(|node| has_changed && is_down(node) && !self.has_confirmed(node));
         let hidden = self.names(|node| is_on && has_default_edge && node.is_hidden_by_nat());
-        let absent = absent.map(|names| format!("nodes that are down keep their old setting, and are cut off until their daemons return: {names}"));
+        let absent = absent.map(|names| format!("nodes that are down may have the old setting, which cuts them off until their daemons return: {names}"));
         let hidden = hidden.map(|names| {
             format!("nodes behind NAT serve no HTTP routes unless an edge constraint selects them: {names}")
         });
@@ -155,9 +155,16 @@ impl<'a> SwitchFacts<'a> {
 
     fn faults(&self) -> Vec<Finding> {
         let mut found = Vec::new();
-        for node in self.members.values().filter(|node| is_ready(node) && self.has_confirmed(node)) {
-            let faults = node.tunnel.iter().flat_map(|tunnel| &tunnel.faults);
+        for node in self.members.values().filter(|node| is_ready(node)) {
+            // A node that cannot carry out the step reports its reason without one.
+            let current =
+                node.tunnel.iter().filter(|tunnel| [0, self.settings.encryption.step].contains(&tunnel.step));
+            let faults = current.flat_map(|tunnel| &tunnel.faults);
             found.extend(faults.filter_map(|fault| self.finding(node, fault)));
+        }
+        if self.settings.encryption.phase == EncryptionPhase::ProbeClear {
+            let asleep = self.members.values().filter(|node| is_down(node) && node.is_hidden_by_nat());
+            found.extend(asleep.map(|node| needs_tunnel(&node_ref(node))));
         }
         found
     }

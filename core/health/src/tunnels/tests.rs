@@ -53,6 +53,19 @@ fn pair_behind_different_gateways_blocks_only_if_it_works_today() {
     assert_eq!(faults(TunnelState::Connected), Some([TunnelFault::Path(id(2), PathFault::Lost)].into()));
 }
 
+#[test]
+fn node_is_reached_directly_if_all_live_peers_answer_outside_the_tunnel() {
+    let lost = TunnelState::Failed(PathFault::Lost);
+    let tunnels = &[(id(2), TunnelState::Connected), (id(3), lost)].into();
+    for (state, expected) in
+        [(TunnelState::Connected, Some(true)), (TunnelState::Connecting, None), (lost, Some(false))]
+    {
+        let paths =
+            PathStates { tunnels, clear: &[(id(2), state), (id(3), lost)].into(), without_esp: &[].into() };
+        assert_eq!(paths.is_reached_directly(), expected);
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn probe_survives_the_wire_and_any_bytes_are_read(from: [u8; 6], is_answer: bool, is_clear: bool, bytes: Vec<u8>) {
@@ -63,6 +76,8 @@ proptest::proptest! {
 }
 
 const STEP: Revision = 7;
+/// The tasks of this node run without its daemon.
+const UNATTENDED: u8 = 9;
 const BEGAN_MS: u64 = 1_000_000;
 
 /// It is Ready, and has confirmed the phase.
@@ -103,7 +118,7 @@ fn outcome(phase: EncryptionPhase, turns_on: bool, nodes: &[Node]) -> Option<(u6
     let mut settings = ClusterSettings::with_defaults(Vec::new(), "fd00::/48".parse().unwrap());
     settings.encryption = Encryption { phase, step: STEP, ..Encryption::default() };
     let switch = EncryptionSwitch { turns_on, is_running: true, began_ms: BEGAN_MS, failure: Vec::new() };
-    let facts = SwitchFacts::new(&settings, &switch, nodes.iter());
+    let facts = SwitchFacts::new(&settings, &switch, nodes.iter(), [id(UNATTENDED)].into());
     let mut watch = SwitchWatch::default();
     for second in 0..600 {
         match watch.judge(&facts, second * 1000) {
@@ -125,6 +140,7 @@ fn switch_waits_for_a_node_whose_containers_may_still_serve() {
     assert_eq!(with(Probe, down_since(BEGAN_MS - 1)), Some((0, String::new())));
     assert_eq!(with(Probe, down_since(BEGAN_MS)), given_up);
     assert_eq!(with(Probe, Node { announced_stop: true, ..down_since(BEGAN_MS - 1) }), given_up);
+    assert_eq!(with(Probe, Node { id: id(UNATTENDED), ..down_since(0) }), given_up);
     assert_eq!(with(Send, down_since(BEGAN_MS)), Some((120, String::new())));
     assert_eq!(with(Send, Node { tunnel: None, ..node(2, &[]) }), None);
 }
@@ -143,5 +159,21 @@ fn broken_device_does_not_keep_encryption_on() {
     assert_eq!(
         outcome(EncryptionPhase::Prepare, true, &nodes),
         Some((12, "h1 cannot set up WireGuard: why.".into()))
+    );
+}
+
+#[test]
+fn worker_behind_nat_keeps_encryption_on_while_it_is_down() {
+    let mut asleep = down_since(0);
+    let identity = TunnelIdentity {
+        key: TunnelKey([2; 32]),
+        addr: asleep.addr,
+        nat_gateway: Some([203, 0, 113, 9].into()),
+    };
+    asleep.tunnel = Some(NodeTunnel { identity: Some(identity), ..NodeTunnel::default() }.into());
+    let expected = "h2 is behind NAT, so other nodes reach it only through the tunnels.";
+    assert_eq!(
+        outcome(EncryptionPhase::ProbeClear, false, &[node(1, &[]), asleep]),
+        Some((12, expected.into()))
     );
 }

@@ -41,13 +41,8 @@ pub enum ZoneChange {
 }
 
 impl ZoneChange {
-    pub fn put_network(id: NetworkId, spec: &NetworkSpec) -> Self {
-        Self::PutNetwork {
-            id,
-            name: spec.name.clone(),
-            is_internal: spec.internal,
-            is_encrypted: spec.encrypted,
-        }
+    pub fn put_network(id: NetworkId, spec: &NetworkSpec, uses_esp: bool) -> Self {
+        Self::PutNetwork { id, name: spec.name.clone(), is_internal: spec.internal, is_encrypted: uses_esp }
     }
 }
 
@@ -55,7 +50,7 @@ impl ZoneTable {
     pub(super) fn of(assigned: &NodeAssignment) -> Self {
         let mut table = Self::default();
         for network in assigned.networks.values() {
-            table.apply(ZoneChange::put_network(network.id, &network.spec));
+            table.apply(ZoneChange::put_network(network.id, &network.spec, assigned.uses_esp(network)));
         }
         for endpoint in assigned.endpoints.values() {
             table.put_endpoint(endpoint);

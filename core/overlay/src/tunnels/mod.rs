@@ -73,9 +73,19 @@ impl TunnelTarget {
         self.own.map_or(self.addr, |own| own.reached_at(peer.identity.nat_gateway))
     }
 
-    /// A host with a public address is reached there, even if its session passes a proxy.
+    /// A session can pass a proxy or gateway that the data path does not. So a node that is known to be reached directly stays so, and a
+    /// public gateway does not count while all nodes use private addresses.
     pub fn may_be_behind_nat(&self, seen_at: IpAddr) -> bool {
-        !is_public(self.addr) && seen_at != self.addr && !seen_at.is_loopback()
+        let is_known_direct =
+            self.own.is_some_and(|own| own.identity.addr == self.addr && own.identity.nat_gateway.is_none());
+        let mut others =
+            self.peers.values().map(|peer| peer.outer_addr).chain(self.keyless.values().copied());
+        let is_on_data_path = !is_public(seen_at) || others.any(is_public);
+        !is_known_direct
+            && is_on_data_path
+            && !is_public(self.addr)
+            && seen_at != self.addr
+            && !seen_at.is_loopback()
     }
 }
 

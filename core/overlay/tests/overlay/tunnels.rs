@@ -72,3 +72,13 @@ fn key_of_a_removed_node_is_revoked() {
     let alone = TunnelTarget { peers: BTreeMap::new(), ..target(None, None) };
     assert_eq!(peer_changes(&alone, &roamed(), &BTreeSet::new()), [PeerChange::Remove(KEY)]);
 }
+
+#[test]
+fn gateway_of_the_session_counts_only_if_the_data_path_may_pass_it() {
+    let seen_at = "203.0.113.9".parse().unwrap();
+    let mut joining = TunnelTarget { own: None, ..target(None, None) };
+    assert!(!joining.may_be_behind_nat(seen_at));
+    joining.peers.insert(NodeId::from_random([3; 16]), member("198.51.100.7", None));
+    assert!(joining.may_be_behind_nat(seen_at));
+    assert!(!TunnelTarget { own: target(None, None).own, ..joining }.may_be_behind_nat(seen_at));
+}

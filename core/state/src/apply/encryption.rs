@@ -8,8 +8,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    ClusterSettings, EncryptionPhase, EncryptionSwitch, HostPort, Node, NodeState, Protocol, SettingsChange,
-    TUNNELS_LEVEL, some_of,
+    ClusterSettings, Encryption, EncryptionPhase, EncryptionSwitch, HostPort, Node, NodeState, Protocol,
+    SettingsChange, TUNNELS_LEVEL, some_of,
 };
 
 /// `settings` are those after the change.
@@ -49,11 +49,13 @@ pub fn begin_switch(step: &mut Step<'_>, turns_on: bool) {
     let running_since_ms = step.state.running_switch().map(|running| running.began_ms);
     let began_ms = running_since_ms.unwrap_or(step.wall_ms);
     let switch = EncryptionSwitch { turns_on, is_running: true, began_ms, failure: Vec::new() };
-    if running_since_ms.is_some() {
-        record_switch(step, switch);
-    } else {
-        let phase = step.state.encryption().phase;
-        enter(step, phase.next(turns_on).unwrap_or(phase), switch);
+    let Encryption { phase, step: last_step, .. } = step.state.encryption();
+    match phase.next(turns_on) {
+        _ if running_since_ms.is_some() => record_switch(step, switch),
+        Some(next) => enter(step, next, switch),
+        // The first node of a new cluster has yet to confirm.
+        None if turns_on && last_step == 0 => enter(step, phase, switch),
+        None => record_switch(step, EncryptionSwitch { is_running: false, ..switch }),
     }
 }
 

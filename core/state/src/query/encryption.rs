@@ -47,12 +47,16 @@ pub(crate) fn has_identity(node: &Node, claim: &TunnelIdentity) -> bool {
     node.tunnel_identity().is_some_and(|own| own.addr == claim.addr || own.key == claim.key)
 }
 
-/// The owner of an address gets its packets. A Down node loses its address, because its host may have been reinstalled. Managers have
-/// checked a node's advertised address, but not the one behind its NAT gateway, so that one never takes another node's advertised address.
+/// The owner of an address gets its packets. A Down node loses its address only to its own host, which may have been reinstalled.
+/// Managers have checked a node's advertised address, but not the one behind its NAT gateway, so that one never takes another node's
+/// advertised address.
 fn keeps_identity(owner: &Node, claimant: &Node, claim: &TunnelIdentity) -> bool {
     if owner.id == claimant.id || owner.status.state == NodeState::Disconnected {
         return false;
     }
     let takes_advertised = claim.addr != claimant.data_path_addr && claim.addr == owner.data_path_addr;
-    takes_advertised || (owner.status.state != NodeState::Down && has_identity(owner, claim))
+    let is_same_host = owner.data_path_addr == claimant.data_path_addr
+        && owner.tunnel_identity().is_some_and(|own| own.nat_gateway == claim.nat_gateway);
+    let is_replaced = owner.status.state == NodeState::Down && is_same_host;
+    takes_advertised || (has_identity(owner, claim) && !is_replaced)
 }

@@ -62,6 +62,8 @@ fn addresses_and_edge_nodes_follow_the_switch() {
     report(&mut log, 3, "192.168.0.4", Some("203.0.113.9"));
     assert_eq!(log.state.assigned(&id(1)).peers, before.peers);
     assert_eq!(finish(&mut log), [Prepare, Probe, Send, Require]);
+    log.ask(switch(true));
+    assert_eq!(finish(&mut log), []);
     let assigned = log.state.assigned(&id(1));
     assert_eq!(
         [assigned.peers[&id(2)].data_path_addr, assigned.members[&id(2)].addr.ip()],
@@ -86,7 +88,7 @@ fn failure_turns_back_and_an_outdated_step_does_nothing() {
     assert_eq!(finish(&mut log), [Prepare, Probe, Send, Require]);
     log.ask(switch(false));
     log.ask(Command::AdvanceEncryption(AdvanceEncryption { failure: failure.clone(), ..next_step(&log) }));
-    assert_eq!(finish(&mut log), [Send, Require]);
+    assert_eq!(finish(&mut log), [Require]);
     assert_eq!(log.state.cluster().unwrap().encryption_switch.as_ref().unwrap().failure, failure);
 }
 
@@ -124,6 +126,8 @@ fn tunnel_address_has_one_owner() {
         message: "".into(),
         session: None,
     });
+    assert_eq!(report(&mut log, 2, "172.16.0.2", None), taken(1));
+    log.ask(Command::RegisterNode(RegisterNode { data_path_addr: ip("192.168.0.2"), ..register_node(2, 2) }));
     assert!(report(&mut log, 2, "172.16.0.2", None).identity.is_some());
     assert_eq!(log.state.assigned(&id(0)).tunnel_of(&id(1)), None);
 }

@@ -2,6 +2,7 @@
 
 use crate::access::Authorized;
 use crate::consensus::ProposeFailed;
+use crate::encryption::switch_facts;
 use crate::peers::{epochs, quorum_and_losses};
 use crate::rpc::api::freshness::is_being_demoted;
 use crate::rpc::api::root::{exposure, rotation};
@@ -9,7 +10,6 @@ use crate::rpc::api::service_warnings::cut_off_warning;
 use crate::rpc::failure::unexpected;
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::StackScope;
-use swarm_health::tunnels::SwitchFacts;
 use swarm_identity::{CaDigest, JoinToken, random};
 use swarm_model::{Cluster, Role, SwitchProblem};
 use swarm_proto::{enum_field, v1};
@@ -58,7 +58,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
 }
 
 fn encryption_switch(state: &State) -> Option<v1::EncryptionSwitch> {
-    let facts = SwitchFacts::of(state.cluster()?, state.nodes())?;
+    let facts = switch_facts(state)?;
     let to_wire = |SwitchProblem { what, fix }| v1::SwitchProblem { what, fix };
     Some(v1::EncryptionSwitch {
         is_running: facts.switch.is_running,

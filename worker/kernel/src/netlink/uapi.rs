@@ -54,8 +54,8 @@ pub const GROUP_IPV4_ROUTE: u32 = 7;
 pub const GROUP_IPV4_RULE: u32 = 8;
 pub const GROUP_IPV6_ADDR: u32 = 9;
 pub const GROUP_IPV6_ROUTE: u32 = 11;
-/// `RTNLGRP_IPV4_NETCONF`.
 pub const GROUP_IPV6_RULE: u32 = 19;
+/// `RTNLGRP_IPV4_NETCONF`.
 pub const GROUP_IPV4_SETTINGS: u32 = 24;
 pub const GROUP_NEXT_HOP: u32 = 32;
 /// `NFNLGRP_NFTABLES`.

@@ -108,11 +108,14 @@ impl Assignments {
         if let Assignment::Incremental { changes, .. } = &assignment {
             self.former_callers.note(&held, changes);
         }
+        let used_tunnels = held.settings.encryption.phase.uses_tunnels();
         held.apply(assignment)?;
         self.unsubmitted.lock().note(own_endpoint);
         self.finish_return(&held.settings.lineage);
         match &incremental {
-            Some(Assignment::Incremental { changes, .. }) => self.zones.follow(held.revision, changes),
+            // A zone knows whether its network uses IPsec.
+            _ if used_tunnels != held.settings.encryption.phase.uses_tunnels() => self.zones.reset(&held),
+            Some(Assignment::Incremental { changes, .. }) => self.zones.follow(&held, changes),
             Some(Assignment::Complete(_)) | None => self.zones.reset(&held),
         }
         self.note_unwritten(incremental);

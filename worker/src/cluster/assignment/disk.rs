@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The shortest time between two writes, so that many changes at once cost few writes.
 const PAUSE: Duration = Duration::from_millis(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// How many bytes are written in a second on average. After a quiet time, this many may be written at once. So large files are not written
 /// all the time, and a file that was not written recently need not wait.
 const BYTES_PER_SECOND: u32 = 8 << 20;
@@ -77,6 +78,7 @@ pub(crate) fn keep(
             stopped = tokio::select! {
                 changed = watch.changed() => changed.is_err(),
                 _ = locked.changed() => false,
+                () = tokio::time::sleep(RETRY_PAUSE), if newest != written => false,
                 () = stop.cancelled() => true,
             };
         }

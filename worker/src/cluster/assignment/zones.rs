@@ -28,12 +28,13 @@ impl Zones {
         self.directory.change([DirectoryChange::complete_assignment(assigned)]);
     }
 
-    /// Applies changes. New names are answered only after [`Zones::reveal`]. Removed names are no longer answered.
-    pub(crate) fn follow(&self, revision: Revision, changes: &[Change]) {
+    /// Applies the changes that have led to `assigned`. New names are answered only after [`Zones::reveal`].
+    /// Removed names are no longer answered.
+    pub(crate) fn follow(&self, assigned: &NodeAssignment, changes: &[Change]) {
         let mut unrevealed = self.unrevealed.lock();
         let mut due = Vec::new();
         for change in changes {
-            due.extend(self.translate(change, revision, &mut unrevealed));
+            due.extend(self.translate(change, assigned, &mut unrevealed));
         }
         self.directory.change(due);
     }
@@ -42,17 +43,19 @@ impl Zones {
     fn translate(
         &self,
         change: &Change,
-        revision: Revision,
+        assigned: &NodeAssignment,
         unrevealed: &mut Unrevealed,
     ) -> Option<DirectoryChange> {
         let of_zone = match change {
-            Change::PutNetwork(network) => ZoneChange::put_network(network.id, &network.spec),
+            Change::PutNetwork(network) => {
+                ZoneChange::put_network(network.id, &network.spec, assigned.uses_esp(network))
+            }
             Change::DropNetwork(id) => {
                 unrevealed.retain(|(_, endpoint)| endpoint.network != *id);
                 ZoneChange::DropNetwork(*id)
             }
             Change::PutEndpoint(endpoint) => {
-                unrevealed.push_back((revision, endpoint.clone()));
+                unrevealed.push_back((assigned.revision, endpoint.clone()));
                 // If the endpoint's names are answered already, it can be reached. So its readiness counts at once.
                 ZoneChange::SetReadiness(endpoint.id, endpoint.readiness)
             }
@@ -108,7 +111,7 @@ impl Zones {
     /// Begins to answer the names of an endpoint on a local network. Call it once the endpoint can be reached.
     pub(crate) fn put_local(&self, network: &LocalNetwork, endpoint: &Endpoint) {
         let changes = [
-            ZoneChange::put_network(network.id, &network.spec),
+            ZoneChange::put_network(network.id, &network.spec, false),
             ZoneChange::PutEndpoint(Box::new(endpoint.clone())),
         ];
         self.directory.change(changes.map(DirectoryChange::Local));
@@ -183,19 +186,23 @@ mod tests {
     }
 
     /// The managers do not tell this host of an endpoint that is released while this host is not on the network.
+    fn at(revision: Revision) -> NodeAssignment {
+        NodeAssignment { revision, ..NodeAssignment::default() }
+    }
+
     #[test]
     fn name_is_forgotten_with_its_network() {
         let zones = Zones::default();
         let join = || [Change::PutNetwork(network()), Change::PutEndpoint(endpoint(5, Readiness::Ready))];
-        zones.follow(1, &join());
-        zones.follow(2, &[Change::DropNetwork(network().id)]);
-        zones.follow(3, &join()[..1]);
+        zones.follow(&at(1), &join());
+        zones.follow(&at(2), &[Change::DropNetwork(network().id)]);
+        zones.follow(&at(3), &join()[..1]);
         zones.reveal(3);
         assert_eq!(ask(&zones, "e5"), Vec::<String>::new(), "it was not revealed when the network was left");
-        zones.follow(4, &join());
+        zones.follow(&at(4), &join());
         zones.reveal(4);
         assert_eq!(ask(&zones, "e5"), ["10.0.1.5"]);
-        zones.follow(5, &[Change::DropNetwork(network().id), Change::PutNetwork(network())]);
+        zones.follow(&at(5), &[Change::DropNetwork(network().id), Change::PutNetwork(network())]);
         zones.reveal(5);
         assert_eq!(ask(&zones, "e5"), Vec::<String>::new());
     }
@@ -205,13 +212,13 @@ mod tests {
         let zones = Zones::default();
         let put = |number, readiness| Change::PutEndpoint(endpoint(number, readiness));
         let network = Change::PutNetwork(network());
-        zones.follow(1, &[network, put(5, Readiness::Ready), put(6, Readiness::Ready)]);
+        zones.follow(&at(1), &[network, put(5, Readiness::Ready), put(6, Readiness::Ready)]);
         zones.reveal(1);
-        zones.follow(2, &[put(5, Readiness::Stopping)]);
+        zones.follow(&at(2), &[put(5, Readiness::Stopping)]);
         assert_eq!(ask(&zones, "all"), ["10.0.1.6"]);
         zones.reveal(2);
         assert_eq!(ask(&zones, "all"), ["10.0.1.6"]);
-        zones.follow(3, &[put(5, Readiness::Ready)]);
+        zones.follow(&at(3), &[put(5, Readiness::Ready)]);
         assert_eq!(ask(&zones, "all").len(), 2);
     }
 }
