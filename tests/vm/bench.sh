@@ -8,7 +8,6 @@ cluster 2 iperf3
 # On a real host udev loads this module. Without it the kernel uses generic AES.
 for id in 1 2; do on $id 'modprobe aesni_intel'; done
 ms() { echo $(($(date +%s%N) / 1000000)); }
-sorted() { sort -n | tr '\n' ' ' | awk '{printf "median %s of %d (%s–%s)\n", $(int((NF + 1) / 2)), NF, $1, $NF}'; }
 
 first_ping() { # first_ping NAME OPTION: milliseconds from `network create` to the first answered ping, with the start of both sandboxes
   local began; began=$(ms)

@@ -5,9 +5,6 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"
 . "$(dirname "$0")/frame.sh"
-is() { [ "$1" = "$2" ] || { echo "'$1' instead of '$2'"; return 1; }; } # is FOUND EXPECTED
-above() { [ "$1" -gt "$2" ] || { echo "$1 is not above $2"; return 1; }; }
-none() { is "$(seen "$@")" 0; }
 
 formed() {
   WITHOUT_ESP=3 cluster 3
@@ -53,7 +50,6 @@ right_size() { # An underlay of 1500 bytes carries 1416 (core/overlay/src/mtu.rs
   for id in 1 2; do on $id 'ip link set eth0 mtu 1500'; done
   for id in 1 2; do check "the MTU returns on machine $id" within 10 mtu_of $id s$id 1416; done
 }
-mtu_of() { is "$(inside "$1" "$2" 'ip -o link show eth0' | sed -n 's/.* mtu \([0-9]*\).*/\1/p')" "$3"; }
 
 # Counts datagrams to port 7777 that arrive in the sandboxes s2 and p2.
 count_forged() { for name in s2 p2; do inside 2 $name 'nft "add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in udp dport 7777 counter"'; done; }
@@ -116,8 +112,6 @@ firewalled() { # A firewall that drops ESP is named, and so is nothing else.
   on 2 'nft delete table inet fw'
   check "the finding goes with the firewall's rule" within 30 found ""
 }
-# Nothing serves names outside the cluster here, which is a finding too.
-found() { is "$(on 1 'swarmctl doctor --format "{{.Code}} {{.What}}" 2>/dev/null' | grep -v '^resolver-silent' || true)" "$1"; }
 
 killed() {
   load 300; sleep 2; on 2 'kill -9 $(pidof swarmd)'; sleep 2; daemon 2

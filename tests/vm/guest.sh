@@ -14,7 +14,6 @@ host() { # Starts the daemon on this host, in this shell's namespaces.
   swarmctl attach --network my_net --name guest --tap guest0 >"$WORK/attached"
 }
 printed() { sed -n "s/^$1: *//p" "$WORK/attached"; }
-is() { [ "$1" = "$2" ] || { echo "'$1' instead of '$2'"; return 1; }; }
 
 image; wires; host
 machine 1 guest0 "$(printed MAC)"; up 1; echo "      a guest after $SECONDS s"

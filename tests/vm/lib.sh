@@ -1,4 +1,4 @@
-# Builds and runs small virtual machines with Debian's cloud kernel, because this host's kernel may lack ESP and AES-GCM.
+# Builds and runs small virtual machines with Debian's cloud kernel, because this host's kernel may lack ESP and WireGuard.
 # Sourced by the other scripts, as root.
 #
 #   image [PROGRAM…]    makes the kernel and an initramfs with busybox, iproute2, nftables and these programs
@@ -10,10 +10,10 @@
 # is started again in a network namespace of its own, and all interfaces are made there. The machines end with the script.
 set -eu
 VM_DIR=${VM_DIR:-$(cd "$(dirname "$0")/../.." && pwd)/target/vm}
-PACKAGES="qemu-system-x86:qemu-system-x86_64 busybox-static:busybox iproute2:ip nftables:nft iputils-ping:ping tcpdump:tcpdump dash:dash kmod:modprobe"
+PACKAGES="qemu-system-x86:qemu-system-x86_64 busybox-static:busybox iproute2:ip nftables:nft iputils-ping:ping tcpdump:tcpdump dash:dash kmod:modprobe iperf3:iperf3 wireguard-tools:wg"
 MODULES="virtio_pci virtio_net virtio_rng veth vxlan bridge xfrm_user esp4 esp6 gcm seqiv echainiv ghash_generic ghash_clmulni_intel ctr
   aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress cls_bpf nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet
-  nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_reject_ipv4 nf_conntrack_netlink"
+  nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_reject_ipv4 nf_conntrack_netlink wireguard"
 
 if [ -z "${VM_INSIDE:-}" ]; then VM_INSIDE=1 exec unshare --net --mount -- bash "$0" "$@"; fi
 mkdir -p "$VM_DIR"; WORK=$(mktemp -d "$VM_DIR/run.XXXXXX"); STARTED=""
@@ -132,6 +132,10 @@ capture() {
 captured() { sleep 0.5; kill $TD; wait $TD 2>/dev/null || true; }
 seen() { tcpdump --count -n -r "$WORK/wire.pcap" "$@" 2>/dev/null | cut -d' ' -f1; }
 not() { ! "$@"; }
+is() { [ "$1" = "$2" ] || { echo "'$1' instead of '$2'"; return 1; }; } # is FOUND EXPECTED
+above() { [ "$1" -gt "$2" ] || { echo "$1 is not above $2"; return 1; }; }
+none() { is "$(seen "$@")" 0; }
+sorted() { sort -n | tr '\n' ' ' | awk '{printf "median %s of %d (%s–%s)\n", $(int((NF + 1) / 2)), NF, $1, $NF}'; }
 
 check() { # check WHAT COMMAND…: the command must succeed
   local what=$1; shift

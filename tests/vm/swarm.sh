@@ -5,8 +5,8 @@ MEM=${MEM:-768}
 # Loads the modules that networks need, and hides all others. So the kernel cannot encrypt until they are moved back.
 HIDE='modprobe -a vxlan veth bridge nf_tables nft_masq nft_chain_nat nft_ct nft_objref nf_conntrack nft_meta_bridge; mv /lib/modules /lib/hidden'
 
-daemon() { # daemon ID: starts swarmd. Its log is /run/swarmd.log in the machine
-  on "$1" 'SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir setsid swarmd </dev/null >>/run/swarmd.log 2>&1 &
+daemon() { # daemon ID: starts swarmd with DAEMON_FLAGS. Its log is /run/swarmd.log in the machine
+  on "$1" 'SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir setsid swarmd '"${DAEMON_FLAGS:-}"' </dev/null >>/run/swarmd.log 2>&1 &
     n=0; until swarmctl info >/dev/null 2>&1; do n=$((n + 1)); [ $n -lt 100 ] || { tail -n 20 /run/swarmd.log; exit 1; }; sleep 0.2; done'
 }
 
@@ -34,6 +34,9 @@ inside() { on "$1" "swarmctl exec $2 -- $3"; } # inside ID NAME 'COMMAND'
 pings() { inside "$1" "$2" "ping -q -c ${4:-3} -i 0.2 -W 2 $3"; } # pings ID NAME OTHER [COUNT]
 address() { inside "$1" "$2" 'ip -4 -o addr show eth0' | sed -n 's/.* inet \([0-9.]*\).*/\1/p'; }
 mac() { inside "$1" "$2" 'ip -o link show eth0' | sed -n 's/.*ether \([0-9a-f:]*\).*/\1/p'; }
+mtu_of() { is "$(inside "$1" "$2" 'ip -o link show eth0' | sed -n 's/.* mtu \([0-9]*\).*/\1/p')" "$3"; }
+# Nothing serves names outside the cluster here, which is a finding too.
+found() { is "$(on 1 'swarmctl doctor --format "{{.Code}} {{.What}}" 2>/dev/null' | grep -v '^resolver-silent' || true)" "$1"; }
 vni() { on 1 "swarmctl network inspect --format '{{.VNI}}' $1" | tr -dc 0-9; }
 encrypts() { # encrypts ID PEER…: `info` shows verified encryption with these machines
   local id=$1 said peer; shift; said=$(on "$id" 'swarmctl info')
