@@ -3,7 +3,7 @@
 # slow for Docker, so sandboxes send the requests. One network uses IPsec while the switch is off.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"
-DAEMON_FLAGS='--election-timeout 2s'
+export DAEMON_FLAGS='--election-timeout 2s'
 
 formed() {
   cluster 3

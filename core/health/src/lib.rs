@@ -47,6 +47,7 @@ mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+mod tunnel_codes;
 pub mod tunnels;
 mod two_managers;
 

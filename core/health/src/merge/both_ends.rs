@@ -8,7 +8,7 @@ use super::fixes::join_fixes;
 use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, LOSS, ROUTE, SILENT};
 use crate::encryption::ESP_LOST;
-use crate::tunnels::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_LOST, TUNNEL_UNANSWERED};
+use crate::tunnel_codes::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, NodeRef};
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -4,7 +4,7 @@ use crate::control_ports::{GOSSIP_LOST, GOSSIP_SILENT, MANAGER_PORT};
 use crate::data_path::{ADDRESS, ANSWERS_LOST, DROPPED_HERE, ROUTE, SETTING, SILENT};
 use crate::engine_network::DOCKER_SUBNET_OVERLAP;
 use crate::host::{DUPLICATE_ADDRESS, SUBNET_OVERLAP, TRANSLATED};
-use crate::tunnels::{TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
+use crate::tunnel_codes::{TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, Severity};
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -2,18 +2,13 @@
 
 use crate::commands::{Traffic, accept_tunnel, turn_encryption_on};
 use crate::firewall::{accept, accept_both_ways, join};
+use crate::tunnel_codes::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, NodeRef, Severity, encrypted_lost};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use swarm_model::{Cluster, GOSSIP_PORT, Node, NodeState, PathFault, TUNNEL_DEVICE, is_public, some_of};
-
-pub(crate) const TUNNEL_DOWN: &str = "tunnel-down";
-pub(crate) const TUNNEL_LOST: &str = "tunnel-lost";
-pub(crate) const TUNNEL_BLOCKED: &str = "tunnel-blocked";
-pub(crate) const TUNNEL_UNANSWERED: &str = "tunnel-unanswered";
-pub(crate) const TUNNEL_APART: &str = "tunnel-apart";
 
 pub struct PathEnd {
     pub node: NodeRef,
@@ -139,7 +134,7 @@ pub(super) fn unconfirmed(node: &NodeRef) -> Finding {
         node,
         "",
         what,
-        "Start swarmd there, or remove the node. If swarmd runs, see `swarmctl doctor`.".into(),
+        "Start swarmd there, or remove the node. If swarmd runs, check its log.".into(),
     )
 }
 

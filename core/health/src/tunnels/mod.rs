@@ -8,7 +8,6 @@ mod switch;
 mod tests;
 
 pub use findings::{PathEnd, TunnelPath, encryption_note, identity_taken, no_device};
-pub(crate) use findings::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
 pub use frame::{ETHERTYPE, Probe, ProbeRoute};
 pub use probes::{PeerProbes, ROUND_MS, TunnelState};
 pub use switch::{SwitchFacts, SwitchVerdict, SwitchWatch};
