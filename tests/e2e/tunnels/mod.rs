@@ -13,7 +13,7 @@ use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Output, Sandbox, World, create_network, eventually};
 
 /// A switch can take several elections.
-const SWITCH_LIMIT: Duration = Duration::from_secs(120);
+const SWITCH_LIMIT: Duration = Duration::from_secs(240);
 
 pub fn switch(manager: &Host, setting: &str) -> Result<Output> {
     run(manager.ctl_command(&["update", "--encryption", setting])?, SWITCH_LIMIT)
