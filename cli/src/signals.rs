@@ -1,6 +1,6 @@
 //! Receives the signals that would terminate this program.
 
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use nix::sys::signal::Signal;
 use std::fs::File;
 use tokio::signal::unix::{self, SignalKind};
@@ -48,6 +48,20 @@ impl Signals {
             _ = receive(self.hup.as_mut()) => Signal::SIGHUP,
         }
     }
+}
+
+/// After a signal, `explain` says what becomes of the work.
+pub async fn interruptible(
+    work: impl Future<Output = Result<(), CliError>>,
+    explain: impl FnOnce(),
+) -> Result<(), CliError> {
+    let mut signals = Signals::catch_unless_ignored()?;
+    tokio::select! {
+        biased;
+        _ = signals.next() => explain(),
+        result = Box::pin(work) => return result,
+    }
+    Err(CliError::Ended(exit::INTERRUPTED))
 }
 
 fn bit(kind: SignalKind) -> u64 {

@@ -38,7 +38,7 @@ impl v1::ClusterSettings {
 impl From<model::TunnelIdentity> for v1::TunnelIdentity {
     fn from(identity: model::TunnelIdentity) -> Self {
         Self {
-            key: identity.key.0.to_vec(),
+            public_key: identity.key.0.to_vec(),
             addr: identity.addr.to_string(),
             nat_gateway: identity.nat_gateway.map(|ip| ip.to_string()).unwrap_or_default(),
         }
@@ -50,10 +50,10 @@ impl TryFrom<v1::TunnelIdentity> for model::TunnelIdentity {
 
     fn try_from(wire: v1::TunnelIdentity) -> Result<Self, ConvertError> {
         let key = wire
-            .key
+            .public_key
             .as_slice()
             .try_into()
-            .map_err(|_| ConvertError::new("key", &wire.key.len(), "32 bytes"))?;
+            .map_err(|_| ConvertError::new("public_key", &wire.public_key.len(), "32 bytes"))?;
         Ok(Self {
             key: model::TunnelKey(key),
             addr: parse("addr", &wire.addr, IP)?,
@@ -64,7 +64,11 @@ impl TryFrom<v1::TunnelIdentity> for model::TunnelIdentity {
 
 impl From<&model::MemberTunnel> for v1::MemberTunnel {
     fn from(tunnel: &model::MemberTunnel) -> Self {
-        Self { identity: Some(tunnel.identity.into()), outer_addr: tunnel.outer_addr.to_string() }
+        Self {
+            identity: Some(tunnel.identity.into()),
+            outer_addr: tunnel.outer_addr.to_string(),
+            control_addr: tunnel.control_addr.to_string(),
+        }
     }
 }
 
@@ -75,6 +79,7 @@ impl TryFrom<v1::MemberTunnel> for model::MemberTunnel {
         Ok(Self {
             identity: inner("identity", wire.identity)?,
             outer_addr: parse("outer_addr", &wire.outer_addr, IP)?,
+            control_addr: parse("control_addr", &wire.control_addr, IP)?,
         })
     }
 }

@@ -36,7 +36,7 @@ pub trait WireEnum: Sized + TryFrom<Self::Wire> {
 
 wire_enums! {
     EncryptionPhase { Off, Prepare, Probe, Send, Require, ProbeClear } expected "a phase of encryption",
-    PathFault { Lost, Blocked, Unanswered, Apart, ClearLost, EspLost } expected "a fault of a path",
+    PathFault { Lost, Blocked, Unanswered, Apart, ClearLost, EspLost, GossipLost } expected "a fault of a path",
     StepKind { Provide, Deploy, Prepare, Keep, Remove, Prune } expected "a kind of step",
     Until { Migrated, Started, Converged, Promoted, Finished } expected "a condition",
     GroupRollback { Asks, Follows, Never } expected "asks, follows or never",

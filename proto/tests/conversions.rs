@@ -265,11 +265,12 @@ fn role() -> impl Strategy<Value = Role> {
 fn member() -> impl Strategy<Value = Member> {
     let target = (text(), any::<IpAddr>())
         .prop_map(|(hostname, data_path_addr)| PathTarget { hostname, data_path_addr });
-    let tunnel = any::<([u8; 32], IpAddr, Option<IpAddr>, IpAddr)>().prop_map(
-        |(key, addr, nat_gateway, outer_addr)| {
+    let tunnel = any::<([u8; 32], IpAddr, Option<IpAddr>, IpAddr, IpAddr)>().prop_map(
+        |(key, addr, nat_gateway, outer_addr, control_addr)| {
             Box::new(MemberTunnel {
                 identity: TunnelIdentity { key: TunnelKey(key), addr, nat_gateway },
                 outer_addr,
+                control_addr,
             })
         },
     );

@@ -105,11 +105,11 @@ pub struct SwitchProblem {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TunnelKey(pub [u8; 32]);
 
-/// What other nodes need for a tunnel to a node.
+/// A node's end of its tunnels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelIdentity {
     pub key: TunnelKey,
-    /// Its address inside the tunnels: the data path address before any translation. Unique in the cluster.
+    /// The address inside the tunnels: the data path address before any translation. Unique in the cluster.
     pub addr: IpAddr,
     /// The address at which managers see it, if it is behind a NAT gateway that it has not advertised.
     pub nat_gateway: Option<IpAddr>,
@@ -121,10 +121,12 @@ pub struct MemberTunnel {
     pub identity: TunnelIdentity,
     /// The data path address that it advertises.
     pub outer_addr: IpAddr,
+    /// The address at which it gossips without the tunnels.
+    pub control_addr: IpAddr,
 }
 
 impl MemberTunnel {
-    /// Its address for a node behind this gateway, or behind none. Two nodes behind NAT can only meet in a private network.
+    /// The member's address for a node behind this gateway, or behind none. Two nodes behind NAT can only meet in a private network.
     pub fn reached_at(&self, from_gateway: Option<IpAddr>) -> IpAddr {
         let is_usable =
             |gateway: &IpAddr| from_gateway.is_none() && gateway.is_ipv4() == self.outer_addr.is_ipv4();
@@ -158,7 +160,7 @@ impl NodeTunnel {
 pub enum TunnelFault {
     /// The node cannot set up WireGuard, for this reason.
     NoDevice(String),
-    /// Its encrypted networks cannot return to IPsec, for this reason.
+    /// The node's encrypted networks cannot return to IPsec, for this reason.
     NoEsp(String),
     /// This other node has the same address or key.
     IdentityTaken(NodeId),
@@ -178,6 +180,8 @@ pub enum PathFault {
     Apart,
     /// The tunnel works, but VXLAN outside it does not.
     ClearLost,
+    /// The tunnel works, but gossip outside it does not.
+    GossipLost,
     /// The tunnel works, but IPsec does not.
     EspLost,
 }

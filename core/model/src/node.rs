@@ -1,7 +1,7 @@
 //! The record of a node. It is written when the node is admitted. The comment on each field says who changes the field later. A
 //! recovery of the cluster may change fields too.
 
-use crate::{Engine, Incarnation, Labels, NodeId, NodeTunnel, TunnelIdentity};
+use crate::{Engine, Incarnation, Labels, MemberTunnel, NodeId, NodeTunnel, TunnelIdentity};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -70,6 +70,11 @@ pub struct Node {
 impl Node {
     pub fn tunnel_identity(&self) -> Option<TunnelIdentity> {
         self.tunnel.as_ref()?.identity
+    }
+
+    pub fn member_tunnel(&self) -> Option<MemberTunnel> {
+        let identity = self.tunnel_identity()?;
+        Some(MemberTunnel { identity, outer_addr: self.data_path_addr, control_addr: self.addr })
     }
 
     /// True if it is behind NAT and advertises no outer address at all, so that clients cannot reach it.

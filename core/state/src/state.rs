@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
 use swarm_model::{
-    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, Member, MemberTunnel, Network, NetworkId, Node,
-    NodeId, NodeState, PathTarget, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision, SecretOrConfig,
+    DATA_PATH_LEVEL, EdgeAssignment, Endpoint, EndpointId, Member, Network, NetworkId, Node, NodeId,
+    NodeState, PathTarget, REACHABILITY_LEVEL, READINESS_LEVEL, Readiness, Revision, SecretOrConfig,
     SecretOrConfigId, Service, ServiceId, Slot, SlotId, Task, TaskId, VirtualAddress, Volume,
 };
 
@@ -381,9 +381,7 @@ impl State {
             addr,
             path_target,
             is_cut_off: node.is_cut_off,
-            tunnel: node
-                .tunnel_identity()
-                .map(|identity| Box::new(MemberTunnel { identity, outer_addr: node.data_path_addr })),
+            tunnel: node.member_tunnel().map(Box::new),
         })
     }
 }

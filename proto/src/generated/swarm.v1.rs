@@ -36,9 +36,8 @@ pub struct SwitchProblem {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TunnelIdentity {
-    /// public
     #[prost(bytes = "vec", tag = "1")]
-    pub key: ::prost::alloc::vec::Vec<u8>,
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
     /// inside the tunnels
     #[prost(string, tag = "2")]
     pub addr: ::prost::alloc::string::String,
@@ -52,6 +51,8 @@ pub struct MemberTunnel {
     pub identity: ::core::option::Option<TunnelIdentity>,
     #[prost(string, tag = "2")]
     pub outer_addr: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub control_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TunnelReport {
@@ -144,6 +145,7 @@ pub enum PathFault {
     Apart = 4,
     ClearLost = 5,
     EspLost = 6,
+    GossipLost = 7,
 }
 impl PathFault {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -159,6 +161,7 @@ impl PathFault {
             Self::Apart => "PATH_FAULT_APART",
             Self::ClearLost => "PATH_FAULT_CLEAR_LOST",
             Self::EspLost => "PATH_FAULT_ESP_LOST",
+            Self::GossipLost => "PATH_FAULT_GOSSIP_LOST",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -171,6 +174,7 @@ impl PathFault {
             "PATH_FAULT_APART" => Some(Self::Apart),
             "PATH_FAULT_CLEAR_LOST" => Some(Self::ClearLost),
             "PATH_FAULT_ESP_LOST" => Some(Self::EspLost),
+            "PATH_FAULT_GOSSIP_LOST" => Some(Self::GossipLost),
             _ => None,
         }
     }

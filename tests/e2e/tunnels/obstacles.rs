@@ -52,6 +52,11 @@ mod slow {
             ensure!(encryption_state(h1)? == "on");
             reach_each_other(&all)?;
             eventually("two ports are enough", || ensure_healthy(h1))?;
+            filter_wire(w, "udp dport 7946 drop")?;
+            switch(h1, "off")?
+                .refused_naming(&[code::FAILED], &["stays on", "(UDP 7946) between h1 and h2"])?;
+            let examined = h1.ctl("doctor")?.to_string();
+            ensure!(examined.contains("turn encryption off failed"), "{examined}");
 
             filter_wire(w, "udp dport 4790 drop")?;
             only_finding(h1, "tunnel-lost")?;

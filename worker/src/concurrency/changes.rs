@@ -6,7 +6,9 @@ use tokio::sync::watch;
 pub(crate) fn send_if_changed<T: Clone + PartialEq>(sender: &watch::Sender<T>, value: &T) {
     sender.send_if_modified(|current| {
         let changed = *current != *value;
-        current.clone_from(value);
+        if changed {
+            current.clone_from(value);
+        }
         changed
     });
 }

@@ -1,4 +1,4 @@
-//! What the task that keeps the WireGuard tunnels shares with the rest of the worker.
+//! Connects the task that keeps the WireGuard tunnels with the rest of the worker.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

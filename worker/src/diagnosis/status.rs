@@ -123,7 +123,9 @@ fn tunnels(host: &WorkerContext) -> Vec<Tunnel> {
     let name =
         |node: &NodeId| host.cluster.assignments.read(|assigned| Some(path_target(assigned, node)?.hostname));
     let tunnel = |(node, state)| Tunnel { hostname: name(&node).unwrap_or_default(), node, state };
-    states.into_iter().map(tunnel).collect()
+    let mut tunnels: Vec<Tunnel> = states.into_iter().map(tunnel).collect();
+    tunnels.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    tunnels
 }
 
 /// `info` has one list for both kinds of encryption. WireGuard has no key generations.

@@ -2,7 +2,7 @@
 //!
 //! The bridge's settings are stored, because after a reboot the engine starts containers before its API responds.
 
-use super::other_firewalls::{READ_BYTES, discard_pending};
+use super::other_firewalls::READ_BYTES;
 use crate::context::WorkerContext;
 use std::io;
 use std::path::Path;
@@ -98,7 +98,7 @@ impl KernelChanges {
 
     fn discard(&mut self) {
         for socket in [&self.links, &self.rules] {
-            discard_pending(socket.get_ref(), &mut self.buffer);
+            socket.get_ref().discard_pending();
         }
     }
 

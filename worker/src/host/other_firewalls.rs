@@ -23,9 +23,7 @@ const SETTLE: Duration = Duration::from_millis(200);
 const PACE: Duration = Duration::from_secs(1);
 /// The time until the next check if nothing changes.
 const AUDIT: Duration = Duration::from_secs(30);
-pub(crate) const READ_BYTES: usize = 16 * 1024;
-/// The maximum number of notifications that are skipped before one check.
-const MAX_DISCARDED: usize = 65_536;
+pub(super) const READ_BYTES: usize = 16 * 1024;
 
 pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) {
     let rule_events = match EventSocket::for_rules().and_then(EventSocket::into_async) {
@@ -52,15 +50,7 @@ pub(crate) async fn keep_open(kernel: Arc<HostKernel>, stop: CancellationToken) 
         tokio::time::sleep_until((Instant::now() + SETTLE).max(checked_at + PACE)).await;
         // The check that follows covers everything that has been reported until now. So these notifications are skipped.
         for socket in [&rule_events, &setting_events] {
-            discard_pending(socket.get_ref(), &mut buffer);
-        }
-    }
-}
-
-pub(crate) fn discard_pending(socket: &EventSocket, buffer: &mut [u8]) {
-    for _ in 0..MAX_DISCARDED {
-        if socket.discard(buffer).is_err() {
-            break;
+            socket.get_ref().discard_pending();
         }
     }
 }

@@ -10,7 +10,6 @@ use crate::concurrency::changes::send_if_changed;
 use crate::context::WorkerContext;
 use crate::context::health_board::{Check, Due};
 use crate::context::tunnel_board::{TunnelStatus, WantedTunnels};
-use crate::host::other_firewalls::{READ_BYTES, discard_pending};
 use pass::PassResult;
 use prober::Prober;
 use std::sync::Arc;
@@ -94,6 +93,9 @@ impl Keeper {
                 due = self.check.due(pause) => if due == Due::Examination {
                     self.prober.tunnels.examine();
                 },
+                probes = self.host.cluster.liveness.contacts.port_probes() => for probe in probes {
+                    self.prober.handle(probe);
+                },
             }
         }
     }
@@ -117,7 +119,7 @@ impl Keeper {
 
     async fn run_pass(&mut self) {
         if let Some(socket) = &self.kernel_changes {
-            discard_pending(socket, &mut vec![0; READ_BYTES]);
+            socket.discard_pending();
         }
         let result =
             pass::run(&self.host, &self.target, &self.last_pass, self.prober.tunnels.unreachable()).await;

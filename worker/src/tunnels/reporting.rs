@@ -60,6 +60,7 @@ impl Reading<'_> {
         let paths = PathStates {
             tunnels: &self.prober.tunnels.states(),
             clear: &self.prober.clear.states(),
+            gossip: &self.prober.gossip.states(),
             without_esp: &self.peers_without_esp(),
         };
         report.faults.extend(paths.faults(phase)?);

@@ -104,12 +104,15 @@ async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Cl
     report::all(
         join_all(plan.hosts.keys().map(|position| install_wireguard(fleet, *position, plan, network))).await,
     )?;
-    let encryption = on_or_off(network.is_encrypted(&plan.staying));
+    let is_encrypted = network.is_encrypted(&plan.staying);
+    let encryption = on_or_off(is_encrypted);
+    // The packages of older releases lack the flag.
+    let flag = is_encrypted.then_some("--encryption=on");
     for (position, _, address) in entering(plan, network, Entry::Found) {
         let (host, session) = fleet.at(position)?;
         progress(host.name(), format!("create the cluster at {address}, with encryption {encryption}"));
         session
-            .run(&["ctl", "init", "--encryption", encryption, "--advertise-addr", &address.to_string()])
+            .run(&[&["ctl", "init", "--advertise-addr", &address.to_string()], flag.as_slice()].concat())
             .await?;
         fleet.refresh().await?;
         fleet.identify_cluster()?;

@@ -3,6 +3,7 @@
 use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::render::words::{encryption_progress, on_or_off};
+use crate::signals::interruptible;
 use crate::stdio::{print_warnings, say};
 use crate::verbs::poller::Poller;
 use std::time::Duration;
@@ -22,7 +23,11 @@ pub async fn confirm(client: &Client) -> Result<(), CliError> {
 
 /// `first_step` is from the response to the request. After a failover, a manager may still show an earlier switch.
 pub async fn wait(client: &Client, turns_on: bool, first_step: Revision) -> Result<(), CliError> {
-    follow(client, turns_on, first_step, None).await
+    interruptible(follow(client, turns_on, first_step, None), say_continues).await
+}
+
+fn say_continues() {
+    say("note: the switch continues without this command; `swarmctl doctor` shows its result");
 }
 
 async fn follow(
@@ -52,7 +57,7 @@ async fn follow(
                 .with_help("the switch continues in the background; `swarmctl doctor` checks these nodes"));
         }
         if poller.waited() > NAME_NODES_AFTER && !switch.awaited.is_empty() && nodes != shown_nodes {
-            say(&format!("encryption: {nodes}"));
+            say(&format!("encryption: {nodes}; a stopped daemon has two minutes to return"));
             shown_nodes = nodes;
         }
         poller.pause().await;

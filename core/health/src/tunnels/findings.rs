@@ -1,7 +1,7 @@
 //! The texts about tunnels, for `doctor` and for a switch that fails.
 
 use crate::commands::{Traffic, accept_tunnel, turn_encryption_on};
-use crate::firewall::{accept, accept_both_ways, join};
+use crate::firewall::{accept, accept_both_ways};
 use crate::tunnel_codes::{TUNNEL_APART, TUNNEL_BLOCKED, TUNNEL_DOWN, TUNNEL_LOST, TUNNEL_UNANSWERED};
 use crate::{Finding, NodeRef, Severity, encrypted_lost};
 use alloc::format;
@@ -58,11 +58,13 @@ impl TunnelPath {
             ),
             PathFault::ClearLost => (
                 TUNNEL_LOST,
-                format!(
-                    "Without the tunnel, VXLAN packets (UDP {data_path_port}) between {both} are lost. Gossip needs UDP and TCP {GOSSIP_PORT} too."
-                ),
-                join(&[&open(Traffic::Udp(data_path_port)), &open(Traffic::UdpAndTcp(GOSSIP_PORT))])
-                    .unwrap_or_default(),
+                format!("Without the tunnel, VXLAN packets (UDP {data_path_port}) between {both} are lost."),
+                open(Traffic::Udp(data_path_port)),
+            ),
+            PathFault::GossipLost => (
+                TUNNEL_LOST,
+                format!("Without the tunnel, gossip packets (UDP {GOSSIP_PORT}) between {both} are lost."),
+                open(Traffic::UdpAndTcp(GOSSIP_PORT)),
             ),
             PathFault::EspLost => {
                 return encrypted_lost(
@@ -76,6 +78,7 @@ impl TunnelPath {
         let severity = if fault == PathFault::Apart { Severity::Risk } else { Severity::Broken };
         Finding {
             other: Some(self.there.node.clone()),
+            object: if fault == PathFault::GossipLost { "gossip".into() } else { String::new() },
             what,
             breaks: format!("Containers on {both} cannot reach each other."),
             fix,
@@ -136,6 +139,13 @@ pub(super) fn unconfirmed(node: &NodeRef) -> Finding {
         what,
         "Start swarmd there, or remove the node. If swarmd runs, check its log.".into(),
     )
+}
+
+/// The command that began the switch may not have stayed for its result.
+pub fn failed_switch_note(cluster: &Cluster) -> Option<String> {
+    let switch = cluster.encryption_switch.as_ref()?;
+    let asked = if switch.turns_on { "off" } else { "on" };
+    Some(format!("The last attempt to turn encryption {asked} failed: {}", switch.failure.first()?.what))
 }
 
 /// Says whether traffic is encrypted, unless it stays between private addresses in clear text.

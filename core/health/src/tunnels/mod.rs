@@ -7,9 +7,9 @@ mod switch;
 #[cfg(test)]
 mod tests;
 
-pub use findings::{PathEnd, TunnelPath, encryption_note, identity_taken, no_device};
+pub use findings::{PathEnd, TunnelPath, encryption_note, failed_switch_note, identity_taken, no_device};
 pub use frame::{ETHERTYPE, Probe, ProbeRoute};
-pub use probes::{PeerProbes, ROUND_MS, TunnelState};
+pub use probes::{PeerPlace, PeerProbes, ROUND_MS, TunnelState};
 pub use switch::{SwitchFacts, SwitchVerdict, SwitchWatch};
 
 use crate::Finding;
@@ -34,6 +34,7 @@ pub fn is_superseded(finding: &Finding, states: &BTreeMap<NodeId, TunnelState>) 
 pub struct PathStates<'a> {
     pub tunnels: &'a BTreeMap<NodeId, TunnelState>,
     pub clear: &'a BTreeMap<NodeId, TunnelState>,
+    pub gossip: &'a BTreeMap<NodeId, TunnelState>,
     /// The peers on its encrypted networks for which IPsec is not verified.
     pub without_esp: &'a BTreeSet<NodeId>,
 }
@@ -50,23 +51,37 @@ impl PathStates<'_> {
 
     /// The paths that the next phase would break. `None` while probes are undecided.
     pub fn faults(&self, phase: EncryptionPhase) -> Option<Vec<TunnelFault>> {
-        use EncryptionPhase::{Probe, ProbeClear};
-        use TunnelState::{Connected, Connecting, Failed};
         let mut faults = Vec::new();
         for (node, tunnel) in self.tunnels {
-            let fault = match (phase, *tunnel, self.clear.get(node)) {
-                (Probe | ProbeClear, Connecting, _) => return None,
-                (Probe, Failed(PathFault::Apart), Some(Failed(_))) => continue,
-                (Probe, Failed(PathFault::Apart), Some(Connected)) => PathFault::Lost,
-                (Probe, Failed(PathFault::Apart), _) => return None,
-                (Probe, Failed(fault), _) => fault,
-                (ProbeClear, Connected, None | Some(Connecting)) => return None,
-                (ProbeClear, Connected, Some(Failed(_))) => PathFault::ClearLost,
-                (ProbeClear, Connected, _) if self.without_esp.contains(node) => PathFault::EspLost,
+            let found = match (phase, *tunnel) {
+                (EncryptionPhase::Probe | EncryptionPhase::ProbeClear, TunnelState::Connecting) => {
+                    return None;
+                }
+                (EncryptionPhase::Probe, TunnelState::Failed(PathFault::Apart)) => {
+                    Vec::from_iter(works(self.clear, node)?.then_some(PathFault::Lost))
+                }
+                (EncryptionPhase::Probe, TunnelState::Failed(fault)) => Vec::from([fault]),
+                (EncryptionPhase::ProbeClear, TunnelState::Connected) => self.faults_without_tunnel(node)?,
                 _ => continue,
             };
-            faults.push(TunnelFault::Path(*node, fault));
+            faults.extend(found.into_iter().map(|fault| TunnelFault::Path(*node, fault)));
         }
         Some(faults)
     }
+
+    fn faults_without_tunnel(&self, node: &NodeId) -> Option<Vec<PathFault>> {
+        let has_vxlan = works(self.clear, node)?;
+        let faults = [
+            (!has_vxlan).then_some(PathFault::ClearLost),
+            (!works(self.gossip, node)?).then_some(PathFault::GossipLost),
+            (has_vxlan && self.without_esp.contains(node)).then_some(PathFault::EspLost),
+        ];
+        Some(faults.into_iter().flatten().collect())
+    }
+}
+
+/// `None` while the probes on this route are undecided.
+fn works(route: &BTreeMap<NodeId, TunnelState>, node: &NodeId) -> Option<bool> {
+    let state = route.get(node).filter(|state| **state != TunnelState::Connecting)?;
+    Some(*state == TunnelState::Connected)
 }

@@ -5,6 +5,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use swarm_model::{MacAddr, NodeId, PathFault, mac_for_id};
 
 pub const ROUND_MS: u64 = 500;
@@ -32,6 +33,26 @@ pub enum TunnelState {
     Failed(PathFault),
 }
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PeerPlace {
+    #[default]
+    Reachable,
+    /// Only the peer can open the tunnel. If this host has rebooted, the peer needs some time to notice that.
+    BehindNat,
+    /// This host is behind another NAT gateway.
+    Apart,
+}
+
+impl PeerPlace {
+    pub fn of(own_gateway: Option<IpAddr>, peer_gateway: Option<IpAddr>) -> Self {
+        match (own_gateway, peer_gateway) {
+            (None, Some(_)) => Self::BehindNat,
+            (Some(own), Some(other)) if own != other => Self::Apart,
+            _ => Self::Reachable,
+        }
+    }
+}
+
 /// The probes of all peers on one route.
 #[derive(Debug, Default)]
 pub struct PeerProbes {
@@ -44,7 +65,7 @@ pub struct PeerProbes {
 /// All times are rounds.
 #[derive(Debug, Default)]
 struct Peer {
-    may_be_apart: bool,
+    place: PeerPlace,
     has_answered: bool,
     due_at: u64,
     /// The first probe that has no answer.
@@ -57,11 +78,10 @@ struct Peer {
 }
 
 impl PeerProbes {
-    /// Sets the peers, each with whether it is behind another NAT gateway than this host.
-    pub fn follow(&mut self, peers: &BTreeMap<NodeId, bool>) {
+    pub fn follow(&mut self, peers: &BTreeMap<NodeId, PeerPlace>) {
         self.peers.retain(|node, _| peers.contains_key(node));
-        for (node, may_be_apart) in peers {
-            self.peers.entry(*node).or_default().may_be_apart = *may_be_apart;
+        for (node, place) in peers {
+            self.peers.entry(*node).or_default().place = *place;
         }
         self.by_mac = peers.keys().map(|node| (mac_for_id(*node), *node)).collect();
     }
@@ -99,7 +119,7 @@ impl PeerProbes {
             peer.due_at = self.round + idle;
             return Some(node);
         }
-        // Its daemon is back, and has had no chance to answer.
+        // The peer's daemon is back, and has had no chance to answer.
         if peer.waited(self.round) > 0 && !peer.is_heard(self.round, idle) {
             peer.waiting_since = Some(self.round);
             peer.due_at = self.round;
@@ -148,7 +168,7 @@ impl PeerProbes {
             PathFault::Unanswered
         } else if has_received && !peer.is_silent(self.round) {
             PathFault::Blocked
-        } else if peer.may_be_apart {
+        } else if peer.place == PeerPlace::Apart {
             PathFault::Apart
         } else {
             PathFault::Lost
@@ -162,7 +182,7 @@ impl PeerProbes {
 
     fn is_unreachable(&self, peer: &Peer) -> bool {
         if peer.waited(self.round) < FAULT_ROUNDS {
-            return peer.may_be_apart && !peer.has_answered && !peer.has_session;
+            return peer.place != PeerPlace::Reachable && !peer.has_answered && !peer.has_session;
         }
         peer.is_heard(self.round, self.idle_rounds()) || peer.is_silent(self.round)
     }

@@ -1,17 +1,18 @@
 //! Decides when a switch of encryption enters its next phase, and when it is given up.
 //!
-//! Containers outlive their daemon, and keep the phase that it had. So the switch also waits for a node that has just gone down, and
-//! gives up instead of cutting it off while it still can. A new leader only begins the waits again.
+//! Containers outlive their daemon, and keep the phase that it had. So the switch also waits for a node that has just gone down, unless
+//! its host is dead, and gives up instead of cutting it off while it still can. A new leader only begins the waits again.
 
 use super::findings::{PathEnd, TunnelPath, identity_taken, needs_tunnel, no_device, no_esp, unconfirmed};
+use crate::tunnel_codes::TUNNEL_LOST;
 use crate::{Finding, NodeRef, merge};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    ClusterSettings, EncryptionPhase, EncryptionSwitch, MemberTunnel, Node, NodeId, NodeState, PathFault,
-    Revision, SwitchProblem, TunnelFault, some_of,
+    ClusterSettings, EncryptionPhase, EncryptionSwitch, Node, NodeId, NodeState, PathFault, Revision,
+    SwitchProblem, TunnelFault, some_of,
 };
 
 /// How long the switch waits for a node.
@@ -103,6 +104,7 @@ impl<'a> SwitchFacts<'a> {
         match node.status.state {
             NodeState::Ready | NodeState::Unknown => true,
             NodeState::Down if self.unattended.contains(&node.id) => true,
+            NodeState::Down if has_lost_containers(node) => false,
             NodeState::Down => {
                 let grace_ms = if node.announced_stop { NODE_WAIT_MS } else { 0 };
                 node.status.since_ms.saturating_add(grace_ms) >= self.switch.began_ms
@@ -115,7 +117,11 @@ impl<'a> SwitchFacts<'a> {
         node.tunnel.as_ref().is_some_and(|tunnel| tunnel.step == self.settings.encryption.step)
     }
 
-    pub fn awaited(&self) -> impl Iterator<Item = &'a Node> {
+    pub fn awaited_names(&self) -> Vec<String> {
+        sorted_names(self.awaited())
+    }
+
+    fn awaited(&self) -> impl Iterator<Item = &'a Node> {
         self.participants().filter(|node| self.switch.is_running && !self.has_confirmed(node))
     }
 
@@ -143,13 +149,7 @@ impl<'a> SwitchFacts<'a> {
     }
 
     fn names(&self, is_selected: impl Fn(&Node) -> bool) -> Option<String> {
-        let mut names: Vec<String> = self
-            .members
-            .values()
-            .filter(|node| is_selected(node))
-            .map(|node| node.hostname.clone())
-            .collect();
-        names.sort();
+        let names = sorted_names(self.members.values().copied().filter(|node| is_selected(node)));
         (!names.is_empty()).then(|| some_of(&names))
     }
 
@@ -187,15 +187,15 @@ impl<'a> SwitchFacts<'a> {
     }
 
     fn path_finding(&self, node: &Node, peer: &Node, fault: PathFault) -> Finding {
-        if fault == PathFault::ClearLost
+        if matches!(fault, PathFault::ClearLost | PathFault::GossipLost)
             && let Some(hidden) = [node, peer].into_iter().find(|end| end.is_hidden_by_nat())
         {
             return needs_tunnel(&node_ref(hidden));
         }
         let ClusterSettings { encryption, data_path_port, .. } = *self.settings;
         TunnelPath {
-            here: path_end(node, peer),
-            there: path_end(peer, node),
+            here: path_end(node, peer, fault),
+            there: path_end(peer, node, fault),
             tunnel_port: encryption.port,
             data_path_port,
         }
@@ -203,19 +203,34 @@ impl<'a> SwitchFacts<'a> {
     }
 }
 
-fn path_end(node: &Node, other: &Node) -> PathEnd {
+fn path_end(node: &Node, other: &Node, fault: PathFault) -> PathEnd {
     let gateway = other.tunnel_identity().and_then(|identity| identity.nat_gateway);
-    let tunnel =
-        node.tunnel_identity().map(|identity| MemberTunnel { identity, outer_addr: node.data_path_addr });
+    let on_data_path = node.member_tunnel().map_or(node.data_path_addr, |tunnel| tunnel.reached_at(gateway));
     PathEnd {
         node: node_ref(node),
-        addr: tunnel.map_or(node.data_path_addr, |tunnel| tunnel.reached_at(gateway)),
+        addr: if fault == PathFault::GossipLost { node.addr } else { on_data_path },
     }
+}
+
+/// Before a node with an engine goes down, the leader probes its host, and records a response as an announced stop.
+fn has_lost_containers(down: &Node) -> bool {
+    down.engine.as_ref().is_some_and(|engine| engine.is_away || !down.announced_stop)
+}
+
+fn sorted_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<String> {
+    let mut names: Vec<String> = nodes.map(|node| node.hostname.clone()).collect();
+    names.sort();
+    names
 }
 
 fn problems(findings: Vec<Finding>) -> Vec<SwitchProblem> {
     let merged = merge(Vec::new(), findings, &BTreeSet::new()).into_iter().take(MAX_PROBLEMS);
-    merged.map(|one| SwitchProblem { what: one.finding.what, fix: one.finding.fix }).collect()
+    merged.map(|one| problem(one.finding)).collect()
+}
+
+fn problem(Finding { code, what, fix, .. }: Finding) -> SwitchProblem {
+    let first_step = if code == TUNNEL_LOST { "Check your provider's firewall first. " } else { "" };
+    SwitchProblem { what, fix: format!("{first_step}{fix}") }
 }
 
 fn node_ref(node: &Node) -> NodeRef {

@@ -9,7 +9,7 @@ fn id(n: u8) -> NodeId {
     NodeId::from_random([n; 16])
 }
 
-/// What arrives from a peer that has stopped answering.
+/// The packets from a peer that has stopped answering.
 #[derive(Clone, Copy, PartialEq)]
 enum Signs {
     Nothing,
@@ -20,7 +20,7 @@ enum Signs {
 /// Returns the state after 100 s, and the first round in which the peer was avoided.
 fn after_last_answer(signs: Signs) -> (TunnelState, Option<u64>) {
     let mut probes = PeerProbes::default();
-    probes.follow(&[(id(2), false)].into());
+    probes.follow(&[(id(2), PeerPlace::Reachable)].into());
     probes.receive(mac_for_id(id(2)), true);
     let mut avoided_at = None;
     for round in 1..200 {
@@ -45,7 +45,7 @@ fn peer_is_avoided_for_a_broken_tunnel_but_not_for_a_stopped_daemon() {
 fn pair_behind_different_gateways_blocks_only_if_it_works_today() {
     let tunnels = &[(id(2), TunnelState::Failed(PathFault::Apart))].into();
     let faults = |clear| {
-        PathStates { tunnels, clear: &[(id(2), clear)].into(), without_esp: &[].into() }
+        PathStates { tunnels, clear: &[(id(2), clear)].into(), gossip: &[].into(), without_esp: &[].into() }
             .faults(EncryptionPhase::Probe)
     };
     assert_eq!(faults(TunnelState::Connecting), None);
@@ -60,18 +60,49 @@ fn node_is_reached_directly_if_all_live_peers_answer_outside_the_tunnel() {
     for (state, expected) in
         [(TunnelState::Connected, Some(true)), (TunnelState::Connecting, None), (lost, Some(false))]
     {
-        let paths =
-            PathStates { tunnels, clear: &[(id(2), state), (id(3), lost)].into(), without_esp: &[].into() };
+        let paths = PathStates {
+            tunnels,
+            clear: &[(id(2), state), (id(3), lost)].into(),
+            gossip: &[].into(),
+            without_esp: &[].into(),
+        };
         assert_eq!(paths.is_reached_directly(), expected);
+    }
+}
+
+#[test]
+fn peer_behind_nat_is_avoided_until_it_has_opened_the_tunnel() {
+    let mut probes = PeerProbes::default();
+    let behind_nat = PeerPlace::of(None, Some([203, 0, 113, 9].into()));
+    probes.follow(&[(id(2), behind_nat), (id(3), PeerPlace::of(None, None))].into());
+    assert_eq!(probes.unreachable(), [id(2)].into());
+    probes.note_device(&id(2), 0, Some(0));
+    assert_eq!(probes.unreachable(), [].into());
+}
+
+#[test]
+fn closed_gossip_port_keeps_encryption_on() {
+    let working = &[(id(2), TunnelState::Connected)].into();
+    let lost = Vec::from([TunnelFault::Path(id(2), PathFault::GossipLost)]);
+    for (state, expected) in [
+        (TunnelState::Connecting, None),
+        (TunnelState::Connected, Some(Vec::new())),
+        (TunnelState::Failed(PathFault::Lost), Some(lost)),
+    ] {
+        let gossip = &[(id(2), state)].into();
+        let paths = PathStates { tunnels: working, clear: working, gossip, without_esp: &[].into() };
+        assert_eq!(paths.faults(EncryptionPhase::ProbeClear), expected);
     }
 }
 
 proptest::proptest! {
     #[test]
-    fn probe_survives_the_wire_and_any_bytes_are_read(from: [u8; 6], is_answer: bool, is_clear: bool, bytes: Vec<u8>) {
-        let probe = Probe { from: MacAddr(from), is_answer, route: if is_clear { ProbeRoute::Clear } else { ProbeRoute::Tunnel } };
+    fn probe_survives_the_wire_and_any_bytes_are_read(from: [u8; 6], is_answer: bool, route in 0..3_usize, bytes: Vec<u8>) {
+        let probe = Probe { from: MacAddr(from), is_answer, route: ProbeRoute::ALL[route] };
         assert_eq!(Probe::decode(&probe.encode(MacAddr([2; 6]))[8..]), Some(probe));
         assert!(Probe::decode(&bytes).is_none() || bytes.len() >= 16);
+        assert_eq!(Probe::among_gossip(&probe.encode(MacAddr([2; 6]))).is_some(), probe.route == ProbeRoute::Gossip);
+        assert_eq!(Probe::among_gossip(&bytes), None);
     }
 }
 
@@ -143,6 +174,33 @@ fn switch_waits_for_a_node_whose_containers_may_still_serve() {
     assert_eq!(with(Probe, Node { id: id(UNATTENDED), ..down_since(0) }), given_up);
     assert_eq!(with(Send, down_since(BEGAN_MS)), Some((120, String::new())));
     assert_eq!(with(Send, Node { tunnel: None, ..node(2, &[]) }), None);
+}
+
+#[test]
+fn switch_does_not_wait_for_a_dead_host() {
+    let engine = Engine {
+        version: String::new(),
+        platform: Platform { os: "linux".into(), architecture: "amd64".into() },
+        resources: Resources::default(),
+        labels: Labels::new(),
+        refuses_host_rights: false,
+        is_away: false,
+        config_networks: [].into(),
+    };
+    for (announced_stop, seconds) in [(false, 0), (true, 120)] {
+        let down = Node { engine: Some(engine.clone()), announced_stop, ..down_since(BEGAN_MS) };
+        assert_eq!(outcome(EncryptionPhase::Probe, true, &[node(1, &[]), down]).unwrap().0, seconds);
+    }
+}
+
+#[test]
+fn each_closed_port_is_named_once() {
+    let faults = [PathFault::ClearLost, PathFault::GossipLost];
+    let lost = |n, peer| node(n, &faults.map(|fault| TunnelFault::Path(id(peer), fault)));
+    let (_, text) = outcome(EncryptionPhase::ProbeClear, false, &[lost(1, 2), lost(2, 1)]).unwrap();
+    for port in ["(UDP 4789) between h1 and h2", "(UDP 7946) between h1 and h2"] {
+        assert_eq!(text.matches(port).count(), 1, "{text}");
+    }
 }
 
 #[test]

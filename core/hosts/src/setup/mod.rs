@@ -94,7 +94,7 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
 
 fn other_encryption(wanted: bool) -> Obstacle {
     let help = format!("run `swarmctl update --encryption {}`", if wanted { "on" } else { "off" });
-    Obstacle::new("the cluster", "it exists already, with another setting for encryption", help)
+    Obstacle::new("--encryption", "the cluster exists already, with the other setting", help)
 }
 
 fn access(host: &Host) -> Option<Preparation> {

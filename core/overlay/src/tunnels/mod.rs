@@ -64,10 +64,6 @@ impl TunnelTarget {
         self.own?.identity.nat_gateway
     }
 
-    pub fn is_behind_other_nat(&self, peer: &MemberTunnel) -> bool {
-        self.nat_gateway().zip(peer.identity.nat_gateway).is_some_and(|(own, other)| own != other)
-    }
-
     /// The source address of this host's WireGuard packets, as the peer sees it.
     pub fn addr_seen_by(&self, peer: &MemberTunnel) -> IpAddr {
         self.own.map_or(self.addr, |own| own.reached_at(peer.identity.nat_gateway))

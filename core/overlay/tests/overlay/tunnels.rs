@@ -11,6 +11,7 @@ fn member(addr: &str, gateway: Option<&str>) -> MemberTunnel {
     MemberTunnel {
         identity: TunnelIdentity { key: KEY, addr, nat_gateway: gateway.map(|ip| ip.parse().unwrap()) },
         outer_addr: addr,
+        control_addr: addr,
     }
 }
 

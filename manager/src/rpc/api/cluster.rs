@@ -63,7 +63,7 @@ fn encryption_switch(state: &State) -> Option<v1::EncryptionSwitch> {
     Some(v1::EncryptionSwitch {
         is_running: facts.switch.is_running,
         turns_on: facts.switch.turns_on,
-        awaited: facts.awaited().map(|node| node.hostname.clone()).collect(),
+        awaited: facts.awaited_names(),
         problems: facts.problems().into_iter().map(to_wire).collect(),
         warnings: facts.warnings(),
     })

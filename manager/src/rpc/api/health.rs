@@ -13,7 +13,7 @@ use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use swarm_health::tunnels::encryption_note;
+use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
@@ -76,6 +76,7 @@ pub async fn examine(
     let mut notes: Vec<String> = login_note.into_iter().collect();
     notes.extend(ctx.replica.read(|state| no_engine_note(state.nodes())));
     notes.extend(ctx.replica.read(|state| encryption_note(state.cluster()?, state.nodes())));
+    notes.extend(ctx.replica.read(|state| failed_switch_note(state.cluster()?)));
     notes.extend(ctx.replica.read(|state| release_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));

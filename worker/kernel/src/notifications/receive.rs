@@ -151,6 +151,16 @@ impl EventSocket {
         recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT) == Err(Errno::EAGAIN)
     }
 
+    /// Empties the queue, unless notifications keep arriving.
+    pub fn discard_pending(&self) {
+        const MAX_DISCARDED: usize = 65_536;
+        for _ in 0..MAX_DISCARDED {
+            if self.discard(&mut [0]).is_err() {
+                break;
+            }
+        }
+    }
+
     /// Takes one message off the queue and ignores it.
     pub fn discard(&self, buffer: &mut [u8]) -> Result<(), Errno> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT) {

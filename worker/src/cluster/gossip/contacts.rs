@@ -1,10 +1,11 @@
 //! Records when this node last had direct contact with each other node, for the checks of control ports and of the data path.
-//! Also records the packet sizes that hosts announced when they connected to the gossip port.
+//! Also records the packet sizes that hosts announced when they connected to the gossip port, and the tunnels' probes of that port.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
+use swarm_health::tunnels::Probe;
 use swarm_model::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -12,6 +13,8 @@ use tokio::time::Instant;
 /// The maximum number of announcements that wait to be read. Further ones are ignored: the nodes are asked regularly
 /// anyway.
 const MAX_ANNOUNCED: usize = 1024;
+/// The same limit for probes, which are repeated too.
+const MAX_PORT_PROBES: usize = 1024;
 
 /// The last time of each kind of contact with another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,6 +40,7 @@ pub(crate) struct Contacts {
     to_greet: watch::Sender<BTreeSet<NodeId>>,
     /// Addresses of callers, with the bytes that a packet of their connection can carry after its IP header.
     announced: watch::Sender<BTreeSet<(IpAddr, u32)>>,
+    port_probes: watch::Sender<BTreeSet<Probe>>,
 }
 
 impl Contacts {
@@ -83,6 +87,17 @@ impl Contacts {
     /// can carry after its IP header.
     pub(crate) async fn announced(&self) -> BTreeSet<(IpAddr, u32)> {
         take(&self.announced).await
+    }
+
+    pub(super) fn note_port_probe(&self, probe: Probe) {
+        if self.port_probes.borrow().len() < MAX_PORT_PROBES {
+            add(&self.port_probes, [probe]);
+        }
+    }
+
+    /// Waits for the probes that check whether gossip would work without the tunnels.
+    pub(crate) async fn port_probes(&self) -> BTreeSet<Probe> {
+        take(&self.port_probes).await
     }
 
     pub(crate) fn note_greeted(&self, node: NodeId) {

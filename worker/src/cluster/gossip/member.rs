@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use swarm_gossip::frame::MAX_DATAGRAM;
 use swarm_gossip::{Dropped, Effect, Exchange, Gossip, Inbox, Number, Opened, Outbox, Roster, Settings};
+use swarm_health::tunnels::Probe;
 use swarm_model::{self as model, NodeId};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -159,6 +160,11 @@ impl LocalMember {
     pub(super) fn receive_datagram(&mut self, frame: &[u8]) -> Vec<Outgoing> {
         if frame.len() > MAX_DATAGRAM {
             self.drop_frame(Dropped::BadFormat);
+            return Vec::new();
+        }
+        if let Some(probe) = Probe::among_gossip(frame) {
+            self.work += FRAME_WORK;
+            self.liveness.contacts.note_port_probe(probe);
             return Vec::new();
         }
         let Some(opened) = self.open(frame) else { return Vec::new() };

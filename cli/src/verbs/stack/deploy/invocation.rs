@@ -2,9 +2,10 @@
 
 use crate::client::Client;
 use crate::error::{CliError, exit};
+use crate::signals::interruptible;
 use crate::stdio::{print, say};
 use crate::verbs::level;
-use crate::verbs::stack::follow::{self, say_continues, wait_help};
+use crate::verbs::stack::follow::{say_continues, wait_help};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl<'i> Invocation<'i> {
         &self,
         work: impl Future<Output = Result<(), CliError>>,
     ) -> Result<(), CliError> {
-        follow::interruptible(work, || self.explain_interruption()).await
+        interruptible(work, || self.explain_interruption()).await
     }
 
     fn explain_interruption(&self) {

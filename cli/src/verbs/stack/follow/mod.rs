@@ -12,7 +12,7 @@ use super::releases::History;
 use crate::args::stack::WaitArgs;
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
-use crate::signals::Signals;
+use crate::signals::interruptible;
 use crate::stdio::say;
 use crate::verbs::route::wait::until_routes_work;
 use std::time::Duration;
@@ -123,20 +123,6 @@ impl Follower<'_> {
 /// True if the release has ended, or waits for an operator.
 fn has_verdict(release: &v1::Release) -> bool {
     release.state() != ReleaseState::Deploying || release.wait() != ReleaseWait::Unspecified
-}
-
-/// After a signal, `explain` says what becomes of the work.
-pub async fn interruptible(
-    work: impl Future<Output = Result<(), CliError>>,
-    explain: impl FnOnce(),
-) -> Result<(), CliError> {
-    let mut signals = Signals::catch_unless_ignored()?;
-    tokio::select! {
-        biased;
-        _ = signals.next() => explain(),
-        result = Box::pin(work) => return result,
-    }
-    Err(CliError::Ended(exit::INTERRUPTED))
 }
 
 pub fn announce(stack: &str, number: u32) {
