@@ -1,5 +1,6 @@
 //! Builds rtnetlink requests about links, addresses, routes, neighbor and forwarding entries.
 
+use super::read::Link;
 use super::uapi::*;
 use super::wire::Messages;
 use ipnet::IpNet;
@@ -173,9 +174,18 @@ pub fn add_exposed_plug(messages: &mut Messages, port: PortName, end: u32, mtu: 
     macvlan_info(messages, MacvlanMode::Passthru);
 }
 
-/// Sets name, alias and MTU of an exposed port's host end, found by its index.
-pub fn set_exposed_end(messages: &mut Messages, port: PortName, index: u32, mtu: u32) {
-    messages.begin(NEW_LINK, 0, &link_header(index, 0, 0)).attr_text(IFLA_IFNAME, port.as_str());
+/// Begins a change of an interface. `new_name` is `None` unless the name differs: while an interface is up, kernels before 6.2 refuse
+/// even the name that it has.
+pub fn change_link(messages: &mut Messages, index: u32, new_name: Option<&str>) {
+    messages.begin(NEW_LINK, 0, &link_header(index, 0, 0));
+    if let Some(name) = new_name {
+        messages.attr_text(IFLA_IFNAME, name);
+    }
+}
+
+/// Sets name, alias and MTU of an exposed port's host end.
+pub fn set_exposed_end(messages: &mut Messages, port: PortName, end: &Link, mtu: u32) {
+    change_link(messages, end.index, Some(port.as_str()).filter(|name| *name != end.name));
     messages.attr(IFLA_IFALIAS, port.ifalias().as_bytes()).attr_u32(IFLA_MTU, mtu);
 }
 
@@ -214,23 +224,24 @@ pub fn set_port_host(messages: &mut Messages, port: PortName, link: &PortLink, b
     });
 }
 
-/// Sets up a port's inner end, found by its index: name, alias and MTU. Also sets the sandbox's loopback up.
-///
-/// `mac` is `None` unless it must change: setting it, even to the same value, deletes every neighbor entry of the interface.
-pub fn set_port_inside(
-    messages: &mut Messages,
-    port: PortName,
-    link: &PortLink,
-    index: u32,
-    mac: Option<MacAddr>,
-) {
+/// A port's interface in its sandbox.
+#[derive(Clone, Copy)]
+pub struct InnerEnd<'a> {
+    pub index: u32,
+    pub new_name: Option<&'a str>,
+    /// `None` unless it must change: setting it, even to the same value, deletes every neighbor entry of the interface.
+    pub new_mac: Option<MacAddr>,
+}
+
+/// Sets up a port's inner end: name, alias and MTU. Also sets the sandbox's loopback up.
+pub fn set_port_inside(messages: &mut Messages, port: PortName, link: &PortLink, end: InnerEnd<'_>) {
     let name = &link.inside.ifname;
-    messages.begin(NEW_LINK, 0, &link_header(index, 0, 0)).attr_text(IFLA_IFNAME, name);
+    change_link(messages, end.index, end.new_name);
     messages.attr(IFLA_IFALIAS, port.ifalias().as_bytes());
     if link.mtu > 0 {
         messages.attr_u32(IFLA_MTU, link.mtu);
     }
-    if let Some(mac) = mac {
+    if let Some(mac) = end.new_mac {
         messages.attr(IFLA_ADDRESS, &mac.0);
     }
     no_link_local(messages, name);

@@ -124,7 +124,7 @@ fn set_host_end(
         // Kernels before 6.2 rename an interface only while it is down.
         messages::set_down(&mut batch, end.index);
     }
-    messages::set_exposed_end(&mut batch, port, end.index, link.host_mtu);
+    messages::set_exposed_end(&mut batch, port, end, link.host_mtu);
     host.run_all(batch, act)?;
     sysctl::close_to_ip(port.as_str())?;
     let mut batch = Messages::default();

@@ -26,9 +26,12 @@ pub fn set_inside(
 ) -> Result<(), KernelError> {
     let index = inner_index(netlink, port, &link.inside)?;
     let sandbox = netlink.sandbox(&link.inside.sandbox)?;
-    let act = format!("configure the interface {} in a sandbox", link.inside.ifname);
+    let name: &str = &link.inside.ifname;
+    let act = format!("configure the interface {name} in a sandbox");
+    let new_name = (index_of(&mut sandbox.route, name)? != Some(index)).then_some(name);
+    let end = messages::InnerEnd { index, new_name, new_mac: mac };
     let mut batch = Messages::default();
-    messages::set_port_inside(&mut batch, port, link, index, mac);
+    messages::set_port_inside(&mut batch, port, link, end);
     messages::set_neighbour_requests(&mut batch, index);
     match sandbox.route.run_ignoring(batch, &IGNORED_INSIDE, &act) {
         Ok(()) => {}
@@ -36,7 +39,7 @@ pub fn set_inside(
         Err(e) if e.errno() == Some(Errno::EBUSY) => {
             let mut batch = Messages::default();
             messages::set_down(&mut batch, index);
-            messages::set_port_inside(&mut batch, port, link, index, mac);
+            messages::set_port_inside(&mut batch, port, link, end);
             messages::set_neighbour_requests(&mut batch, index);
             sandbox.route.run_ignoring(batch, &IGNORED_INSIDE, &act)?;
         }

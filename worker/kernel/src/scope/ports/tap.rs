@@ -86,7 +86,7 @@ fn set(
         messages::set_down(&mut batch, device.index);
     }
     let name_message = batch.len();
-    batch.begin(NEW_LINK, 0, &messages::link_header(device.index, 0, 0)).attr_text(IFLA_IFNAME, name);
+    messages::change_link(&mut batch, device.index, (device.name != name).then_some(name));
     batch.attr(IFLA_IFALIAS, port.ifalias().as_bytes()).attr_u32(IFLA_MTU, link.mtu);
     let alt_name_message = batch.len();
     batch.begin(NEW_LINK_PROPERTY, 0, &messages::link_header(device.index, 0, 0));
