@@ -131,8 +131,7 @@ fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_
 
 # Installs QEMU and unpacks a Debian kernel, which only the virtual machines boot. Not part of `test`, because emulation
 # in software takes too long for every change.
-test-vm: ## test WireGuard and IPsec in virtual machines (root, twenty minutes)
-	cargo build --locked --workspace --bins
+test-vm: build ## test WireGuard and IPsec in virtual machines (root, twenty minutes)
 	cargo test --locked --workspace --no-run --test kernel
 	bash tests/vm/run.sh
 
@@ -142,8 +141,7 @@ test-arm64: ## build for ARM64 Linux, and run the unit tests under qemu-user (ro
 build-macos: ## build swarmctl for macOS on Apple silicon, without running it (needs zig)
 	scripts/cross.sh macos
 
-bench-vm: bench-packages ## measure encryption in virtual machines: make bench-vm PAIRS=5 ROTATIONS=100 (root, half an hour)
-	cargo build --locked --workspace --bins
+bench-vm: build bench-packages ## measure encryption in virtual machines: make bench-vm PAIRS=5 ROTATIONS=100 (root, half an hour)
 	bash tests/vm/bench-tunnels.sh
 	bash tests/vm/bench.sh
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests encrypted networks with real daemons in three virtual machines, also with a removed node, a
 # killed daemon and a smaller MTU. This script is a stranger on the same wire: it captures packets and sends forged ones.
-# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/debug).
+# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/release).
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"
 . "$(dirname "$0")/frame.sh"

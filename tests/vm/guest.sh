@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Tests a virtual machine on a tap that `swarmctl attach` made. The machine knows nothing of the cluster and is
 # configured by DHCP.
-# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/debug).
+# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/release).
 . "$(dirname "$0")/lib.sh"
-BIN=$(cd "${SWARM_BIN_DIR:-target/debug}" && pwd); export PATH="$BIN:$PATH"
+BIN=$(cd "${SWARM_BIN_DIR:-target/release}" && pwd); export PATH="$BIN:$PATH"
 host() { # Starts the daemon on this host, in this shell's namespaces.
   mount -t tmpfs run /run; mount -t tmpfs lib /var/lib
   SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir swarmd --docker-socket none >"$WORK/swarmd.log" 2>&1 & STARTED="$STARTED $!"

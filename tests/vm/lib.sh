@@ -2,6 +2,7 @@
 # Sourced by the other scripts, as root.
 #
 #   image [PROGRAM…]    makes the kernel and an initramfs with busybox, iproute2, nftables and these programs
+#                       The function that ADD_FILES names can put more below $ROOT
 #   machines N          starts machines 1 to N. Their eth0 has 10.99.0.ID on the bridge `wire`, where this host has 10.99.0.254
 #   machine ID TAP MAC  starts one machine with this tap as eth0. Call `wires` before, and `up ID` to wait for it
 #   on ID 'COMMANDS'    runs commands in a machine with dash. Prints their output and returns their exit code
@@ -13,7 +14,7 @@ VM_DIR=${VM_DIR:-$(cd "$(dirname "$0")/../.." && pwd)/target/vm}
 PACKAGES="qemu-system-x86:qemu-system-x86_64 busybox-static:busybox iproute2:ip nftables:nft iputils-ping:ping tcpdump:tcpdump dash:dash kmod:modprobe iperf3:iperf3 wireguard-tools:wg"
 MODULES="virtio_pci virtio_net virtio_rng veth vxlan bridge xfrm_user esp4 esp6 gcm seqiv echainiv ghash_generic ghash_clmulni_intel ctr
   aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress cls_bpf nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet
-  nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_reject_ipv4 nf_conntrack_netlink wireguard"
+  nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_fib_inet nft_redir nft_limit nft_reject_ipv4 nf_conntrack_netlink wireguard"
 
 if [ -z "${VM_INSIDE:-}" ]; then VM_INSIDE=1 exec unshare --net --mount -- bash "$0" "$@"; fi
 mkdir -p "$VM_DIR"; WORK=$(mktemp -d "$VM_DIR/run.XXXXXX"); STARTED=""
@@ -49,6 +50,7 @@ image() {
   printf 'icmp 1\ntcp 6\nudp 17\nesp 50\n' >"$ROOT/etc/protocols"; echo 'root:x:0:0::/root:/bin/dash' >"$ROOT/etc/passwd"
   cp "$(command -v busybox)" "$ROOT/bin/busybox"; for program in $(busybox --list | grep -v "^busybox$"); do ln -sf busybox "$ROOT/bin/$program"; done
   for program in dash ip bridge tc nft ping tcpdump "$@"; do put "$program"; done
+  "${ADD_FILES:-true}"
   release=$(ls "$VM_DIR/kernel/lib/modules"); from=$VM_DIR/kernel/lib/modules/$release
   [ -s "$from/modules.dep" ] || busybox depmod -b "$VM_DIR/kernel" "$release"
   for module in $MODULES; do
@@ -76,7 +78,7 @@ echo "up $(cut -d' ' -f1 /proc/uptime)"
 exec nc -ll -p 23 -e /bin/agent
 INIT
   chmod +x "$ROOT/init" "$ROOT/bin/agent"; cp "$VM_DIR/kernel/boot/vmlinuz-$release" "$WORK/vmlinuz"
-  (cd "$ROOT" && find . | busybox cpio -o -H newc 2>/dev/null | gzip -1 >"$WORK/initrd.gz"); rm -rf "$ROOT"
+  (cd "$ROOT" && find . | busybox cpio -o -H newc 2>/dev/null >"$WORK/initrd"); rm -rf "$ROOT"
 }
 
 wires() {
@@ -88,11 +90,18 @@ wires() {
 
 plug() { ip tuntap add "$1$2" mode tap; ip link set "$1$2" master "$1" up; }
 
+# Kernel options. QEMU translates a program again for each address that it is loaded at. The time stamp counter is the only fast clock,
+# but a busy machine cannot measure its rate, which is the host's.
+fast_emulation() {
+  printf 'norandmaps mitigations=off init_on_alloc=0 cryptomgr.notests '
+  awk '/^bogomips/ { printf "tsc=reliable tsc_early_khz=%d", $3 * 500; exit }' /proc/cpuinfo
+}
+
 machine() {
   local id=$1
   plug control "$id"
-  qemu-system-x86_64 -accel tcg,thread=multi -cpu max -m "${MEM:-512}" -display none -monitor none -serial "file:$WORK/console$id" -no-reboot \
-    -device virtio-rng-pci -kernel "$WORK/vmlinuz" -initrd "$WORK/initrd.gz" -append "console=ttyS0 quiet no_timer_check tsc=unstable panic=-1 id=$id" \
+  qemu-system-x86_64 -accel tcg,thread=single -cpu Westmere -m "${MEM:-768}" -display none -monitor none -serial "file:$WORK/console$id" -no-reboot \
+    -device virtio-rng-pci -kernel "$WORK/vmlinuz" -initrd "$WORK/initrd" -append "console=ttyS0 quiet no_timer_check $(fast_emulation) panic=-1 id=$id" \
     -netdev "tap,id=n0,ifname=$2,script=no,downscript=no" -device "virtio-net-pci,netdev=n0,mac=$3" \
     -netdev "tap,id=n1,ifname=control$id,script=no,downscript=no" -device "virtio-net-pci,netdev=n1,mac=52:54:00:98:00:0$id" </dev/null >"$WORK/qemu$id" 2>&1 &
   STARTED="$STARTED $!"
@@ -139,6 +148,6 @@ sorted() { sort -n | tr '\n' ' ' | awk '{printf "median %s of %d (%s–%s)\n", $
 
 check() { # check WHAT COMMAND…: the command must succeed
   local what=$1; shift
-  if "$@" >"$WORK/check" 2>&1; then echo "ok    $what"; else echo "FAIL  $what"; sed 's/^/      /' "$WORK/check"; FAILED=1; fi
+  if "$@" >"$WORK/check" 2>&1; then echo "ok    $what"; else echo "FAIL  $what"; uniq "$WORK/check" | sed 's/^/      /'; FAILED=1; fi
 }
 export FAILED=0

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests policies, clients' addresses and added subnets on encrypted networks, with real daemons in three virtual machines.
-# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/debug).
+# SWARM_BIN_DIR: where swarmd and swarmctl are (default: target/release).
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"
 

@@ -1,19 +1,21 @@
 # Forms a cluster of virtual machines, starts sandboxes there and runs commands in them. Sourced after lib.sh.
-BIN=${SWARM_BIN_DIR:-target/debug}
-MEM=${MEM:-768}
+BIN=${SWARM_BIN_DIR:-target/release}
 
 # Loads the modules that networks need, and hides all others. So the kernel cannot encrypt until they are moved back.
 HIDE='modprobe -a vxlan veth bridge nf_tables nft_masq nft_chain_nat nft_ct nft_objref nf_conntrack nft_meta_bridge; mv /lib/modules /lib/hidden'
 
 daemon() { # daemon ID: starts swarmd with DAEMON_FLAGS. Its log is /run/swarmd.log in the machine
   on "$1" 'SWARMD_DEFAULT_ACME_DIRECTORY=https://127.0.0.1:1/dir setsid swarmd '"${DAEMON_FLAGS:-}"' </dev/null >>/run/swarmd.log 2>&1 &
+    echo $! >/run/daemon.pid
     n=0; until swarmctl info >/dev/null 2>&1; do n=$((n + 1)); [ $n -lt 100 ] || { tail -n 20 /run/swarmd.log; exit 1; }; sleep 0.2; done'
 }
 
-cluster() { # cluster N [PROGRAM…]: machines 1 to N; 1 is the manager. Machine WITHOUT_ESP cannot encrypt at first
+# cluster N [PROGRAM…]: machines 1 to N; 1 is the manager. Machine WITHOUT_ESP cannot encrypt at first. The function that PREPARE names
+# gets each machine before its daemon starts.
+cluster() {
   local id token program machines=$1; shift
   for program in swarmd swarmctl; do
-    [ -x "$BIN/$program" ] || { echo "no $BIN/$program: build it first (cargo build -p swarmd -p swarmctl)"; exit 1; }
+    [ -x "$BIN/$program" ] || { echo "no $BIN/$program: build it first (make build)"; exit 1; }
     strip -o "$WORK/$program" "$BIN/$program"
   done
   PATH=$WORK:$PATH image bash swarmd swarmctl "$@"; machines "$machines"; echo "      machines up after $SECONDS s"
@@ -21,6 +23,7 @@ cluster() { # cluster N [PROGRAM…]: machines 1 to N; 1 is the manager. Machine
     # Space for the manager's log, and the files that sandboxes get a copy of.
     on "$id" 'mount -o remount,size=80% /var/lib; touch /etc/hosts; echo nameserver 10.99.0.254 >/etc/resolv.conf'
     [ "$id" != "${WITHOUT_ESP:-}" ] || on "$id" "$HIDE"
+    "${PREPARE:-true}" "$id"
     daemon "$id" || { echo "no daemon on machine $id"; exit 1; }
   done
   on 1 'swarmctl init --advertise-addr 10.99.0.1 >/dev/null' || exit 1

@@ -1,50 +1,57 @@
 #!/usr/bin/env bash
-# Switches the cluster's encryption with the kernel's WireGuard, under load, and kills the leader in each phase. The machines are too
-# slow for Docker, so sandboxes send the requests. One network uses IPsec while the switch is off.
+# Switches the cluster's encryption with the kernel's WireGuard, under load, and kills the leader in each phase. Beside the stack,
+# sandboxes send pings, which nothing repeats. One of their networks uses IPsec while the switch is off.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/swarm.sh"
+. "$(dirname "$0")/shop.sh"
 export DAEMON_FLAGS='--election-timeout 2s'
 
 formed() {
-  cluster 3
-  on 1 'swarmctl update --dispatcher-heartbeat 10s && swarmctl node promote vm2 vm3' >/dev/null
+  shop_cluster
+  on 1 'swarmctl update --dispatcher-heartbeat 10s' >/dev/null
   on 1 'swarmctl network create --attachable open && swarmctl network create --attachable --opt encrypted secret' >/dev/null
-  on 2 'yes marker-of-response | head -n 500 >/tmp/page'
-  # Loading the modules can take an emulated machine longer than a sandbox waits.
-  check "the server starts" within 120 on 2 'swarmctl run -d --name web --network open --network secret -p 8080:80 -- httpd -f -h /tmp'
-  check "a client starts" within 120 sandbox 1 p1 open
-  check "a client with IPsec starts" within 120 sandbox 3 s3 secret
+  sandbox 2 web 'open --network secret'; sandbox 1 p1 open; sandbox 3 s3 secret
   check "IPsec works" within 60 pings 3 s3 web
-  check "the published port works" within 60 fetch 10.99.0.1
+  check "the stack is deployed" deploy_shop
+  check "all machines become managers" on 1 'swarmctl node promote vm2 vm3'
+  check "doctor finds nothing" within 120 found ""
+  check "pages and rows are served" within 60 send_markers
+  CONTAINERS=$(containers)
 }
 
-fetch() { timeout 20 busybox wget -Y off -qO- "http://$1:8080/page?marker-of-request" | grep -c marker-of-response | grep -qx 500; }
-
 requests() {
-  while sleep 0.3; do for id in 1 3; do if fetch 10.99.0.$id; then echo served; else echo "lost at $SECONDS s"; fi; done; done
+  while true; do for id in 1 2 3; do sleep 0.3; if visit $id; then echo served; else echo "lost by vm$id at $SECONDS s"; fi; done; done
 }
 
 start_load() {
-  requests >"$WORK/requests" 2>&1 & STARTED="$STARTED $!"
-  inside 1 p1 "dash -c 'setsid ping -n -i 0.2 web >/tmp/pings 2>&1 &'"
-  inside 3 s3 "dash -c 'setsid ping -n -i 0.2 web >/tmp/pings 2>&1 &'"
+  requests >>"$WORK/requests" 2>&1 & STARTED="$STARTED $!"
+  inside 1 p1 "dash -c 'setsid busybox ping -n -i 0.2 web >/tmp/pings 2>&1 &'"
+  inside 3 s3 "dash -c 'setsid busybox ping -n -i 0.2 web >/tmp/pings 2>&1 &'"
 }
 
-answered() { on "$1" 'cat /tmp/pings' | sed -n 's/.*bytes from.*icmp_seq=\([0-9]*\).*/\1/p' | sort -nu; }
+answered() { on "$1" 'cat /tmp/pings' | sed -n 's/.*bytes from.*seq=\([0-9]*\).*/\1/p' | sort -nu; }
 has_answer_after() { above "$(answered "$1" | tail -n 1)" "$2"; }
 has_all_pings() {
   local last; last=$(answered "$1" | tail -n 1)
-  within 20 has_answer_after "$1" $((last + 5)) && diff <(seq "$last") <(answered "$1" | head -n "$last")
+  within 20 has_answer_after "$1" $((last + 5)) && diff <(seq 0 "$last") <(answered "$1" | head -n $((last + 1)))
 }
 
 phases_ended_by() { on "$1" 'grep -c "confirmed a phase of encryption" /run/swarmd.log' || true; }
 has_state() { is "$(on 1 'swarmctl info --format {{.Cluster.Encryption.State}}')" "$1"; }
-crash() { on "$1" 'kill -9 $(pidof swarmd)'; daemon "$1"; echo "      killed the leader vm$1"; }
+kill_daemon() { on "$1" 'kill -9 $(cat /run/daemon.pid)'; }
+leader_seen_by() { on "$1" 'swarmctl node ls' | sed -n 's/.* vm\([0-9]\) .*Leader.*/\1/p'; }
+has_successor() { leader_seen_by $(($1 % 3 + 1)) | grep -qv "$1"; }
+
+crash() { # The daemon stays away until another manager leads, or it would continue its term.
+  kill_daemon "$1"
+  check "the killed leader vm$1 has a successor" within 60 has_successor "$1"
+  daemon "$1"
+}
 
 switch_and_kill_leaders() { # A leader logs each phase that it ends, so a new line means that the next one has begun.
   local id leader command ended=()
   for id in 1 2 3; do ended[id]=$(phases_ended_by $id); done
-  leader=$(on 1 'swarmctl node ls' | sed -n 's/.* vm\([0-9]\) .*Leader.*/\1/p')
+  leader=$(leader_seen_by 1)
   LONGEST=600 on 1 "swarmctl update --encryption $1" >"$WORK/switch" & command=$!
   check "the switch begins" within 60 has_state switching
   crash "$leader"
@@ -56,21 +63,21 @@ switch_and_kill_leaders() { # A leader logs each phase that it ends, so a new li
   done
   check "encryption is turned $1" wait $command
   sed 's/^/      /' "$WORK/switch"
-  check "no request was lost" is "$(sort -u "$WORK/requests")" served
+  check "none of $(wc -l <"$WORK/requests") visits was lost" is "$(sort -u "$WORK/requests")" served
+  check "no container has restarted" is "$(containers)" "$CONTAINERS"
   check "no ping was lost" has_all_pings 1
   check "no ping was lost on the network with IPsec" has_all_pings 3
   check "doctor finds nothing" within 120 found ""
 }
 
-capture_load() { capture; check "requests are served" fetch 10.99.0.3; check "pings are answered" pings 3 s3 web; captured; }
-markers() { tcpdump -nA -r "$WORK/wire.pcap" not host 10.99.0.254 2>/dev/null | grep -oE 'marker-of-(request|response)' | sort -u | wc -l; }
+capture_load() { capture; check "pages and rows are served" send_markers; check "pings are answered" pings 3 s3 web; captured; }
 
 turned_on() {
   switch_and_kill_leaders on
   check "the device is the kernel's" on 1 'ip link show type wireguard | grep swarm-wg'
   for id in 1 2 3; do check "machine $id has verified its tunnels" within 60 encrypts_with_others $id; done
   capture_load
-  check "the wire shows no marker" is "$(markers)" 0
+  check "the wire shows no marker" is "$(captured_markers)" ""
   check "only WireGuard and the control plane are left" none 'ip and not host 10.99.0.254 and not udp port 4790 and not tcp port 2377'
   check "running sandboxes have the new MTU" within 30 mtu_of 1 p1 1390
   capture; check "the largest packet arrives" inside 1 p1 'ping -q -M do -s 1362 -c 2 -W 5 web'; captured
@@ -80,7 +87,7 @@ turned_on() {
 turned_off() {
   switch_and_kill_leaders off
   capture_load
-  check "the wire shows the markers" is "$(markers)" 2
+  check "the wire shows the markers" is "$(captured_markers)" "$MARKERS"
   check "the encrypted network uses IPsec again" above "$(seen esp)" 5
   check "it sends no clear text" none "$(clear_of "$(vni secret)")"
   check "the device is gone" not on 1 'ip link show swarm-wg'
@@ -90,13 +97,13 @@ is_cut_off() { on "$1" 'before=$(grep -c "bytes from" /tmp/pings); sleep 3; [ $b
 
 fails_closed() {
   LONGEST=300 check "encryption is turned on again" on 1 'swarmctl update --encryption on'
-  capture; on 1 'kill -9 $(pidof swarmd); ip link del swarm-wg'
+  capture; kill_daemon 1; on 1 'ip link del swarm-wg'
   check "a machine without its device is cut off" within 20 is_cut_off 1
   daemon 1
   check "its daemon repairs the tunnels" within 60 pings 1 p1 web
   captured
   check "no clear text has left in between" none udp port 4789
-  on 1 'swarmctl node demote vm3' >/dev/null; on 3 'kill -9 $(pidof swarmd)'
+  on 1 'swarmctl node demote vm3' >/dev/null; kill_daemon 3
   check "tunnels work without the daemon" not is_cut_off 3
   check "the node is removed" within 60 on 1 'swarmctl node rm --force vm3'
   check "the removed node is cut off" within 30 is_cut_off 3
