@@ -19,6 +19,7 @@ const DOCKERFILE: &str =
 const STACK: &str = "services: {web: {build: ., x-ports: ['shop.example.test:8000/https'], \
                      deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}}}";
 const IS_MEMBER: &str = "test -e /var/lib/swarmd/node.json";
+const HAS_TUNNELS: &str = "swarmctl info | grep -c 'encrypted and verified' | grep -x 3";
 const IS_DRAINED: &str = "swarmctl node ls | grep Drain";
 
 mod alone {
@@ -40,7 +41,7 @@ mod alone {
             laptop.ctl("host add --yes root@h4")?.ok()?;
             ensure_nodes(laptop, &["h1", "h2", "h3"], &["h4"])?;
             load.ensure_no_loss("host add")?;
-            crate::tunnels::wait_for_tunnels(w.host(4), 3)?;
+            eventually("the new host has its tunnels", || w.host(4).sh(HAS_TUNNELS)?.ok())?;
             let load_on_new_host = Load::start(&[site(w, pebble, 4)?])?;
 
             remove_first(w, laptop, pebble)?;

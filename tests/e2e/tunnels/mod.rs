@@ -23,7 +23,7 @@ pub fn encryption_state(manager: &Host) -> Result<String> {
     manager.ctl("info --format {{.Cluster.Encryption.State}}")?.ok()
 }
 
-pub fn wait_for_tunnels(host: &Host, count: usize) -> Result<()> {
+fn wait_for_tunnels(host: &Host, count: usize) -> Result<()> {
     eventually("the tunnels work", || ensure_tunnels(host, count))
 }
 
