@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints the directory of a minimal Debian server for the tests of `swarmctl host`, and creates it on first use. The server has sshd, sudo
-# and ufw. Its apt needs no network, and offers Docker, nftables and wireguard-go. SERVER_SUITE chooses the release.
+# and ufw. Its apt needs no network, and offers Docker, nftables, restic and wireguard-go. SERVER_SUITE chooses the release.
 set -euo pipefail
 suite=${SERVER_SUITE:-bookworm}
 image=$(realpath -m "$(dirname "$0")/../target/tools/server-$suite")
@@ -17,7 +17,7 @@ create() {
   "${apt[@]}" update
   # Since trixie, Docker's client is a package of its own.
   local docker='?exact-name(docker.io)|?exact-name(docker-cli)'
-  "${apt[@]}" -o "Dir::Cache::archives=$offered" install --download-only --no-install-recommends "$docker" nftables apparmor wireguard-go
+  "${apt[@]}" -o "Dir::Cache::archives=$offered" install --download-only --no-install-recommends "$docker" nftables apparmor restic wireguard-go
   (cd "$offered" && dpkg-name ./*.deb && dpkg-scanpackages . >Packages)
   echo 'deb [trusted=yes] file:/srv/packages ./' >"$image/etc/apt/sources.list"
   rm -rf "$image"/var/cache/apt/archives/*.deb "$image"/var/lib/apt/lists/*

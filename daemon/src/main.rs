@@ -74,6 +74,9 @@ fn main() -> ExitCode {
     if args.proxy {
         return exit_code(proxy::run());
     }
+    if args.pause_guard {
+        return exit_code(helper::guard_pause());
+    }
     if args.stop_proxies {
         return exit_code(args.resolve_for_standby().and_then(|config| helper::stop_all(&config)));
     }

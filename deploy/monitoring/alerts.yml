@@ -98,6 +98,16 @@ groups:
           summary: The manager on {{ $labels.instance }} lacks copies of images
           description: Run `swarmctl doctor` on a manager to see which images, and why.
 
+      # A failed backup is repeated several times within this period.
+      - alert: SwarmdBackupFailing
+        expr: max by (job, volume) (swarmd_backup_failing) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.job }}: {{ or $labels.volume "the state of the cluster" }} has no current backup'
+          description: Run `swarmctl doctor` on a manager to see why.
+
       - alert: SwarmdSilent
         expr: up{job=~"swarmd.*"} == 0
         for: 5m

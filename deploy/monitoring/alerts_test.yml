@@ -242,3 +242,21 @@ tests:
             exp_annotations:
               summary: The manager on host1 lacks copies of images
               description: Run `swarmctl doctor` on a manager to see which images, and why.
+
+  - name: two managers report a backup that keeps failing, and another backup fails briefly
+    interval: 1m
+    input_series:
+      - series: swarmd_backup_failing{job="swarmd",instance="host1",volume="shop_data",node="host3"}
+        values: 1+0x30
+      - series: swarmd_backup_failing{job="swarmd",instance="host2",volume="shop_data",node="host3"}
+        values: 1+0x30
+      - series: swarmd_backup_failing{job="swarmd",instance="host1"}
+        values: 0+0x15 1+0x14
+    alert_rule_test:
+      - alertname: SwarmdBackupFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: swarmd, volume: shop_data, severity: critical}
+            exp_annotations:
+              summary: "swarmd: shop_data has no current backup"
+              description: Run `swarmctl doctor` on a manager to see why.

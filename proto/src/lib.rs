@@ -9,6 +9,7 @@
 mod access;
 mod assignment;
 mod assignment_stream;
+mod backups;
 mod cluster;
 mod convert;
 mod encryption;

@@ -47,6 +47,8 @@ debug_without_secrets! {
     Exec shows user, workdir, stdin, tty;
     SiteKey shows host;
     UserFile shows name;
+    BackupRepository shows;
+    ConfigureBackups shows is_paused;
 }
 
 #[cfg(test)]

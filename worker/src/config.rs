@@ -124,6 +124,11 @@ impl WorkerConfig {
         self.run_dir.join("gossip-keys")
     }
 
+    /// The containers that a backup may have paused.
+    pub(crate) fn paused_containers_file(&self) -> PathBuf {
+        self.run_dir.join("paused-containers")
+    }
+
     pub(crate) fn task_specs_file(&self) -> PathBuf {
         self.run_dir.join("task-specs")
     }

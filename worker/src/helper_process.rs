@@ -1,4 +1,4 @@
-//! Starts and kills the processes that outlive the daemon: the proxy, the standby and wireguard-go.
+//! Starts and kills the processes that outlive the daemon: the proxy, the standby, the guard of a pause and wireguard-go.
 
 use nix::sys::signal::Signal;
 use std::ffi::{CStr, OsStr};
@@ -6,7 +6,6 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -26,10 +25,14 @@ pub(crate) fn own_executable() -> io::Result<FileId> {
 
 /// The child inherits the calling thread's network namespace, and drops its privileges itself. Its standard input is the control socket.
 /// Returns `None` if it has exited already.
-pub(crate) fn spawn(name: &'static CStr, flag: &str, socket: UnixListener) -> io::Result<Option<Process>> {
+pub(crate) fn spawn(
+    name: &'static CStr,
+    flag: &str,
+    socket: impl Into<OwnedFd>,
+) -> io::Result<Option<Process>> {
     let mut command = Command::new(EXECUTABLE);
     command.arg0(OsStr::from_bytes(name.to_bytes())).arg(flag).env_clear().current_dir("/");
-    command.stdin(OwnedFd::from(socket)).stdout(Stdio::null()).stderr(log_destination());
+    command.stdin(socket.into()).stdout(Stdio::null()).stderr(log_destination());
     // In its own process group, the helper gets no signals from the daemon's terminal.
     let child = command.process_group(0).spawn()?;
     let process = child.id().and_then(|pid| Process::open(pid.try_into().ok()?).ok());

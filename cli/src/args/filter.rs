@@ -40,7 +40,20 @@ pub const VOLUMES: Keys = Keys(&[
     ("node", ANY),
     ("service", ANY),
     ("driver", &["local"]),
-    ("status", &["in-use", "unused", "reserved", "node-down", "node-gone", "moving", "outdated", "missing"]),
+    (
+        "status",
+        &[
+            "in-use",
+            "unused",
+            "reserved",
+            "node-down",
+            "node-gone",
+            "moving",
+            "outdated",
+            "missing",
+            "restoring",
+        ],
+    ),
 ]);
 pub const NETWORKS: Keys = Keys(&[
     ("id", ANY),

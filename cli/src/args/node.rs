@@ -20,6 +20,10 @@ pub enum NodeCommand {
     /// Remove one or more down nodes and their endpoints from the cluster
     #[command(visible_alias = "remove")]
     Rm(NodeRmArgs),
+    /// Replace a lost node with another one, and restore its volumes there
+    ///
+    /// Shows how old the backups are, and asks. OLD is removed, and NEW gets its labels and the services that are constrained to it.
+    Replace(NodeReplaceArgs),
     /// Update a node's availability, labels or role
     Update(NodeUpdateArgs),
     /// List network endpoints on nodes (for tasks, see `service ps`)
@@ -31,6 +35,22 @@ pub struct NodesArgs {
     /// Node names or IDs (`self` for this node)
     #[arg(value_name = "NODE", required = true, value_parser = reference)]
     pub nodes: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct NodeReplaceArgs {
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Name or ID of the lost node
+    #[arg(value_name = "OLD", value_parser = reference)]
+    pub old: String,
+    /// Name or ID of a ready node (`self` for this node)
+    #[arg(value_name = "NEW", value_parser = reference)]
+    pub new: String,
 }
 
 #[derive(Debug, Args)]

@@ -27,7 +27,7 @@ pub fn format(given: &str) -> Result<Format, String> {
     }
 }
 
-const FORMAT_HELP: &str = "Output format: table, json (one object per line) or a template";
+pub const FORMAT_HELP: &str = "Output format: table, json (one object per line) or a template";
 const FORMAT_LONG: &str = "\
 Output format: table, json (one object per line) or a template.
 

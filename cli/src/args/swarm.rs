@@ -222,9 +222,24 @@ pub struct RestoreArgs {
     pub addresses: AddressArgs,
     #[command(flatten)]
     pub passphrase: PassphraseArgs,
+    /// Restore from this backup repository, with images and volumes, instead of a file
+    #[arg(long, alias = "backup-repository", value_name = "REPOSITORY", requires = "backup_env", conflicts_with_all = ["file", "passphrase_file"])]
+    pub repository: Option<String>,
+    /// File with the repository's password and credentials (`-` for stdin)
+    #[arg(long, value_name = "FILE|-", value_parser = path(), conflicts_with = "file")]
+    pub backup_env: Option<PathBuf>,
+    /// Backup of the cluster's state to restore; volumes get their latest backups [default: the latest]
+    #[arg(long, value_name = "ID", conflicts_with = "file")]
+    pub at: Option<String>,
+    /// Restore the volumes of all nodes on this host; implied if the cluster had one node
+    #[arg(long, conflicts_with = "file")]
+    pub all_lost: bool,
+    /// Leave scheduling paused, as for a drill
+    #[arg(long, conflicts_with = "file")]
+    pub no_start: bool,
     /// Backup file to read (`-` for stdin)
-    #[arg(value_name = "FILE|-", value_parser = path())]
-    pub file: PathBuf,
+    #[arg(value_name = "FILE|-", value_parser = path(), required_unless_present = "repository")]
+    pub file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -283,6 +298,18 @@ pub struct UpdateArgs {
     /// Pause or resume scheduling; while paused, containers keep running but no tasks are started or replaced
     #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
     pub scheduling: Option<SchedulingArg>,
+    /// restic repository for backups, such as s3:HOST/BUCKET or sftp:USER@HOST:/PATH, or `none`; created if it is missing
+    #[arg(long, value_name = "REPOSITORY")]
+    pub backup_repository: Option<String>,
+    /// File with RESTIC_PASSWORD and the storage's credentials (`-` for stdin); keep it outside the cluster
+    #[arg(long, value_name = "FILE|-", value_parser = path(), requires = "backup_repository")]
+    pub backup_env: Option<PathBuf>,
+    /// URL of an outside monitor, called every minute while all backups are current, or `none`
+    #[arg(long, value_name = "URL")]
+    pub backup_ping: Option<String>,
+    /// Pause or resume backups and the removal of old ones; a restored cluster starts with them paused
+    #[arg(long, value_name = "pause|resume", value_enum, ignore_case = true, hide_possible_values = true)]
+    pub backups: Option<SchedulingArg>,
     /// Limit of the compressed images on each manager, such as 50GiB (initially 20GiB)
     #[arg(long, value_name = "SIZE", value_parser = byte_count)]
     pub image_storage: Option<u64>,

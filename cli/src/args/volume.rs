@@ -1,7 +1,7 @@
 //! Arguments of `volume …`.
 
 use super::filter;
-use super::output::{ListOutput, PrettyInspectOutput};
+use super::output::{FORMAT_HELP, Format, ListOutput, PrettyInspectOutput, format};
 use super::values::reference;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -18,6 +18,17 @@ pub enum VolumeCommand {
     /// The tasks are stopped while the data is copied. Other volumes that they mount move too. The old copy is kept and marked as
     /// outdated. If the move fails, the tasks start again on the old node.
     Move(VolumeMoveArgs),
+    /// Back up volumes now
+    ///
+    /// The volumes need `x-backup` in their stack file. The cluster's state is backed up too if it has changed.
+    Backup(VolumeBackupArgs),
+    /// List the backups in the repository, oldest first
+    Backups(VolumeBackupsArgs),
+    /// Restore a volume from a backup
+    ///
+    /// Volumes that were backed up together are restored together. Their tasks stop once the download is verified, and migrations run
+    /// again afterward. The current data is kept in a volume of its own.
+    Restore(VolumeRestoreArgs),
     /// Write the files of a volume to a tar archive
     Export(VolumeExportArgs),
     /// Fill a volume from an uncompressed tar archive
@@ -154,6 +165,50 @@ pub struct VolumeForgetArgs {
     #[arg(long, value_name = "NODE", value_parser = reference)]
     pub node: Option<String>,
     /// Volume name, as shown by `volume ls`
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeBackupArgs {
+    /// Volume names, as shown by `volume ls` [default: all that have `x-backup`]
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub names: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeBackupsArgs {
+    #[arg(long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP)]
+    pub format: Option<Format>,
+    /// Only display IDs
+    #[arg(short, long, conflicts_with = "format")]
+    pub quiet: bool,
+    /// Only list the backups of this volume
+    #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeRestoreArgs {
+    /// Backup to restore, as shown by `volume backups` [default: the latest]
+    #[arg(long, value_name = "ID", value_parser = reference)]
+    pub at: Option<String>,
+    /// Fill a new volume of this name, and leave the original and its tasks alone
+    #[arg(long = "as", value_name = "NAME", value_parser = reference)]
+    pub new_name: Option<String>,
+    /// Node to restore on [default: the node with the volume]
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub node: Option<String>,
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation at a terminal
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Abort the restore in progress
+    #[arg(long, conflicts_with_all = ["at", "new_name", "node", "dry_run"])]
+    pub cancel: bool,
+    /// Volume name, as shown by `volume backups`
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: String,
 }

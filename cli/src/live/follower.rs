@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use swarm_model::BACKUPS_LEVEL;
 use swarm_proto::{STALE, all_pages, v1};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Response, Status, Streaming};
@@ -157,6 +158,7 @@ impl Follower {
         }
         if wanted.services {
             is_stale |= self.fetch_services().await?;
+            self.fetch_volumes().await?;
         }
         match wanted.endpoints {
             Endpoints::All => {
@@ -187,6 +189,19 @@ impl Follower {
         let tasks = if services.is_empty() { Vec::new() } else { self.list_tasks().await? };
         self.model.change(|model| model.set_services(services, tasks));
         Ok(is_stale.into_inner())
+    }
+
+    /// Only for their backups.
+    async fn fetch_volumes(&self) -> Result<(), CliError> {
+        let level =
+            self.model.read(|model| model.cluster.cluster.as_ref().map(|cluster| cluster.feature_level));
+        if level >= Some(BACKUPS_LEVEL) {
+            let request = allowing_stale(v1::ListVolumesRequest::default());
+            let volumes =
+                with_deadline(self.client.control().list_volumes(request)).await?.into_inner().volumes;
+            self.model.change(|model| model.set_volumes(volumes));
+        }
+        Ok(())
     }
 
     async fn list_services(

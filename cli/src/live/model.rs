@@ -12,6 +12,7 @@ use crate::render::release::ReleaseRow;
 use crate::render::service::{ServiceRow, TaskRow};
 use crate::render::sort::natural;
 use crate::render::usage::Usage;
+use crate::render::volume::VolumeRow;
 use crate::render::words;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -47,6 +48,7 @@ pub struct Model {
     pub services: Vec<v1::Service>,
     /// The tasks that run or should run.
     pub tasks: BTreeMap<String, v1::Task>,
+    volumes: Vec<v1::Volume>,
     /// Oldest first.
     pub events: VecDeque<v1::ClusterEvent>,
     /// The follower also requests the events from before it connected.
@@ -135,6 +137,7 @@ struct ServiceObject {
     urls: Vec<String>,
     tasks: Vec<TaskRow>,
     job: Option<JobRow>,
+    volumes: Vec<VolumeRow>,
 }
 
 impl Model {
@@ -209,6 +212,12 @@ impl Model {
         changed.then(|| Patch { services: Some(self.service_objects()), ..Patch::default() })
     }
 
+    pub fn set_volumes(&mut self, volumes: Vec<v1::Volume>) -> Option<Patch> {
+        let changed = self.volumes != volumes;
+        self.volumes = volumes;
+        changed.then(|| Patch { services: Some(self.service_objects()), ..Patch::default() })
+    }
+
     pub fn set_traffic(&mut self, traffic: Traffic) -> Option<Patch> {
         let changed = self.traffic != traffic;
         self.traffic = traffic;
@@ -256,6 +265,13 @@ impl Model {
                 service: ServiceRow::new(service.clone()),
                 urls,
                 tasks: own_tasks,
+                volumes: self
+                    .volumes
+                    .iter()
+                    .filter(|volume| volume.service == service.name)
+                    .cloned()
+                    .map(VolumeRow::new)
+                    .collect(),
                 job,
             });
         }

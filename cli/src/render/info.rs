@@ -1,5 +1,6 @@
 //! The printed form of `info`: this node, and the cluster as it sees it. The JSON names are those of `docker info` under `Swarm`.
 
+use super::backup::BackupState;
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
 use super::route::HttpSettingsView;
@@ -124,6 +125,10 @@ struct ClusterView {
     image_retention: Option<String>,
     /// No task is started or replaced.
     scheduling_paused: bool,
+    /// Empty if there is none.
+    backup_repository: String,
+    backup_ping: bool,
+    state_backup: BackupState,
     /// The managers' files are locked.
     autolock: bool,
     /// How long an expired certificate can still be renewed; empty if the manager's release does not report it.
@@ -285,6 +290,16 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         image_storage: settings.images.map(|images| images.storage_bytes),
         image_retention: settings.images.map(|images| duration::exact_ms(images.retention_ms)),
         scheduling_paused: settings.is_scheduling_paused,
+        backup_repository: response
+            .backups
+            .as_ref()
+            .map(|backups| backups.location.clone())
+            .unwrap_or_default(),
+        backup_ping: response.backups.as_ref().is_some_and(|backups| backups.has_ping),
+        state_backup: BackupState::new(
+            response.backups.as_ref().and_then(|backups| backups.state.as_ref()),
+            swarm_os::now_ms(),
+        ),
         autolock: settings.autolock,
         cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
         root_rotation_in_progress: response.rotation.is_some(),
@@ -419,6 +434,14 @@ impl ClusterView {
             lines.indented(1, "Scheduling", "paused");
         }
         lines.indented(1, "Encryption", format!("{}{}", self.encryption.state, self.encryption.details));
+        if !self.backup_repository.is_empty() {
+            lines.indented(1, "Backup repository", &self.backup_repository).indented(
+                1,
+                "State backup",
+                &self.state_backup.text,
+            );
+            lines.indented(1, "Backup ping", words::on_or_off(self.backup_ping));
+        }
         lines.indented(1, "Autolock", words::on_or_off(self.autolock));
         lines.indented(1, "Heartbeat", &self.dispatcher_heartbeat);
         if !self.key_rotation.is_empty() {

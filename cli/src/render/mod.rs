@@ -1,6 +1,7 @@
 //! Prints responses as tables, as JSON or with a template.
 
 pub mod access;
+pub mod backup;
 pub mod board;
 pub mod context;
 pub mod event;

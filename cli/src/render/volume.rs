@@ -1,5 +1,6 @@
 //! The printed form of volume records and moves.
 
+use super::backup::BackupState;
 use super::pretty::Lines;
 use super::words::{binary_size, capital};
 use super::{Object, Row, View};
@@ -21,15 +22,28 @@ pub struct VolumeRow {
     size: String,
     /// `None` unless all files were counted.
     size_bytes: Option<u64>,
+    backup: BackupState,
 }
 
 impl VolumeRow {
     pub fn new(volume: v1::Volume) -> Self {
         let status = status(&volume);
+        let backup = BackupState::new(volume.backup.as_ref(), swarm_os::now_ms());
         let v1::Volume { name, service, slot, node, hostname, size, moving_to, .. } = volume;
         let size_bytes = size.filter(|size| !size.is_partial).map(|size| size.bytes);
         let size = size.map_or("-".into(), size_text);
-        Self { name, node_id: node, node: hostname, service, slot, status, moving_to, size, size_bytes }
+        Self {
+            name,
+            node_id: node,
+            node: hostname,
+            service,
+            slot,
+            status,
+            moving_to,
+            size,
+            size_bytes,
+            backup,
+        }
     }
 }
 
@@ -43,6 +57,7 @@ pub fn status(volume: &v1::Volume) -> &'static str {
         VolumeStatus::Moving => "moving",
         VolumeStatus::Outdated => "outdated",
         VolumeStatus::Missing => "missing",
+        VolumeStatus::Restoring => "restoring",
         VolumeStatus::Unspecified => "unknown",
     }
 }
@@ -54,7 +69,7 @@ impl View for VolumeRow {
 }
 
 impl Row for VolumeRow {
-    const HEADERS: &'static [&'static str] = &["NAME", "NODE", "SIZE", "SERVICE", "SLOT", "STATUS"];
+    const HEADERS: &'static [&'static str] = &["NAME", "NODE", "SIZE", "SERVICE", "SLOT", "STATUS", "BACKUP"];
 
     fn cells(&self, _: bool) -> Vec<String> {
         let (service, slot) = match self.service.as_str() {
@@ -66,7 +81,15 @@ impl Row for VolumeRow {
             "" => capital(self.status),
             target => format!("Moving to {target}"),
         };
-        vec![self.name.clone(), self.node.clone(), self.size.clone(), service, slot, status]
+        vec![
+            self.name.clone(),
+            self.node.clone(),
+            self.size.clone(),
+            service,
+            slot,
+            status,
+            self.backup.text.clone(),
+        ]
     }
 
     fn id(&self, _: bool) -> &str {
@@ -113,6 +136,11 @@ impl Object for VolumeObject {
             }
             lines.indented(1, "Status", capital(location.status));
             lines.indented(1, "Moving to", &location.moving_to).indented(1, "Size", &location.size);
+            lines.indented(1, "Backup", &location.backup.text).indented(
+                1,
+                "Backup error",
+                &location.backup.error,
+            );
         }
         lines.finish()
     }

@@ -1,5 +1,6 @@
 //! Runs the commands: each sends its requests and prints the response.
 
+mod backups;
 mod certificate;
 mod confirm;
 mod context;

@@ -282,6 +282,8 @@ fn intended_extension(key: &str) -> Option<&'static str> {
     };
     if is_near("x-ports") || matches!(key, "x-route" | "x-routes") {
         Some("HTTP routes belong directly under a service, as `x-ports`")
+    } else if is_near("x-backup") {
+        Some("backups belong under a volume of the top-level `volumes`, as `x-backup`")
     } else if is_near("x-canary") || key == "x-canaries" {
         Some("canaries belong under `deploy.update_config`, as `x-canary`")
     } else {

@@ -11,6 +11,7 @@
 //! - `project_mounts/`: decides which bind mounts travel with a release
 //! - `release/`: turns a release back into a stack
 
+mod backups;
 mod budget;
 mod build;
 mod build_sections;

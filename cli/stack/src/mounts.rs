@@ -224,7 +224,7 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
         (Some(MountType::Image), "") => findings.error(at, "an image mount requires `source`, the image"),
         (Some(MountType::Image), _) | (_, "") => {}
         (_, key) => {
-            let Some(Volume { name, options, locations }) = scope.volumes.get(key) else {
+            let Some(Volume { name, options, locations, .. }) = scope.volumes.get(key) else {
                 findings.error(
                     at,
                     format!(

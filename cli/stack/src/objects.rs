@@ -1,6 +1,7 @@
 //! The volumes of a stack, and what they have in common with its networks, secrets and configs.
 
 use crate::At;
+use crate::backups::{self, VolumeBackup};
 use crate::fields::{self, Fields, Findings};
 use crate::inputs::Inputs;
 use crate::keys::{self, Section};
@@ -14,6 +15,7 @@ pub struct Volume {
     pub options: VolumeOptions,
     /// The positions of the values that say where its data is stored.
     pub locations: Vec<At>,
+    pub backup: Option<VolumeBackup>,
 }
 
 /// The objects of a top-level section.
@@ -39,7 +41,7 @@ pub fn name_of(fields: &Fields<'_>, key: &str, stack: &str) -> (String, bool) {
 
 /// An external object exists already, so each key that says how to create it gets a note.
 pub fn ignore_for_external(fields: &Fields<'_>, section: &Section) {
-    for key in section.keys().filter(|key| !matches!(*key, "name" | "external")) {
+    for key in section.keys().filter(|key| !matches!(*key, "name" | "external" | "x-backup")) {
         fields.ignore(key, "an external object is used as is");
     }
 }
@@ -76,9 +78,10 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
     let locations = [fields.peek("name"), below("external", "name"), below("driver_opts", "device")];
     let locations = locations.into_iter().flatten().map(|node| node.at).collect();
     let (name, is_external) = name_of(fields, key, inputs.stack);
+    let backup = backups::read(fields);
     if is_external {
         ignore_for_external(fields, &keys::VOLUME);
-        return Volume { name, locations, options: VolumeOptions::default() };
+        return Volume { name, locations, backup, options: VolumeOptions::default() };
     }
     let mut driver = Driver {
         name: fields.text("driver").unwrap_or_default(),
@@ -96,5 +99,5 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
         *device = (inputs.absolute)(device);
     }
     let labels = with_namespace(fields.labels("labels"), inputs.stack);
-    Volume { name, locations, options: VolumeOptions { labels, driver, ..VolumeOptions::default() } }
+    Volume { name, locations, backup, options: VolumeOptions { labels, driver, ..VolumeOptions::default() } }
 }

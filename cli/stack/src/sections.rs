@@ -15,7 +15,7 @@ use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use crate::{gates, keys};
+use crate::{backups, gates, keys};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
@@ -61,6 +61,7 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
+    backups::note_unmounted(services.iter().map(|service| &service.spec), &scope.volumes, findings);
     let (builds, build_names) = select_builds(&mut services, entries, root, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);

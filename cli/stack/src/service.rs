@@ -9,7 +9,7 @@ use crate::relations::Relations;
 use crate::scope::Scope;
 use crate::stack::{IMAGE, StackService};
 use crate::yaml::Entry;
-use crate::{deploy, devices, gates, keys, ports, routes};
+use crate::{backups, deploy, devices, gates, keys, ports, routes};
 use swarm_model::{Alias, DnsName};
 use swarm_spec::{Driver, ServiceSpec, TaskTemplate};
 
@@ -73,6 +73,7 @@ fn service_spec(key: &str, image: &str, fields: &Fields<'_>, scope: &Scope<'_>) 
     spec.endpoint.ports = ports::read(fields.items("ports"), fields.findings);
     routes::read(fields, scope, &mut spec.labels);
     gates::read_hook(fields, scope, &mut spec.labels);
+    backups::add_labels(&mut spec, &scope.volumes, fields.findings);
     spec.labels = with_namespace(spec.labels, scope.inputs.stack);
     spec.labels.insert(IMAGE.to_owned(), image.to_owned());
     spec

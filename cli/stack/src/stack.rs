@@ -6,7 +6,7 @@ use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
 use crate::problem::Problem;
 use std::collections::BTreeMap;
-use swarm_model::{CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
+use swarm_model::{BACKUP_LABEL_PREFIX, CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::{MountType, ServiceSpec, image};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -169,6 +169,13 @@ impl Stack {
         self.services.retain(|service| service.name != name);
         self.services.iter_mut().for_each(|service| service.depends_on.retain(|other| other.service != name));
         self.inactive_services.push(name);
+    }
+
+    pub fn has_backups(&self) -> bool {
+        self.services
+            .iter()
+            .flat_map(|service| service.spec.labels.keys())
+            .any(|label| label.starts_with(BACKUP_LABEL_PREFIX))
     }
 
     /// True if a service has a hook or canaries.

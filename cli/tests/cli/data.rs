@@ -322,6 +322,7 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        backups: None,
         encryption_switch: None,
         deployer_stack: String::new(),
         manager_addresses: Vec::new(),
@@ -385,6 +386,7 @@ pub fn backup(passphrase: &str) -> Vec<Result<v1::BackupPart, tonic::Status>> {
 pub fn restored(file_bytes: usize) -> v1::RestoreResponse {
     let still_there = if file_bytes > 10 { vec!["n2 (192.0.2.2:2377)".into()] } else { vec![] };
     v1::RestoreResponse {
+        are_backups_paused: false,
         node: OWN.into(),
         join_token_worker: "SWMTKN-1-digest-secret".into(),
         advertise_addr: "192.0.2.1:2377".into(),
@@ -462,6 +464,7 @@ pub fn events() -> Vec<Option<v1::ClusterEvent>> {
 
 pub fn volumes() -> Vec<v1::Volume> {
     let volume = |name: &str, slot, hostname: &str, status: v1::VolumeStatus| v1::Volume {
+        backup: None,
         name: name.into(),
         service: "shop_db".into(),
         slot,

@@ -9,8 +9,8 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use swarm_model::{
-    Driver, Grants, HttpRoute, IpamConfig, Labels, Network, NetworkSpec, PortRange, PublishMode,
-    ROUTE_LABEL_PREFIX, STACK_LABEL, Service, StoredSpec,
+    BACKUP_LABEL_PREFIX, Driver, Grants, HttpRoute, IpamConfig, Labels, Network, NetworkSpec, PortRange,
+    PublishMode, ROUTE_LABEL_PREFIX, STACK_LABEL, Service, StoredSpec,
 };
 use swarm_services::parse_stored;
 use swarm_spec::{
@@ -194,7 +194,13 @@ fn check_labels(grants: &Grants, labels: &Labels) -> Result<(), Violation> {
         return Err(Violation::StackLabel(grants.stack.clone()));
     }
     let is_reserved = |key: &str| RESERVED_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    let is_allowed = |key: &str| ALLOWED_LABELS.contains(&key) || key.starts_with(ROUTE_LABEL_PREFIX);
+    // A backup pauses every writer, and those of a granted volume may belong to other stacks.
+    let is_own_backup = |key: &str| {
+        key.strip_prefix(BACKUP_LABEL_PREFIX).is_some_and(|volume| !grants.volumes.contains(volume))
+    };
+    let is_allowed = |key: &str| {
+        ALLOWED_LABELS.contains(&key) || key.starts_with(ROUTE_LABEL_PREFIX) || is_own_backup(key)
+    };
     match labels.keys().find(|key| is_reserved(key) && !is_allowed(key)) {
         Some(key) => Err(Violation::Label(excerpt(key))),
         None => Ok(()),

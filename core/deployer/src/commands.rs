@@ -1,7 +1,7 @@
 //! Decides which commands a deployer may propose. A command that is not listed here is rejected.
 
 use crate::violation::{Violation, excerpt};
-use crate::{aliases, allow_list, volumes};
+use crate::{aliases, allow_list, backups, volumes};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
@@ -49,6 +49,7 @@ impl CommandCheck<'_> {
             Command::RemoveImage { reference, .. } => self.check_own_image(reference),
             Command::ChangeHistory(change) if change.stack == self.grants.stack => Ok(()),
             Command::ChangeHistory(change) => Err(Violation::OtherStack(excerpt(&change.stack))),
+            Command::ChangeBackups(change) => backups::check(self.state, self.grants, change),
             Command::Promote(promote) => self.controlled_service(&promote.service).map(drop),
             _ => Err(Violation::Command),
         }

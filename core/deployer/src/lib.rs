@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod aliases;
 mod allow_list;
+mod backups;
 mod collisions;
 mod commands;
 mod history;

@@ -2,13 +2,13 @@
 
 use crate::commands::CommandCheck;
 use crate::violation::{Violation, excerpt};
-use crate::{allow_list, collisions};
+use crate::{allow_list, backups, collisions};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use swarm_model::{
-    ClusterImage, DnsName, Grants, ImageRef, Network, Purpose, Revision, SecretOrConfig, SecretOrConfigKind,
-    Service, ServiceId, Task, User, UserId, UserRole, Volume, short_name,
+    Backup, ClusterImage, DnsName, Grants, ImageRef, Network, Purpose, Revision, SecretOrConfig,
+    SecretOrConfigKind, Service, ServiceId, Task, User, UserId, UserRole, Volume, VolumeRestore, short_name,
 };
 use swarm_state::{Command, Confined, Refusal, State};
 
@@ -103,6 +103,17 @@ impl StackScope {
     pub fn includes_volume(&self, state: &State, volume: &Volume) -> bool {
         self.includes(&volume.stack)
             || state.service_named(&volume.service).is_some_and(|service| self.includes(&service.stack))
+    }
+
+    /// The part of a backup that the caller may see.
+    pub fn narrow_backup(&self, state: &State, mut backup: Backup) -> Option<Backup> {
+        let Some(grants) = self.grants() else { return Some(backup) };
+        backup.volumes.retain(|volume| grants.owns(&volume.stack));
+        (state.cluster()?.id == backup.cluster && !backup.volumes.is_empty()).then_some(backup)
+    }
+
+    pub fn check_restore(&self, state: &State, restore: &VolumeRestore) -> Result<(), Refusal> {
+        Ok(self.grants().map_or(Ok(()), |grants| backups::check_restore(state, grants, restore))?)
     }
 
     /// False if a record names a service of another stack. Only its name tells the stack of a removed service.

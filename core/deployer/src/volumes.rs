@@ -96,6 +96,10 @@ pub struct NamePattern {
 }
 
 impl NamePattern {
+    pub fn exactly(name: &str) -> Self {
+        Self { start: name.into(), end: None }
+    }
+
     /// `None` for placeholders that can expand to any text, such as labels and string literals.
     pub fn parse(source: &str, service: &DnsName) -> Option<Self> {
         let mut parts = source.split("{{");

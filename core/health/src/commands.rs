@@ -332,6 +332,24 @@ pub fn resume_scheduling() -> String {
     "swarmctl update --scheduling resume".to_string()
 }
 
+pub fn resume_backups() -> String {
+    "swarmctl update --backups resume".to_string()
+}
+
+/// `None`: everything.
+pub fn back_up(volume: Option<&str>) -> String {
+    volume
+        .map_or("swarmctl volume backup".into(), |volume| format!("swarmctl volume backup {}", quote(volume)))
+}
+
+pub fn restore_volume(host: &str, volume: &str) -> String {
+    format!("swarmctl volume restore --node {} {}", quote(host), quote(volume))
+}
+
+pub fn replace_node(host: &str) -> String {
+    format!("swarmctl node replace {} NODE", quote(host))
+}
+
 pub fn list_volumes() -> String {
     "swarmctl volume ls".to_string()
 }

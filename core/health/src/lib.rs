@@ -54,9 +54,9 @@ mod two_managers;
 pub use area::Area;
 pub use board::Board;
 pub use cluster::{
-    AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
+    AddressShortage, Answers, BackupFacts, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
     ManagerFacts, NodeFacts, ReleaseFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED,
-    ServiceFacts, ServiceTrouble, SharedName, waiting_canaries_note,
+    ServiceFacts, ServiceTrouble, SharedName, unprotected_note, waiting_canaries_note,
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;

@@ -44,6 +44,7 @@ pub struct System {
     pub has_apt: bool,
     /// Neither the kernel has it, nor is wireguard-go installed.
     pub lacks_wireguard: bool,
+    pub lacks_restic: bool,
     /// Programs that the commands need.
     pub missing: Vec<String>,
     pub free_bytes: u64,
@@ -157,6 +158,7 @@ impl System {
             ["kernel", version, ..] => self.kernel = version.parse().ok()?,
             ["glibc", version, ..] => self.glibc = version.parse().ok(),
             ["nftables", version, ..] => self.nftables = version.parse().ok(),
+            ["lacks-restic"] => self.lacks_restic = true,
             ["lacks-wireguard"] => self.lacks_wireguard = true,
             ["apt"] => self.has_apt = true,
             ["missing", program] => self.missing.push(program.into()),

@@ -8,6 +8,9 @@ pub const FEATURE_LEVEL: u32 = 12;
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
 /// The first level at which all traffic between nodes can go through WireGuard.
 pub const TUNNELS_LEVEL: u32 = 12;
+
+/// The first level with backups into a repository.
+pub const BACKUPS_LEVEL: u32 = 12;
 /// The first level at which a user can get a further certificate.
 pub const USER_RENEWAL_LEVEL: u32 = 12;
 /// The first level at which a drain can keep the tasks that no other node takes.

@@ -20,6 +20,7 @@ mod address_scope;
 mod assignment;
 mod avoidance;
 mod backoff;
+mod backup;
 mod ca;
 mod cluster;
 mod cluster_image;
@@ -109,6 +110,11 @@ pub use assignment::{
 };
 pub use avoidance::{Avoidance, AvoidedNodes};
 pub use backoff::{Backoff, SessionBackoff, doubled};
+pub use backup::{
+    BACKUP_LABEL_PREFIX, Backup, BackupFailure, BackupPolicy, BackupProblem, BackupSettings, BackupStatus,
+    BackupSubject, BackupSuccess, REPLACES_LABEL_PREFIX, Repository, RepositoryError, RestorePhase,
+    SSH_KEY_VARIABLE, SSH_KNOWN_HOSTS_VARIABLE, SavedVolume, VolumeRestore,
+};
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};
 pub use cluster_image::{
@@ -146,7 +152,7 @@ pub use image_ref::{ImageRef, ImageRefError};
 pub use job::{JobRun, JobRuns, JobSchedule, RunEnd, RunFailure, RunResult, SCHEDULE_LABEL};
 pub use label_error::LabelError;
 pub use level::{
-    ANONYMOUS_VOLUMES_LEVEL, BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, COMPLETION_LEVEL,
+    ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, BOUND_PORTS_LEVEL, CLOSING_NETWORKS_LEVEL, COMPLETION_LEVEL,
     CONTAINER_OPTIONS_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DISCOVERY_LEVEL,
     ENCRYPTION_LEVEL, EVICTION_LEVEL, FEATURE_LEVEL, FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IMAGE_TURNOVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL,

@@ -4,7 +4,7 @@ use crate::node::text_enum;
 use crate::plain::shorten;
 use crate::platform::Platform;
 use crate::platform::common_name;
-use crate::{Node, UnknownValue};
+use crate::{Node, REPLACES_LABEL_PREFIX, UnknownValue};
 use alloc::borrow::Cow;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -174,8 +174,21 @@ impl Constraint {
             _ => self.property.of(node).to_lowercase() == self.value.to_lowercase(),
         };
         match self.comparison {
-            Comparison::Equal => is_equal,
+            Comparison::Equal => is_equal || self.names_predecessor_of(node),
             Comparison::NotEqual => !is_equal,
+        }
+    }
+
+    /// A service that is pinned to a lost node follows its data to the node that has replaced it.
+    fn names_predecessor_of(&self, node: &Node) -> bool {
+        let mut replaced =
+            node.labels.iter().filter_map(|(key, id)| Some((key.strip_prefix(REPLACES_LABEL_PREFIX)?, id)));
+        match self.property {
+            NodeProperty::Hostname => {
+                replaced.any(|(hostname, _)| hostname.eq_ignore_ascii_case(&self.value))
+            }
+            NodeProperty::Id => replaced.any(|(_, id)| id.eq_ignore_ascii_case(&self.value)),
+            _ => false,
         }
     }
 }

@@ -11,9 +11,9 @@ use crate::level::{
 use crate::node::text_enum;
 use crate::zero::is_zero;
 use crate::{
-    DnsName, Gates, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork, NetworkId,
-    PlacementRules, Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef, ServiceId,
-    UnknownValue, volume_name,
+    BackupPolicy, DnsName, Gates, HostBinding, HttpRoute, ImageRef, JobRuns, JobSchedule, MacvlanNetwork,
+    NetworkId, PlacementRules, Protocol, Publication, PublishMode, Resources, Revision, SecretOrConfigRef,
+    ServiceId, UnknownValue, volume_name,
 };
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -90,6 +90,9 @@ pub struct StoredSpec {
     /// How many slots get a new container before its promotion; 0 if updates do not wait for one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub canaries: u32,
+    /// From its labels, by the source of the volume's mount. Since `BACKUPS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: BTreeMap<String, BackupPolicy>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -525,6 +528,7 @@ impl StoredSpec {
             (!self.images.is_empty(), IMAGES_LEVEL),
             (self.has_gates(), RELEASES_LEVEL),
             (self.has_project_files, crate::PROJECT_FILES_LEVEL),
+            (!self.backups.is_empty(), crate::BACKUPS_LEVEL),
         ]))
     }
 

@@ -16,7 +16,7 @@
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //! `grace` decides whether a node without a session keeps its tasks, and `absent` which replacements wait for it.
-//! `open_requests` decides when a stopping task has finished its requests.
+//! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
@@ -26,6 +26,7 @@ extern crate alloc;
 mod absent;
 mod adopt;
 mod anonymous;
+pub mod backups;
 mod budget;
 mod certificates;
 mod choose;
@@ -94,6 +95,9 @@ pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
 pub use waiting::{next_run_obstacle, waiting};
 
+/// No event tells a migration that another service has become stable.
+const PREREQUISITE_POLL_MS: u64 = 500;
+
 /// Returns the next step. `timers` belongs to this service and lives as long as the leadership. `random` returns the bytes for an id.
 pub fn plan(
     state: &State,
@@ -118,13 +122,23 @@ pub fn plan(
     let last_stops = DrainOrder::new(state, now.wall_ms).stop(&steps.unreplaced);
     steps.changes.extend(last_stops.changes);
     let lost_in_ms = view.lost_in_ms(&steps.waiting);
+    let awaits_others = !steps.waiting.is_empty() || service.awaits_hook();
+    let recheck_ms =
+        (awaits_others && !service.gates.prerequisites.is_empty()).then_some(PREREQUISITE_POLL_MS);
     let mut commands = commands::from_decisions(&view, steps.changes, judgment.verdict);
     commands.extend(hook.command);
     Plan {
-        due_in_ms: [steps.due_in_ms, hook.due_in_ms, judgment.due_in_ms, last_stops.due_in_ms, lost_in_ms]
-            .into_iter()
-            .flatten()
-            .min(),
+        due_in_ms: [
+            steps.due_in_ms,
+            hook.due_in_ms,
+            judgment.due_in_ms,
+            last_stops.due_in_ms,
+            lost_in_ms,
+            recheck_ms,
+        ]
+        .into_iter()
+        .flatten()
+        .min(),
         is_waiting: !steps.waiting.is_empty() || last_stops.is_waiting,
         commands,
     }

@@ -197,6 +197,14 @@ impl Blocked {
         Self::new(WaitCause::Predecessor, Prospect::Soon, reason)
     }
 
+    pub fn by_restore(volume: &str) -> Self {
+        Self::new(
+            WaitCause::Predecessor,
+            Prospect::Soon,
+            format!("waiting for volume {volume} to be restored"),
+        )
+    }
+
     /// The node with the task's volume cannot run it.
     pub fn by_volume(volume: &str, host: &str, obstacle: &Obstacle) -> Self {
         let (singular, _) = obstacle.phrases();
@@ -236,7 +244,8 @@ impl Blocked {
     pub fn by_lost_volume(volume: &str, host: &str) -> Self {
         let reason = format!(
             "no suitable node (its volume {volume} is on {host}, which is no longer a member); if that host has rejoined, run \
-             `swarmctl volume adopt {host}`; to restore an export, run `swarmctl volume import --node NODE {volume} FILE`; \
+             `swarmctl volume adopt {host}`; to restore its backups, run `swarmctl node replace {host} NODE`; \
+             to restore an export, run `swarmctl volume import --node NODE {volume} FILE`; \
              to start without the data, run `swarmctl volume forget --node {host} {volume}`"
         );
         Self::new(WaitCause::Volume, Prospect::NodeUnavailable, reason)

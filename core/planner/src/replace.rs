@@ -8,6 +8,7 @@
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
 use crate::absent::{AbsentNodes, check_can_stop};
+use crate::backups::check_prerequisites;
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
@@ -185,6 +186,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
             let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
+        if target.spec.mode.is_job() {
+            check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
+        }
         if !self.has_turn(target) || self.placer.is_exhausted() {
             return Ok(());
         }
@@ -247,6 +251,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     fn hold_for_hook(&mut self, target: &Target<'v, 'a>, held: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
         self.absent_nodes().check_dependencies()?;
+        check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
         if self.is_prepared(held) && held.status.data.missing.is_none() {
             self.steps.prepared_for_hook = Some(held);
         }

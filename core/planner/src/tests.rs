@@ -3,6 +3,7 @@
 
 mod absent;
 mod anonymous;
+mod backups;
 mod canaries;
 mod cut_off;
 mod drain_safety;
@@ -426,6 +427,7 @@ fn spec(name: &str, mode: ServiceMode) -> StoredSpec {
         routes: Vec::new(),
         images: Vec::new(),
         has_project_files: false,
+        backups: Default::default(),
         hook_steps: 0,
         canaries: 0,
     }

@@ -40,6 +40,9 @@ pub fn home<'v>(
     };
     let is_binding = !view.service.spec.leaves_volumes || move_target(volume).is_some();
     if is_binding && let Some(lost) = records.iter().find(|volume| node_if_member(volume).is_none()) {
+        if is_being_restored(view, lost.node, &lost.name) {
+            return Err(Blocked::by_restore(&lost.name));
+        }
         return Err(Blocked::by_lost_volume(&lost.name, &lost.hostname));
     }
     if is_binding && let Some(other) = records.iter().find(|other| node_of(other) != node_of(volume)) {
@@ -71,12 +74,19 @@ pub fn former_writer<'a>(view: &ServiceView<'a>) -> Option<&'a Task> {
     view.state.tasks().find(is_former).filter(|_| moves_stop_first(&service.spec))
 }
 
-/// Fails while a move reads or writes one of these volumes on the node.
+/// Fails while a move or a restore reads or writes one of these volumes on the node.
 pub fn check_not_moving(view: &ServiceView<'_>, node: NodeId, volumes: &[String]) -> Result<(), Blocked> {
+    if let Some(name) = volumes.iter().find(|name| is_being_restored(view, node, name)) {
+        return Err(Blocked::by_restore(name));
+    }
     let Some((name, record)) = volumes.iter().find_map(|name| Some((name, view.state.move_at(node, name)?)))
     else {
         return Ok(());
     };
     let reason = format!("waiting for volume {name} to move to {}", view.state.hostname(record.to));
     Err(Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason))
+}
+
+fn is_being_restored(view: &ServiceView<'_>, node: NodeId, name: &str) -> bool {
+    view.state.restore_at(node, name).is_some_and(|restore| restore.blocks_tasks())
 }

@@ -92,7 +92,7 @@ pub use ownership::{
 pub use plain_restart::may_skip_hook;
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use restart::restarts_after_unknown_exit;
-pub use schedule::next_due_ms;
+pub use schedule::{next_due_ms, read_backup_policy, read_backups};
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
 pub use stored_data::{

@@ -71,7 +71,7 @@ pub enum Event {
     },
     /// The record of a local volume was written or removed.
     VolumesChanged,
-    /// A volume move has begun, ended or reached another phase.
+    /// A volume move or a restore has begun, ended or reached another phase.
     MovePhaseChanged,
     /// A secret or config was created, changed or removed.
     FileChanged(SecretOrConfigId),

@@ -53,6 +53,7 @@ pub use apply::capacity::check_service_size;
 pub use apply::{apply, rehearse, slot_in_endpoint_name};
 pub use assigned::AffectedNodes;
 pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
+pub use entry::backups::{BackupChange, RestoreStep};
 pub use entry::encryption::{AdvanceEncryption, NoteTunnel};
 pub use entry::gates::{AdvanceHook, HookChange, Promote};
 pub use entry::jobs::{ChangeRun, RunChange};

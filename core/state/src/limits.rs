@@ -29,6 +29,10 @@ pub const MAX_ACTIVE_MOVES: usize = 16;
 pub const MAX_RECORDED_MOVES: usize = 32;
 /// Volumes that move together.
 pub const MAX_VOLUMES_PER_MOVE: usize = 64;
+/// Restores that have not ended. A lost node needs one for each of its backups.
+pub const MAX_ACTIVE_RESTORES: usize = 256;
+/// Includes those that have ended, whose results clients may still ask for.
+pub const MAX_RECORDED_RESTORES: usize = 288;
 /// The longest name of a recorded volume. An engine cannot create one with a longer name.
 pub const MAX_VOLUME_NAME_BYTES: usize = 512;
 /// Failed attempts that are kept with one task, if the history limit is not lower.

@@ -95,6 +95,7 @@ pub fn of_service(spec: &StoredSpec) -> usize {
             + spec.files.len()
             + spec.routes.len()
             + spec.images.len()
+            + spec.backups.len()
             + rules);
     fixed + texts + targets + aliases.sum::<usize>() + constraint_values + of_map(&spec.labels)
 }

@@ -35,4 +35,14 @@ pub enum VolumeConflict {
          FILE`, or delete it with `swarmctl volume rm --force --node {host} {name}`"
     )]
     TargetHasLast { name: String, host: String },
+    #[error("volume {0:?} is being restored; wait, or run `swarmctl volume restore --cancel {0}`")]
+    Restoring(String),
+    #[error("the restore has ended, or has begun another attempt")]
+    RestoreEnded,
+    #[error("volume {0:?} exists already; choose another name, or delete it with `swarmctl volume rm {0}`")]
+    Exists(String),
+    #[error(
+        "{0} is ready, so its data is newer than any backup; use `swarmctl volume move`, or wait until the node is down"
+    )]
+    NotLost(String),
 }

@@ -89,6 +89,9 @@ pub struct Args {
     /// Do not start the daemon; serve HTTP routes for the daemon that has started this process
     #[arg(long, hide = true)]
     pub proxy: bool,
+    /// Do not start the daemon; pause and resume containers for the daemon that has started this process
+    #[arg(long, hide = true)]
+    pub pause_guard: bool,
     /// Do not start the daemon; kill the HTTP proxies and the standby that it has left running
     #[arg(long, hide = true)]
     pub stop_proxies: bool,

@@ -51,11 +51,16 @@ pub async fn restore(
 ) -> Result<pb::RestoreResponse, Status> {
     daemon.must_be_outside()?;
     let passphrase = Passphrase::given(std::mem::take(&mut begin.passphrase));
+    let repository = begin.repository.take();
+    let at = Some(std::mem::take(&mut begin.at)).filter(|id| !id.is_empty());
     let new_manager = NewManager::read(daemon, begin)?;
-    let file = receive_backup(&mut parts).await?;
-    daemon.launcher.check_disk_space(file.len())?;
-    let opened = tokio::task::spawn_blocking(move || OpenedBackup::open(&file, &passphrase)).await;
-    let backup = opened.map_err(|e| Status::internal(e.to_string()))?.map_err(backup_error_status)?;
+    let backup = match repository {
+        Some(repository) => {
+            daemon.launcher.check_disk_space(0)?;
+            OpenedBackup::fetch(repository.into(), at.as_deref(), &daemon.config.state_dir).await?
+        }
+        None => open_file(daemon, &mut parts, passphrase).await?,
+    };
     let _guard = daemon.lock_membership().await;
     // Checked again, because this host may have joined a cluster while the backup was received.
     daemon.must_be_outside()?;
@@ -72,6 +77,17 @@ pub async fn restore(
             Err(status)
         }
     }
+}
+
+async fn open_file(
+    daemon: &Daemon,
+    parts: &mut Streaming<pb::RestorePart>,
+    passphrase: Passphrase,
+) -> Result<OpenedBackup, Status> {
+    let file = receive_backup(parts).await?;
+    daemon.launcher.check_disk_space(file.len())?;
+    let opened = tokio::task::spawn_blocking(move || OpenedBackup::open(&file, &passphrase)).await;
+    opened.map_err(|e| Status::internal(e.to_string()))?.map_err(backup_error_status)
 }
 
 /// This host, as it will be in the cluster's records.
@@ -184,6 +200,9 @@ async fn restore_response(
         still_there,
         autolock,
         is_scheduling_paused,
+        are_backups_paused: running
+            .manager_server()
+            .is_some_and(|server| server.manager.read(|state| state.backup_settings().is_paused)),
     })
 }
 

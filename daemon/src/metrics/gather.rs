@@ -77,6 +77,7 @@ fn of_member(running: &RunningNode) -> Vec<Metric> {
         let figures = server.manager.figures();
         metrics.extend(of_manager(&figures));
         metrics.extend(of_site_certificates(&figures));
+        metrics.extend(of_backups(&figures));
         metrics.extend(of_port(server.connections.counts()));
     }
     metrics
@@ -246,6 +247,30 @@ fn of_manager(figures: &Figures) -> Vec<Metric> {
             figures.audit_lines_lost,
         ),
     ]
+}
+
+fn of_backups(figures: &Figures) -> [Metric; 3] {
+    let mut failing = labeled_gauge(
+        "swarmd_backup_failing",
+        "1 while a volume's backup has failed, is overdue or is paused. Empty labels stand for the cluster's state.",
+    );
+    let mut last = labeled_gauge(
+        "swarmd_backup_last_success_timestamp_seconds",
+        "Start of the last successful backup, in seconds since the Unix epoch.",
+    );
+    let mut pause = labeled_gauge(
+        "swarmd_backup_pause_seconds",
+        "How long the last successful backup paused the volume's writers.",
+    );
+    for backup in &figures.backups {
+        let labels = vec![("volume", backup.volume.clone()), ("node", backup.host.clone())];
+        last.samples.extend(backup.success.map(|success| (labels.clone(), number(success.at_ms / 1000))));
+        pause
+            .samples
+            .extend(backup.success.map(|success| (labels.clone(), number(success.pause_ms) / 1000.0)));
+        failing.samples.push((labels, number(backup.is_failing.into())));
+    }
+    [failing, last, pause]
 }
 
 fn of_site_certificates(figures: &Figures) -> [Metric; 2] {

@@ -68,6 +68,20 @@ pub(super) fn drop_capabilities() -> anyhow::Result<()> {
     core_dumps::disable()
 }
 
+/// Runs the guard of a backup's pause. It stays root, to use the engine's socket.
+///
+/// # Errors
+/// The daemon or the engine is gone before anything was paused.
+pub fn guard_pause() -> anyhow::Result<()> {
+    close_inherited_descriptors();
+    let daemon = io::stdin().as_fd().try_clone_to_owned()?;
+    prctl::set_name(swarm_worker::PAUSE_GUARD_NAME)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime
+        .block_on(swarm_worker::run_pause_guard(daemon.into()))
+        .context("cannot pause containers for a backup")
+}
+
 /// Kills the helpers that the stopped daemon has left running.
 ///
 /// # Errors

@@ -16,6 +16,7 @@ License: Apache-2.0
 Requires: nftables >= 1:1.0.4
 Requires: systemd
 Requires: ca-certificates
+Recommends: restic
 # An image build installs all packages in one transaction, and the scripts below need these first.
 Requires(pre): shadow-utils
 Requires(post): systemd

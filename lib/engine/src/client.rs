@@ -57,7 +57,19 @@ pub struct DockerClient {
 impl DockerClient {
     /// `deadline` also applies to pings, and to each later request that the engine serves from memory.
     pub async fn connect(engine: &EngineProcess, deadline: Duration) -> Result<Self, DockerError> {
-        let transport = Transport { target: Target::Running(Arc::new(engine.clone())), deadline };
+        Self::negotiate(
+            Transport { target: Target::Running(Arc::new(engine.clone())), deadline },
+            &engine.run,
+        )
+        .await
+    }
+
+    /// A client that outlasts a restart of the engine.
+    pub async fn at_socket(socket: &std::path::Path, deadline: Duration) -> Result<Self, DockerError> {
+        Self::negotiate(Transport { target: Target::Socket(socket.into()), deadline }, "").await
+    }
+
+    async fn negotiate(transport: Transport, engine_run: &str) -> Result<Self, DockerError> {
         let path = "/version";
         let response = transport.request(Method::GET, path, String::new()).await?;
         let offered: EngineVersion = parse(path, &response)?;
@@ -66,7 +78,7 @@ impl DockerClient {
             version: choose_version(&offered)?,
             oldest_offered: parse_version(&offered.oldest).unwrap_or_default(),
             newest_offered: parse_version(&offered.newest).unwrap_or_default(),
-            engine_run: engine.run.as_str().into(),
+            engine_run: engine_run.into(),
             lock_wait: LOCK_WAIT,
         })
     }
@@ -165,6 +177,21 @@ impl DockerClient {
 
     pub async fn kill_container(&self, id: &str) -> Result<(), DockerError> {
         self.post_locked(&format!("/containers/{}/kill", checked_id(id)?), String::new()).await
+    }
+
+    pub async fn pause_container(&self, id: &str) -> Result<(), DockerError> {
+        self.post_locked(&format!("/containers/{}/pause", checked_id(id)?), String::new()).await
+    }
+
+    /// Succeeds if the container is not paused, or is gone.
+    pub async fn unpause_container(&self, id: &str) -> Result<(), DockerError> {
+        let path = format!("/containers/{}/unpause", checked_id(id)?);
+        let Err(error) = self.post_locked(&path, String::new()).await else { return Ok(()) };
+        match self.inspect_container(id).await {
+            Ok(found) if !found.state.paused => Ok(()),
+            Err(DockerError::Refused { status: 404, .. }) => Ok(()),
+            Ok(_) | Err(_) => Err(error),
+        }
     }
 
     pub async fn rename_container(&self, id: &str, name: &str) -> Result<(), DockerError> {

@@ -7,6 +7,7 @@
 //! - `order.rs`: orders a certificate
 //! - `site_check.rs`: checks that a name resolves to this cluster
 //! - `certificate.rs`: reads a certificate
+//! - `https/ping.rs`: calls the monitor of backups, with the same HTTP client
 
 mod account;
 mod certificate;
@@ -20,4 +21,5 @@ mod unverified_tls;
 pub use account::{Ca, CaSession};
 pub use certificate::{CertificateInfo, PemError, read_certificate};
 pub use error::{CaError, CaErrorKind};
+pub use https::ping::{check_ping_url, ping};
 pub use site_check::{SiteFault, fetch_challenge};

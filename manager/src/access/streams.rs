@@ -4,6 +4,7 @@ use super::Method;
 use super::authorize::{CallerRole, permits, permits_details};
 use swarm_model::UserRole;
 use swarm_proto::stream::Operation;
+use swarm_proto::v1::backups_request::Action;
 
 pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
     match operation {
@@ -15,7 +16,19 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
         Operation::ServiceLogs(_) => permits_details(caller_role),
         Operation::ContainerCall(_) | Operation::Volume(_) => permits_host_access(caller_role),
         Operation::PushImage(_) => permits(Method::ReuseImage, caller_role),
-        Operation::NodeVolume(_) | Operation::AttachOneOff(_) => false,
+        Operation::Backups(request) => match request.action {
+            Some(Action::Configure(_) | Action::Replace(_)) => permits_host_access(caller_role),
+            // Whoever may deploy can mount the volumes. The handlers confine a deployer to its own.
+            Some(
+                Action::BackUp(_)
+                | Action::List(_)
+                | Action::Restore(_)
+                | Action::Cancel(_)
+                | Action::Follow(_),
+            )
+            | None => permits(Method::CreateService, caller_role),
+        },
+        Operation::NodeVolume(_) | Operation::NodeBackup(_) | Operation::AttachOneOff(_) => false,
     }
 }
 

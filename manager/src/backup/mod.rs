@@ -6,6 +6,7 @@
 //! file and a newer version are three different errors. The contents are encrypted in pieces. The authentication tag of
 //! each piece also covers the header, which has the length of the contents, so a missing piece is noticed.
 
+mod bundle;
 mod contents;
 mod header;
 mod passphrase;
@@ -13,6 +14,7 @@ mod seal;
 #[cfg(test)]
 mod tests;
 
+pub use bundle::Bundle;
 pub use contents::{Contents, summary};
 pub use header::BackupError;
 pub use passphrase::Passphrase;

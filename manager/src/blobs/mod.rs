@@ -68,6 +68,21 @@ impl BlobStore {
         self.index.lock().files().map(|file| file.blob.digest).collect()
     }
 
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The files that this manager has of the recorded images.
+    pub fn paths(&self, state: &State) -> Vec<PathBuf> {
+        let recorded = state.blobs(None);
+        self.index
+            .lock()
+            .files()
+            .filter(|file| recorded.contains_key(&file.blob.digest))
+            .map(|file| self.path(&file))
+            .collect()
+    }
+
     /// The recorded images of which this manager lacks a blob.
     pub fn copies_missing(&self, state: &State) -> Vec<ImageRef> {
         state.images().filter(|image| self.lacks(image)).map(|image| image.reference.clone()).collect()

@@ -3,6 +3,7 @@
 //! import.
 
 mod backoff;
+mod backups;
 mod certificates;
 mod corrections;
 mod cut_off;
@@ -18,6 +19,7 @@ mod liveness;
 mod logins;
 mod open_requests;
 mod releases;
+mod restores;
 mod root_rotation;
 mod secret_rotation;
 mod services;
@@ -29,6 +31,7 @@ use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
 use crate::rpc::ManagerContext;
 use crate::rpc::image_copies::image_copies;
 use backoff::Backoff;
+pub use backups::run_backups;
 pub use certificates::run_certificates;
 pub use corrections::corrections;
 pub use cut_off::record_cut_off_nodes;
@@ -44,6 +47,7 @@ pub use leader_log::log_leader_changes;
 use liveness::{Contacts, GracePeriods, Liveness, StateChange, StateSince};
 pub use logins::confirm_logins;
 pub use releases::run_releases;
+pub use restores::run_restores;
 pub use services::plan_services;
 pub use stale_sessions::end_stale_sessions;
 use std::collections::BTreeSet;

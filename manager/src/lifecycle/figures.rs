@@ -1,13 +1,17 @@
 //! The values that the daemon exports as this manager's metrics.
 
 use crate::rpc::ManagerContext;
+use crate::rpc::backup_status::host_of;
 use crate::rpc::health::FindingList;
 use crate::rpc::sites::read_certificates;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm_health::sites::Validity;
-use swarm_model::{NodeId, NodeState, Service, ServiceMode, SiteName, SlotResult, is_step_job};
+use swarm_model::{
+    BackupSubject, BackupSuccess, NodeId, NodeState, Service, ServiceMode, SiteName, SlotResult, is_step_job,
+};
 use swarm_os::now_ms;
+use swarm_planner::backups::backup_standings;
 use swarm_planner::{count_running, count_wanted, finished_slots};
 use swarm_state::State;
 
@@ -36,10 +40,21 @@ pub struct Figures {
     pub image_limit_bytes: u64,
     /// The recorded images of which this manager lacks a blob.
     pub missing_images: usize,
+    pub backups: Vec<BackupFigures>,
     pub audit_lines: u64,
     pub audit_lines_lost: u64,
     /// The findings of the whole cluster.
     pub findings: FindingList,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupFigures {
+    /// This and `host` are empty for the cluster's state.
+    pub volume: String,
+    pub host: String,
+    pub success: Option<BackupSuccess>,
+    /// It has failed, is overdue or is paused.
+    pub is_failing: bool,
 }
 
 pub fn figures(ctx: &ManagerContext) -> Figures {
@@ -56,6 +71,7 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
         image_bytes: state.image_usage(None).bytes,
         image_limit_bytes: state.image_settings().storage_bytes,
         missing_images: ctx.blobs.copies_missing(state).len(),
+        backups: backup_figures(state, now_ms),
         ..Figures::default()
     });
     Figures {
@@ -72,6 +88,25 @@ pub fn figures(ctx: &ManagerContext) -> Figures {
         findings: ctx.health.findings(),
         ..of_state
     }
+}
+
+fn backup_figures(state: &State, now_ms: u64) -> Vec<BackupFigures> {
+    let mut all = Vec::new();
+    for (subject, standing) in backup_standings(state, now_ms) {
+        let volume = match &subject {
+            BackupSubject::Volume { name, .. } => name.clone(),
+            BackupSubject::Cluster => String::new(),
+            BackupSubject::Pruning | BackupSubject::Ping => continue,
+        };
+        let is_failing = standing.problem.is_some() || state.backup_settings().is_paused;
+        all.push(BackupFigures {
+            volume,
+            host: host_of(state, &subject).to_owned(),
+            success: standing.success,
+            is_failing,
+        });
+    }
+    all
 }
 
 fn site_certificates(ctx: &ManagerContext) -> BTreeMap<SiteName, Validity> {

@@ -17,8 +17,8 @@ use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     confirm_logins, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
-    remove_unused_images, run_certificates, run_hand_overs, run_releases, run_rounds, run_volume_moves,
-    switch_encryption, yield_when_full,
+    remove_unused_images, run_backups, run_certificates, run_hand_overs, run_releases, run_restores,
+    run_rounds, run_volume_moves, switch_encryption, yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -155,6 +155,8 @@ impl Manager {
         ctx.tasks.spawn(run_releases(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(confirm_logins(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_backups(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_restores(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(maintain_blobs(ctx.clone(), stop.clone()));

@@ -6,6 +6,7 @@
 mod alone;
 mod quorum_watch;
 mod recover;
+mod repository;
 mod restore;
 mod single_manager;
 

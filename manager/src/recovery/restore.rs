@@ -12,15 +12,17 @@ use crate::peers::Links;
 use crate::peers::survey::survey_manager;
 use swarm_codec::BackupHeader;
 use swarm_identity::{Credentials, Dialler};
-use swarm_model::{Epoch, ManagerPeer, SLOTS_LEVEL, SettingsChange};
+use swarm_model::{Epoch, ManagerPeer, Repository, SLOTS_LEVEL, SettingsChange};
 use swarm_os::now_ms;
 use swarm_proto::v1;
-use swarm_state::{Command, Entry, Reply, State};
+use swarm_state::{BackupChange, Command, Entry, Reply, State};
 
 /// The decrypted contents of a backup.
 pub struct OpenedBackup {
     pub made: BackupHeader,
     pub state: State,
+    /// Where it was fetched from. The location and the credentials in `state` may be out of date.
+    pub repository: Option<Repository>,
 }
 
 /// A manager of the cluster as it was when the backup was made.
@@ -34,7 +36,7 @@ impl OpenedBackup {
     /// Opens a backup and checks all of it. Blocks for a large fraction of a second.
     pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Self, BackupError> {
         let Contents { made, state } = Contents::decode(&open(file, passphrase)?)?;
-        Ok(Self { made, state })
+        Ok(Self { made, state, repository: None })
     }
 
     pub fn summary(&self) -> v1::BackupSummary {
@@ -60,14 +62,25 @@ pub async fn restore(
     // The backed-up cluster may still run the services, and the backup may be older than their data.
     if state.services().len() > 0 && config.features >= SLOTS_LEVEL {
         let pause = SettingsChange { is_scheduling_paused: Some(true), ..SettingsChange::default() };
-        let index = state.revision() + 1;
-        let entry = Entry { request: None, now_ms: now_ms(), command: Command::UpdateSettings(pause) };
-        if let Reply::Refused(refusal) = swarm_state::apply(&mut state, index, &entry).reply {
-            return Err(RecoverError::Refused(refusal.to_string()));
-        }
+        apply_next(&mut state, Command::UpdateSettings(pause))?;
+    }
+    if backup.repository.is_some() && backup.repository != state.backup_settings().repository {
+        apply_next(&mut state, BackupChange::SetRepository(backup.repository).into())?;
+    }
+    // The backups of a drill would pass for those of the real cluster, and push them out.
+    if state.backup_settings().repository.is_some() {
+        apply_next(&mut state, BackupChange::SetPaused(true).into())?;
     }
     let existing = ExistingState { index: state.revision(), state, term: backup.made.term };
     build_single_manager_raft(config, existing, newcomer).await
+}
+
+fn apply_next(state: &mut State, command: Command) -> Result<(), RecoverError> {
+    let index = state.revision() + 1;
+    match swarm_state::apply(state, index, &Entry { request: None, now_ms: now_ms(), command }).reply {
+        Reply::Refused(refusal) => Err(RecoverError::Refused(refusal.to_string())),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the former managers that respond. If there are any, the backed-up cluster, or part of it, still runs.

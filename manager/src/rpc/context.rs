@@ -14,6 +14,7 @@ use crate::rpc::blobs::Transfers;
 use crate::rpc::health::ClusterHealth;
 use crate::rpc::node_requests::OwnHost;
 use crate::rpc::streams::NodeStreams;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
@@ -51,6 +52,11 @@ pub struct ManagerContext {
     pub address_hold: AddressHold,
     /// Held while a backup is taken: one at a time.
     pub backups: Arc<tokio::sync::Semaphore>,
+    /// Held while the state is backed up into the repository.
+    pub backup_bundle: Arc<tokio::sync::Semaphore>,
+    /// Held while restic lists the backups for a client, so that clients cannot start many.
+    pub backup_listing: tokio::sync::Mutex<()>,
+    pub state_dir: PathBuf,
     /// Sessions, background loops, and calls that run to completion. `Manager::shutdown` waits for them.
     pub tasks: TaskTracker,
 }
@@ -64,6 +70,9 @@ impl ManagerContext {
             access: AccessControl::new(peers.clone(), linearizer.clone()),
             proposer: Proposer::new(raft.clone(), links, replica.clone()),
             backups: Arc::new(tokio::sync::Semaphore::new(1)),
+            backup_bundle: Arc::new(tokio::sync::Semaphore::new(1)),
+            backup_listing: tokio::sync::Mutex::default(),
+            state_dir: config.dir.with_file_name(""),
             tasks: TaskTracker::new(),
             address_hold: AddressHold::at_start(&raft),
             no_answer_reports: NoAnswerReports::default(),

@@ -2,6 +2,7 @@
 
 use crate::peers::survey;
 use crate::rpc::ManagerContext;
+use crate::rpc::backup_status::backup_facts;
 use crate::rpc::unhealthy_releases::unhealthy_releases;
 use crate::rpc::unhealthy_services::unhealthy_services;
 use parking_lot::Mutex;
@@ -145,6 +146,7 @@ fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers
             shortages: shortages(state),
             services: unhealthy_services(state, now_ms),
             releases: unhealthy_releases(state, now_ms),
+            backups: backup_facts(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
             managers,
         }

@@ -7,6 +7,7 @@ mod address_hold;
 mod anonymous_volumes;
 pub mod api;
 pub mod attachments;
+pub mod backup_status;
 pub mod blobs;
 pub mod ca;
 mod context;

@@ -2,6 +2,7 @@
 
 use super::anonymous_volumes::hidden_volume;
 use super::unhealthy_jobs::{job_problems, last_result};
+use crate::rpc::backup_status::volume_trouble;
 use std::time::Duration;
 use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble, waiting_canaries_note};
 use swarm_model::{
@@ -202,7 +203,7 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         WaitCause::Daemon => Some(ServiceTrouble::AwaitsDaemon(waiting.reason)),
         WaitCause::NameOrPort => Some(ServiceTrouble::NameOrPortTaken(waiting.reason)),
         WaitCause::GaveUp => Some(ServiceTrouble::GaveUp(waiting.reason)),
-        WaitCause::Volume => Some(ServiceTrouble::VolumeAway(waiting.reason)),
+        WaitCause::Volume => Some(volume_trouble(state, service, waiting)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
         // The pause has one finding for the whole cluster, and a failed hook has its own.
         WaitCause::SchedulingPaused | WaitCause::Predecessor | WaitCause::Gate => None,

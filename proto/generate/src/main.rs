@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
 /// Messages that contain a secret. `src/secret.rs` implements `Debug` for them.
-const SECRET_MESSAGES: [&str; 27] = [
+const SECRET_MESSAGES: [&str; 29] = [
     "IssueRequest",
     "JoinTokenResponse",
     "CreateJoinTokenResponse",
@@ -34,6 +34,8 @@ const SECRET_MESSAGES: [&str; 27] = [
     "Exec",
     "SiteKey",
     "UserFile",
+    "BackupRepository",
+    "ConfigureBackups",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

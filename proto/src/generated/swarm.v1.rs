@@ -1532,6 +1532,336 @@ pub struct MeasuredUsage {
         ::prost::alloc::string::String,
     >,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct BackupRepository {
+    /// as for restic's --repo
+    #[prost(string, tag = "1")]
+    pub location: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub environment: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// One snapshot in the repository.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredBackup {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// higher for each later backup
+    #[prost(uint64, tag = "4")]
+    pub order: u64,
+    #[prost(uint64, tag = "5")]
+    pub pause_ms: u64,
+    /// empty: the cluster's state and images
+    #[prost(message, repeated, tag = "6")]
+    pub volumes: ::prost::alloc::vec::Vec<SavedVolume>,
+    /// only for a new backup: what the repository did not have, before compression
+    #[prost(uint64, tag = "7")]
+    pub added_bytes: u64,
+    /// only in a list: another cluster has made it
+    #[prost(bool, tag = "8")]
+    pub is_foreign: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    #[prost(string, tag = "3")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub entries: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+}
+/// How the backups of a volume, or of the cluster's state, stand.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupStanding {
+    #[prost(enumeration = "BackupHealth", tag = "1")]
+    pub health: i32,
+    /// the last successful one
+    #[prost(uint64, optional, tag = "2")]
+    pub last_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupOverview {
+    #[prost(string, tag = "1")]
+    pub location: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub has_ping: bool,
+    #[prost(message, optional, tag = "3")]
+    pub state: ::core::option::Option<BackupStanding>,
+}
+/// From a client to a manager.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupsRequest {
+    #[prost(oneof = "backups_request::Action", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub action: ::core::option::Option<backups_request::Action>,
+}
+/// Nested message and enum types in `BackupsRequest`.
+pub mod backups_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Action {
+        /// the manager sends BackupsConfigured
+        #[prost(message, tag = "1")]
+        Configure(super::ConfigureBackups),
+        /// the manager sends each new StoredBackup
+        #[prost(message, tag = "2")]
+        BackUp(super::BackUpVolumes),
+        /// the manager sends each StoredBackup, oldest first
+        #[prost(message, tag = "3")]
+        List(super::ListBackups),
+        /// the manager sends RestorePlan
+        #[prost(message, tag = "4")]
+        Restore(super::RestoreVolume),
+        #[prost(message, tag = "5")]
+        Cancel(super::CancelRestore),
+        /// the manager sends RestorePlan
+        #[prost(message, tag = "6")]
+        Replace(super::ReplaceNode),
+        /// the manager sends RestoreProgress every second, and fails if the restores do
+        #[prost(message, tag = "7")]
+        Follow(super::FollowRestores),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ConfigureBackups {
+    /// an empty location removes it
+    #[prost(message, optional, tag = "1")]
+    pub repository: ::core::option::Option<BackupRepository>,
+    /// an empty URL removes it
+    #[prost(string, optional, tag = "2")]
+    pub ping: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, optional, tag = "3")]
+    pub is_paused: ::core::option::Option<bool>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupsConfigured {
+    #[prost(bool, tag = "1")]
+    pub is_new: bool,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackUpVolumes {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBackups {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// as in GetNodeRequest; empty: the volume's node
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    /// the beginning of an ID; empty: the latest
+    #[prost(string, tag = "3")]
+    pub at: ::prost::alloc::string::String,
+    /// fills a new volume instead
+    #[prost(string, tag = "4")]
+    pub new_name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRestore {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplaceNode {
+    #[prost(string, tag = "1")]
+    pub old: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub new: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestorePlan {
+    /// of the node that gets the data
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub restores: ::prost::alloc::vec::Vec<PlannedRestore>,
+    /// the services that mount the volumes
+    #[prost(string, repeated, tag = "3")]
+    pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the services whose migrations run again
+    #[prost(string, repeated, tag = "4")]
+    pub migrated: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the volumes that tasks need, and that have no backup
+    #[prost(string, repeated, tag = "5")]
+    pub lost: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those that the node gets
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// for FollowRestores
+    #[prost(string, repeated, tag = "8")]
+    pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// of the node that is replaced
+    #[prost(string, tag = "9")]
+    pub old_hostname: ::prost::alloc::string::String,
+    /// the volumes in which its successor has files already
+    #[prost(string, repeated, tag = "10")]
+    pub present: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlannedRestore {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub backup: ::core::option::Option<StoredBackup>,
+    /// for each volume to fill, its name in the backup
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub volumes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// before this request
+    #[prost(bool, tag = "4")]
+    pub has_begun: bool,
+}
+/// Waits for the restores, and then until the services are up.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowRestores {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreProgress {
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// for each volume that holds replaced files, the volume that had them
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub kept: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "3")]
+    pub is_scheduling_paused: bool,
+}
+/// From a manager to a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeBackupRequest {
+    #[prost(message, optional, tag = "1")]
+    pub repository: ::core::option::Option<BackupRepository>,
+    /// as in NodeVolumeRequest
+    #[prost(uint64, tag = "2")]
+    pub reserve_bytes: u64,
+    #[prost(oneof = "node_backup_request::Action", tags = "3, 4, 5")]
+    pub action: ::core::option::Option<node_backup_request::Action>,
+}
+/// Nested message and enum types in `NodeBackupRequest`.
+pub mod node_backup_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "3")]
+        Capture(super::CaptureVolumes),
+        #[prost(message, tag = "4")]
+        Fetch(super::FetchBackup),
+        #[prost(message, tag = "5")]
+        DropMirrors(super::DropMirrors),
+    }
+}
+/// The node sends the StoredBackup, with its ID, pause and sizes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CaptureVolumes {
+    #[prost(message, optional, tag = "1")]
+    pub backup: ::core::option::Option<StoredBackup>,
+    #[prost(uint64, tag = "2")]
+    pub max_pause_ms: u64,
+}
+/// The node sends Proceed once it has verified the files. After the manager's Proceed, it locks the volumes and sends KeptVolumes.
+/// After another Proceed, it replaces their contents.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchBackup {
+    #[prost(message, optional, tag = "1")]
+    pub backup: ::core::option::Option<StoredBackup>,
+    /// as in PlannedRestore
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub volumes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// also if a volume has files
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeptVolumes {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub kept: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DropMirrors {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackupHealth {
+    Unspecified = 0,
+    Current = 1,
+    /// the first one is not complete
+    Pending = 2,
+    Failed = 3,
+    Overdue = 4,
+    Paused = 5,
+}
+impl BackupHealth {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "BACKUP_HEALTH_UNSPECIFIED",
+            Self::Current => "BACKUP_HEALTH_CURRENT",
+            Self::Pending => "BACKUP_HEALTH_PENDING",
+            Self::Failed => "BACKUP_HEALTH_FAILED",
+            Self::Overdue => "BACKUP_HEALTH_OVERDUE",
+            Self::Paused => "BACKUP_HEALTH_PAUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKUP_HEALTH_UNSPECIFIED" => Some(Self::Unspecified),
+            "BACKUP_HEALTH_CURRENT" => Some(Self::Current),
+            "BACKUP_HEALTH_PENDING" => Some(Self::Pending),
+            "BACKUP_HEALTH_FAILED" => Some(Self::Failed),
+            "BACKUP_HEALTH_OVERDUE" => Some(Self::Overdue),
+            "BACKUP_HEALTH_PAUSED" => Some(Self::Paused),
+            _ => None,
+        }
+    }
+}
 /// From a client to a manager.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeRequest {
@@ -2024,7 +2354,7 @@ pub struct StreamOpen {
     pub node: ::prost::alloc::string::String,
     #[prost(
         oneof = "stream_open::Operation",
-        tags = "10, 11, 12, 13, 20, 21, 40, 41, 50"
+        tags = "10, 11, 12, 13, 20, 21, 40, 41, 42, 43, 50"
     )]
     pub operation: ::core::option::Option<stream_open::Operation>,
 }
@@ -2048,6 +2378,10 @@ pub mod stream_open {
         Volume(super::VolumeRequest),
         #[prost(message, tag = "41")]
         NodeVolume(super::NodeVolumeRequest),
+        #[prost(message, tag = "42")]
+        Backups(super::BackupsRequest),
+        #[prost(message, tag = "43")]
+        NodeBackup(super::NodeBackupRequest),
         #[prost(message, tag = "50")]
         PushImage(super::PushImage),
     }
@@ -6291,6 +6625,9 @@ pub struct GetClusterResponse {
     /// absent if there was none; since feature level 12
     #[prost(message, optional, tag = "11")]
     pub encryption_switch: ::core::option::Option<EncryptionSwitch>,
+    /// absent without a repository, and for a deployer; since feature level 12
+    #[prost(message, optional, tag = "12")]
+    pub backups: ::core::option::Option<BackupOverview>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {
@@ -7206,6 +7543,9 @@ pub struct Volume {
     /// has files that only seem to be in this volume; since feature level 12
     #[prost(message, optional, tag = "9")]
     pub hidden_by: ::core::option::Option<AnonymousVolume>,
+    /// unset if it gets no backups; since feature level 12
+    #[prost(message, optional, tag = "10")]
+    pub backup: ::core::option::Option<BackupStanding>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptVolumesRequest {
@@ -7468,6 +7808,7 @@ pub enum VolumeStatus {
     Outdated = 7,
     /// its node has lost the data
     Missing = 8,
+    Restoring = 9,
 }
 impl VolumeStatus {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7485,6 +7826,7 @@ impl VolumeStatus {
             Self::Moving => "VOLUME_STATUS_MOVING",
             Self::Outdated => "VOLUME_STATUS_OUTDATED",
             Self::Missing => "VOLUME_STATUS_MISSING",
+            Self::Restoring => "VOLUME_STATUS_RESTORING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7499,6 +7841,7 @@ impl VolumeStatus {
             "VOLUME_STATUS_MOVING" => Some(Self::Moving),
             "VOLUME_STATUS_OUTDATED" => Some(Self::Outdated),
             "VOLUME_STATUS_MISSING" => Some(Self::Missing),
+            "VOLUME_STATUS_RESTORING" => Some(Self::Restoring),
             _ => None,
         }
     }
@@ -15063,6 +15406,12 @@ pub struct RestoreBegin {
     >,
     #[prost(string, tag = "7")]
     pub data_path_advertise_addr: ::prost::alloc::string::String,
+    /// the backup is there, and no piece follows; since feature level 12
+    #[prost(message, optional, tag = "8")]
+    pub repository: ::core::option::Option<BackupRepository>,
+    /// the beginning of its ID; empty: the latest
+    #[prost(string, tag = "9")]
+    pub at: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -15083,6 +15432,8 @@ pub struct RestoreResponse {
     pub autolock: bool,
     #[prost(bool, tag = "7")]
     pub is_scheduling_paused: bool,
+    #[prost(bool, tag = "8")]
+    pub are_backups_paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]

@@ -38,6 +38,7 @@ pub enum Kind {
     },
 }
 
+#[derive(PartialEq, Eq)]
 pub struct Attributes {
     /// The permission bits, with setuid, setgid and sticky.
     pub mode: u32,

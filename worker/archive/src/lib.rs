@@ -1,5 +1,5 @@
 //! Converts between a directory and a tar archive, with owners, modes, modification times, links, special files, extended attributes
-//! and holes. All functions block.
+//! and holes. `mirror` keeps a copy of a directory for backups. All functions block.
 //!
 //! This runs as root on data from containers and users. So every path is resolved one component at a time from an open directory, and
 //! no symbolic link is followed.
@@ -11,6 +11,7 @@ mod encode;
 mod entry;
 mod foreign;
 mod link;
+mod mirror;
 mod owners;
 mod pack;
 mod pax;
@@ -26,8 +27,9 @@ pub use contents::Contents;
 pub use decode::check_format;
 pub use foreign::ForeignMetadata;
 pub use link::{link_all, list, read_start, unlink_all};
+pub use mirror::{Mirror, Pass, ensure_directory, translate_owners};
 pub use owners::{IdKind, MapId};
 pub use pack::{Changes, Holes, pack, verify};
 pub use unpack::unpack;
-pub use version::TreeVersion;
+pub use version::{Tally, TreeVersion};
 pub use walk::{DiskUsage, disk_usage};

@@ -3,12 +3,11 @@
 use crate::checksum::Checksum;
 use crate::contents::Contents;
 use crate::encode::headers;
-use crate::entry::{Attributes, BLOCK, Entry, Extents, Kind, MAX_EXTENTS, padding, stored_bytes};
+use crate::entry::{BLOCK, Entry, Extents, Kind, MAX_EXTENTS, padding, stored_bytes};
 use crate::owners::{MapId, translate};
 use crate::version::TreeVersion;
 use crate::walk::{FileId, Found, walk};
-use crate::xattrs;
-use rustix::fs::{FileType, Mode, OFlags, SeekFrom, Timespec, openat, readlinkat, seek};
+use rustix::fs::{FileType, Mode, OFlags, SeekFrom, openat, readlinkat, seek};
 use rustix::io::Errno;
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -114,13 +113,7 @@ impl<'a> Packer<'a> {
         let Some(kind) = self.kind_of(found)? else { return Ok(()) };
         let stat = &found.stat;
         let file = matches!(kind, Kind::File { .. }).then(|| open_file(found)).transpose()?;
-        let mut attributes = Attributes {
-            mode: u32::from(stat.stx_mode) & 0o7777,
-            uid: stat.stx_uid,
-            gid: stat.stx_gid,
-            modified: Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() },
-            xattrs: xattrs::read(found.parent, found.name, file.as_ref())?,
-        };
+        let mut attributes = found.attributes(file.as_ref())?;
         translate(&mut attributes, self.map)?;
         let extents = match (&file, self.holes) {
             (None, _) => Extents::new(),
@@ -144,20 +137,7 @@ impl<'a> Packer<'a> {
         if let Some(first) = found.link_id().and_then(|id| self.linked.get(&id)) {
             return Ok(Some(Kind::HardLink(first.clone())));
         }
-        let (major, minor) = (found.stat.stx_rdev_major, found.stat.stx_rdev_minor);
-        Ok(Some(match found.file_type() {
-            FileType::RegularFile => Kind::File { size: found.stat.stx_size },
-            FileType::Directory => Kind::Directory,
-            FileType::Symlink => {
-                let target = readlinkat(found.parent, found.name, Vec::new())?;
-                Kind::Symlink(OsString::from_vec(target.into_bytes()).into())
-            }
-            FileType::Fifo => Kind::Fifo,
-            FileType::CharacterDevice => Kind::Device { is_block: false, major, minor },
-            FileType::BlockDevice => Kind::Device { is_block: true, major, minor },
-            FileType::Socket => return Ok(None),
-            FileType::Unknown => return Err(io::Error::other("the file has an unknown type")),
-        }))
+        own_kind(found)
     }
 
     /// Returns the checksum of this file's data.
@@ -207,12 +187,30 @@ impl<'a> Packer<'a> {
     }
 }
 
+/// Never a hard link. `None` for a socket.
+pub fn own_kind(found: &Found<'_>) -> io::Result<Option<Kind>> {
+    let (major, minor) = (found.stat.stx_rdev_major, found.stat.stx_rdev_minor);
+    Ok(Some(match found.file_type() {
+        FileType::RegularFile => Kind::File { size: found.stat.stx_size },
+        FileType::Directory => Kind::Directory,
+        FileType::Symlink => {
+            let target = readlinkat(found.parent, found.name, Vec::new())?;
+            Kind::Symlink(OsString::from_vec(target.into_bytes()).into())
+        }
+        FileType::Fifo => Kind::Fifo,
+        FileType::CharacterDevice => Kind::Device { is_block: false, major, minor },
+        FileType::BlockDevice => Kind::Device { is_block: true, major, minor },
+        FileType::Socket => return Ok(None),
+        FileType::Unknown => return Err(io::Error::other("the file has an unknown type")),
+    }))
+}
+
 /// A running container could have replaced the file with a device, and merely opening some devices has effects.
-fn open_file(found: &Found<'_>) -> io::Result<File> {
+pub fn open_file(found: &Found<'_>) -> io::Result<File> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let handle = File::from(openat(found.parent, found.name, flags, Mode::empty())?);
     if !handle.metadata()?.is_file() {
-        return Err(io::Error::other("the file was replaced while it was read"));
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the file was replaced while it was read"));
     }
     File::open(format!("/proc/self/fd/{}", handle.as_raw_fd()))
 }

@@ -92,27 +92,37 @@ impl<R: BufRead> Unpacker<'_, R> {
                 let file = File::from(replace(parent, name, || openat(parent, name, flags, private))?);
                 data = write_file(&mut self.decoder, &file, extents, *size)?;
             }
-            Kind::Symlink(target) => replace(parent, name, || symlinkat(target, parent, name))?,
-            Kind::Fifo => replace(parent, name, || mknodat(parent, name, FileType::Fifo, private, 0))?,
-            Kind::Device { is_block, major, minor } => {
-                let file_type = if *is_block { FileType::BlockDevice } else { FileType::CharacterDevice };
-                let device = makedev(*major, *minor);
-                replace(parent, name, || mknodat(parent, name, file_type, private, device)).map_err(|e| {
-                    match e.kind() {
-                        ErrorKind::PermissionDenied => {
-                            invalid("this is a device file, which swarmd is not permitted to create")
-                        }
-                        _ => e,
-                    }
-                })?;
-            }
+            Kind::Symlink(_) | Kind::Fifo | Kind::Device { .. } => create_special(parent, name, kind)?,
         }
         set_attributes(parent, name, kind, attributes, &mut self.decoder.foreign)?;
         Ok(data)
     }
 }
 
-fn split(path: &Path) -> (&Path, &OsStr) {
+/// Creates a file that has no data.
+pub fn create_special(parent: &File, name: &OsStr, kind: &Kind) -> io::Result<()> {
+    let private = Mode::RUSR | Mode::WUSR;
+    match kind {
+        Kind::File { .. } | Kind::Directory | Kind::HardLink(_) => return Err(ErrorKind::InvalidInput.into()),
+        Kind::Symlink(target) => replace(parent, name, || symlinkat(target, parent, name))?,
+        Kind::Fifo => replace(parent, name, || mknodat(parent, name, FileType::Fifo, private, 0))?,
+        Kind::Device { is_block, major, minor } => {
+            let file_type = if *is_block { FileType::BlockDevice } else { FileType::CharacterDevice };
+            let device = makedev(*major, *minor);
+            replace(parent, name, || mknodat(parent, name, file_type, private, device)).map_err(
+                |e| match e.kind() {
+                    ErrorKind::PermissionDenied => {
+                        invalid("this is a device file, which swarmd is not permitted to create")
+                    }
+                    _ => e,
+                },
+            )?;
+        }
+    }
+    Ok(())
+}
+
+pub fn split(path: &Path) -> (&Path, &OsStr) {
     (path.parent().unwrap_or(Path::new("")), path.file_name().unwrap_or(OsStr::new(".")))
 }
 
@@ -170,7 +180,7 @@ fn write_file(
 }
 
 /// The owner comes first, because changing it clears setuid bits and capabilities.
-fn set_attributes(
+pub fn set_attributes(
     parent: &File,
     name: &OsStr,
     kind: &Kind,

@@ -1,7 +1,8 @@
 //! Visits the files below a directory in a fixed order: a directory, and then its contents sorted by name.
 
-use crate::entry::{MAX_PATH_BYTES, invalid, with_path};
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Statx, StatxFlags, openat, statx};
+use crate::entry::{Attributes, MAX_PATH_BYTES, invalid, with_path};
+use crate::xattrs;
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Statx, StatxFlags, Timespec, openat, statx};
 use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -30,6 +31,18 @@ impl Found<'_> {
     pub fn link_id(&self) -> Option<FileId> {
         let is_linked = self.stat.stx_nlink > 1 && self.file_type() != FileType::Directory;
         is_linked.then_some((self.stat.stx_dev_major, self.stat.stx_dev_minor, self.stat.stx_ino))
+    }
+
+    /// `opened`: the file itself, if it is open.
+    pub fn attributes(&self, opened: Option<&File>) -> io::Result<Attributes> {
+        let stat = &self.stat;
+        Ok(Attributes {
+            mode: u32::from(stat.stx_mode) & 0o7777,
+            uid: stat.stx_uid,
+            gid: stat.stx_gid,
+            modified: Timespec { tv_sec: stat.stx_mtime.tv_sec, tv_nsec: stat.stx_mtime.tv_nsec.into() },
+            xattrs: xattrs::read(self.parent, self.name, opened)?,
+        })
     }
 
     pub fn allocated_bytes(&self) -> u64 {
@@ -85,7 +98,7 @@ fn is_gone(parent: &File, name: &OsStr) -> bool {
         .is_err_and(|e| e.kind() == ErrorKind::NotFound)
 }
 
-fn names_descending(directory: &File) -> io::Result<Vec<OsString>> {
+pub fn names_descending(directory: &File) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;

@@ -26,7 +26,7 @@ fn is_copied(name: &OsStr) -> bool {
 }
 
 /// Links and special files cannot be opened, and before Linux 6.13 no call for attributes takes a directory.
-fn path_in(parent: &File, name: &OsStr) -> PathBuf {
+pub fn path_in(parent: &File, name: &OsStr) -> PathBuf {
     Path::new(&format!("/proc/self/fd/{}", parent.as_raw_fd())).join(name)
 }
 

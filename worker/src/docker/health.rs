@@ -74,6 +74,7 @@ impl ContainerHealth {
         }
         let mut container = Container {
             stopping: previous.and_then(|previous| previous.stopping),
+            is_paused: found.state.paused && !self.host.task_board.own_pauses.includes(&found.id),
             ..container(sandbox, requested, found)
         };
         if let Some(signal) = early_signal {
@@ -102,6 +103,7 @@ impl ContainerHealth {
             return;
         };
         container.update(now, event);
+        container.is_paused &= !self.host.task_board.own_pauses.includes(id);
         self.host.readiness.set(container.sandbox, container.readiness());
         let has_just_begun_to_stop = container.stopping == Some(now);
         if has_just_begun_to_stop {

@@ -164,6 +164,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(path_mtu::learn_paths(assignments.clone(), kernel.clone(), liveness.clone(), stop.clone()));
     tasks.spawn(service_tasks::keep_removing_files(host.clone()));
     tasks.spawn(streams::keep_removing_staged(host.clone()));
+    tasks.spawn(crate::pause::keep_resuming(host.clone()));
     tasks.spawn(streams::poll_without_session(answerer.streams.clone()));
     tasks.spawn(docker::run(host.clone()));
     tasks.spawn(membership::watch(host.clone()));

@@ -193,7 +193,9 @@ impl Runner {
         self.watch_process(task.id, last.as_ref().map_or(0, |details| details.state.pid)).await;
         let board = &self.host.task_board;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
-        let paused = last.as_ref().filter(|details| details.state.paused).map(|details| PausedTask {
+        let paused =
+            last.as_ref().filter(|details| details.state.paused && !board.own_pauses.includes(&details.id));
+        let paused = paused.map(|details| PausedTask {
             service: task.service_name.to_string(),
             container: details.name.trim_start_matches('/').to_owned(),
         });

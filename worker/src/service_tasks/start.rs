@@ -318,8 +318,9 @@ fn check_volumes_unlocked(host: &WorkerContext, task: &AssignedTask) -> Result<(
     let mut names =
         sources.iter().filter_map(|source| volume_name(source, &task.service_name, task.service, task.slot));
     let locked = names.find(|name| host.task_board.volume_locks.is_locked(name));
-    locked
-        .map_or(Ok(()), |name| Err(StartError::NotYet(format!("volume {name} is being imported or removed"))))
+    locked.map_or(Ok(()), |name| {
+        Err(StartError::NotYet(format!("volume {name} is being backed up, replaced or removed")))
+    })
 }
 
 pub(super) fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {

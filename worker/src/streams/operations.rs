@@ -29,8 +29,12 @@ pub(super) fn run<'a>(
                 super::container_call::serve(host, task, request, stream).await
             }
             Operation::NodeVolume(request) => super::volumes::serve(host, request, stream).await,
+            Operation::NodeBackup(request) => super::volumes::backups::serve(host, request, stream).await,
             // Managers serve these.
-            Operation::RunOneOff(_) | Operation::Volume(_) | Operation::PushImage(_) => Err(unsupported()),
+            Operation::RunOneOff(_)
+            | Operation::Volume(_)
+            | Operation::Backups(_)
+            | Operation::PushImage(_) => Err(unsupported()),
         }
     })
 }

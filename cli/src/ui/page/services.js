@@ -66,8 +66,19 @@ function row(service, usage) {
     h('td', { class: 'number' }, cpu(usage) ?? '–', meter(cpuShare, 'CPU usage')),
     h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
     h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'node') : hosts.join(', '),
+      service.Volumes.filter(isFirstOfCopy).map(backupState),
       usage?.Error && h('small', { class: 'warning' }, usage.Error)),
     h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', ')), URLs.map(url => h('small', {}, siteLink(url)))));
+}
+
+/** Slots on one node share a volume. @type {(volume: Volume, index: number, all: Volume[]) => boolean} */
+const isFirstOfCopy = ({ Name, Node }, index, all) => all.findIndex(other => other.Name === Name && other.Node === Node) === index;
+
+/** @type {(volume: Volume) => HTMLElement} */
+function backupState({ Name, Node, Backup: { Status, LastAt, Error } }) {
+  const last = LastAt ? `backed up ${age(LastAt)} ago` : 'no backup';
+  const hasProblem = ['failed', 'overdue', 'paused'].includes(Status);
+  return h('small', { class: hasProblem ? 'warning' : null, title: Error || `on ${Node}` }, `${Name}: ${last}`, hasProblem && ` (${Status})`);
 }
 
 /** @type {(job: Job) => string} */

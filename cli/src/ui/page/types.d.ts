@@ -131,6 +131,14 @@ interface Service {
   Tasks: Task[];
   /** `null` if the service is not a job, or the manager has an older release. */
   Job: Job | null;
+  Volumes: Volume[];
+}
+
+/** `VolumeRow` */
+interface Volume {
+  Name: string;
+  Node: string;
+  Backup: { Status: string; LastAt: string; Error: string };
 }
 
 /** `ReleaseRow` */

@@ -81,6 +81,7 @@ inspect_system() {
   if has nft; then nft --version; else fact nftables "$(apt_offers nftables)"; fi
   if has apt-get && has dpkg; then echo apt; fi
   has wireguard-go || quiet unshare --net ip link add swarm-test type wireguard || echo lacks-wireguard
+  has restic || echo lacks-restic
   [ -d /run/systemd/system ] || fact missing systemd
   for program in ip ss tar gzip useradd; do has $program || fact missing $program; done
   fact free-kib "$(df -Pk /var/lib /var/cache /usr | awk 'NR > 1 { print $4 }' | sort -n | head -n 1)"
@@ -182,6 +183,12 @@ install_docker() {
 start_docker() { systemctl enable --now docker.service >&2; }
 
 install_wireguard() { refresh_lists; apt_install wireguard wireguard-go; }
+
+# A cluster works without it, and says so when it needs it.
+install_restic() {
+  refresh_lists
+  apt_install restic restic || echo "warning: cannot install restic, which backups need" >&2
+}
 
 # is_uploaded FORMAT DIGEST
 is_uploaded() { if [ "$(digest "$cache/new/swarmd.$1")" = "$2" ]; then echo yes; fi; }

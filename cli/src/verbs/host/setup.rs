@@ -178,6 +178,7 @@ async fn prepare(
         match preparation {
             Preparation::CancelJoin => session.run(&["ctl", "leave"]).await?,
             Preparation::InstallDocker => session.run(&["install_docker"]).await?,
+            Preparation::InstallRestic => session.run(&["install_restic"]).await?,
             Preparation::StartDocker => session.run(&["start_docker"]).await?,
             Preparation::Install(choice) => packages::install(&choice.package, session).await?,
             Preparation::SetName(name) => session.run(&["set_name", name]).await?,

@@ -12,6 +12,7 @@ mod update;
 use crate::args::node::NodeCommand;
 use crate::client::{Client, Target, call};
 use crate::error::{CliError, list_help};
+use crate::verbs::backups;
 use swarm_model::Role;
 use swarm_proto::v1;
 
@@ -22,6 +23,10 @@ pub async fn dispatch(target: &Target, command: NodeCommand) -> Result<(), CliEr
         NodeCommand::Promote(args) => role::run(target, args, Role::Manager).await,
         NodeCommand::Demote(args) => role::run(target, args, Role::Worker).await,
         NodeCommand::Rm(args) => rm::run(target, args).await,
+        NodeCommand::Replace(mut args) => {
+            args.new = resolve(&Client::connect(target).await?, &args.new).await?;
+            backups::replace::run(target, args).await
+        }
         NodeCommand::Update(args) => update::run(target, args).await,
         NodeCommand::Ps(args) => ps::run(target, args).await,
     }

@@ -13,6 +13,7 @@ pub mod leave;
 mod progress;
 pub mod rejoin;
 pub mod restore;
+mod restore_site;
 pub mod unlock;
 pub mod unlock_key;
 pub mod update;

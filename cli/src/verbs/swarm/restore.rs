@@ -5,9 +5,11 @@ use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, within};
 use crate::error::CliError;
 use crate::stdio::{print, say};
+use crate::verbs::backups::settings::repository;
 use crate::verbs::passphrase::{self, PASSPHRASE};
 use std::fs::File;
 use std::io::Read;
+use std::path::Path;
 use std::time::Duration;
 use swarm_model::rfc3339;
 use swarm_proto::v1::{self, restore_part::Part};
@@ -26,17 +28,13 @@ const CHUNK_BYTES: usize = 1 << 20;
 const CHUNKS_AHEAD: usize = 2;
 
 pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
-    let file = open(&args)?;
+    if let Some((location, credentials)) = args.repository.as_ref().zip(args.backup_env.as_ref()) {
+        return super::restore_site::run(target, &args, repository(location, credentials)?).await;
+    }
+    let path = args.file.clone().unwrap_or_default();
+    let file = open(&args, &path)?;
     let passphrase = passphrase::given(&PASSPHRASE, args.passphrase.passphrase_file.as_deref()).await?;
-    let begin = v1::RestoreBegin {
-        passphrase,
-        advertise_addr: args.addresses.advertise_addr.unwrap_or_default(),
-        listen_addr: args.addresses.listen_addr.unwrap_or_default(),
-        data_path_addr: args.addresses.data_path_addr.unwrap_or_default(),
-        data_path_advertise_addr: args.addresses.data_path_advertise_addr.unwrap_or_default(),
-        availability: v1::Availability::from(args.addresses.availability).into(),
-        labels: args.addresses.labels.into_iter().collect(),
-    };
+    let begin = v1::RestoreBegin { passphrase, ..begin(&args) };
     let client = Client::connect(target).await?;
     let (parts, read_error) = parts(begin, file);
     let response = within(DEADLINE, client.membership()?.restore(parts)).await;
@@ -44,7 +42,7 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     if let Ok(error) = read_error.try_recv() {
         return Err(CliError::Failed(format!(
             "cannot read {}: {error} (nothing was changed)",
-            args.file.display()
+            path.display()
         )));
     }
     let response = response?.into_inner();
@@ -58,6 +56,15 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
         print(
             "\nScheduling is paused: no containers will start. When no other cluster runs these services and the nodes with \
              their volumes have rejoined, resume it:\n\n    swarmctl update --scheduling resume\n",
+        )?;
+    }
+    print_cautions(&response)
+}
+
+pub(super) fn print_cautions(response: &v1::RestoreResponse) -> Result<(), CliError> {
+    if response.are_backups_paused {
+        print(
+            "\nBackups are paused. Unless this is a drill, resume them:\n\n    swarmctl update --backups resume\n",
         )?;
     }
     if response.autolock {
@@ -79,8 +86,20 @@ pub async fn run(target: &Target, args: RestoreArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
-    let stdin = args.file.as_os_str() == "-";
+pub(super) fn begin(RestoreArgs { addresses, .. }: &RestoreArgs) -> v1::RestoreBegin {
+    v1::RestoreBegin {
+        advertise_addr: addresses.advertise_addr.clone().unwrap_or_default(),
+        listen_addr: addresses.listen_addr.clone().unwrap_or_default(),
+        data_path_addr: addresses.data_path_addr.clone().unwrap_or_default(),
+        data_path_advertise_addr: addresses.data_path_advertise_addr.clone().unwrap_or_default(),
+        availability: v1::Availability::from(addresses.availability).into(),
+        labels: addresses.labels.iter().cloned().collect(),
+        ..v1::RestoreBegin::default()
+    }
+}
+
+fn open(args: &RestoreArgs, path: &Path) -> Result<Box<dyn Read + Send>, CliError> {
+    let stdin = path.as_os_str() == "-";
     if stdin && args.passphrase.passphrase_file.as_ref().is_some_and(|file| file.as_os_str() == "-") {
         return Err(CliError::Usage("standard input can be the backup or the passphrase, not both".into())
             .with_help("read one of them from a file"));
@@ -90,12 +109,12 @@ fn open(args: &RestoreArgs) -> Result<Box<dyn Read + Send>, CliError> {
         let bytes = read_stdin().map_err(|e| CliError::Failed(format!("cannot read standard input: {e}")))?;
         return Ok(Box::new(std::io::Cursor::new(bytes)));
     }
-    match File::open(&args.file) {
+    match File::open(path) {
         Ok(file) => Ok(Box::new(file)),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            Err(CliError::NotFound(format!("{} not found", args.file.display())))
+            Err(CliError::NotFound(format!("{} not found", path.display())))
         }
-        Err(e) => Err(CliError::Failed(format!("cannot read {}: {e}", args.file.display()))),
+        Err(e) => Err(CliError::Failed(format!("cannot read {}: {e}", path.display()))),
     }
 }
 

@@ -6,7 +6,7 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
 use crate::render::words::binary_size;
 use crate::stdio::{print, print_warnings, say};
-use crate::verbs::{image, level};
+use crate::verbs::{backups, image, level};
 use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange, TUNNELS_LEVEL};
 use swarm_proto::v1;
 
@@ -27,6 +27,9 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
         encryption_port: None,
         ..wanted.clone()
     })?;
+    if let Some(change) = backups::settings::change(&args)? {
+        backups::settings::apply(target, change).await?;
+    }
     let client = Client::connect(target).await?;
     let settings = update_settings(&client, wanted).await?;
     match args.autolock {

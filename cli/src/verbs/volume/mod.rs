@@ -12,6 +12,7 @@ mod rm;
 use crate::args::volume::VolumeCommand;
 use crate::client::{Client, Target};
 use crate::error::{CliError, list_help};
+use crate::verbs::backups;
 use swarm_proto::stream::{Operation, Stream};
 use swarm_proto::v1::{self, volume_request::Action};
 use tonic::Status;
@@ -21,6 +22,9 @@ pub async fn dispatch(target: &Target, command: VolumeCommand) -> Result<(), Cli
         VolumeCommand::Ls(args) => ls::run(target, args).await,
         VolumeCommand::Inspect(args) => inspect::run(target, args).await,
         VolumeCommand::Move(args) => move_to::run(target, args).await,
+        VolumeCommand::Backup(args) => backups::back_up(target, args).await,
+        VolumeCommand::Backups(args) => backups::list(target, args).await,
+        VolumeCommand::Restore(args) => backups::restore::run(target, args).await,
         VolumeCommand::Export(args) => export::run(target, args).await,
         VolumeCommand::Import(args) => import::run(target, args).await,
         VolumeCommand::Rm(args) => rm::run(target, args).await,

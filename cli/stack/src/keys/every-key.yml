@@ -67,7 +67,8 @@
     },
     external: {external: {name: proxy}}
   },
-  volumes: {own: {name: own, driver: nfs, driver_opts: {a: b}, labels: [a=b]}, external: {external: true}},
+  volumes: {own: {name: own, driver: nfs, driver_opts: {a: b}, labels: [a=b]},
+    external: {external: true, x-backup: {schedule: "@daily", max_pause: 30s, timezone: Europe/Berlin}}},
   secrets: {s: {name: s, file: a.env, labels: [a=b], template_driver: golang}, variable: {environment: SET}, external: {external: true}},
   configs: {c: {content: text}, external: {external: true}},
   x-env-file-format: compose

@@ -5,13 +5,14 @@ use crate::yaml::{self, Node, Value};
 use crate::{At, Inputs, Problem, Source, Stack, read_stack};
 use std::collections::BTreeSet;
 
-pub static SECTIONS: [&Section; 40] = [
+pub static SECTIONS: [&Section; 41] = [
     &FILE,
     &INCLUDE,
     &NETWORK,
     &IPAM,
     &SUBNET,
     &VOLUME,
+    &BACKUP,
     &SECRET_OR_CONFIG,
     &EXTERNAL,
     &SERVICE,
@@ -81,6 +82,10 @@ fn table_has_one_row_for_each_key_of_the_specification() {
         rows.iter().map(|(path, _)| path.as_str()).filter(|path| !specified.contains(path)).collect();
     let beyond_the_specification = [
         "x-env-file-format",
+        "volumes.*.x-backup",
+        "volumes.*.x-backup.max_pause",
+        "volumes.*.x-backup.schedule",
+        "volumes.*.x-backup.timezone",
         "secrets.*.content",
         "configs.*.driver",
         "configs.*.driver_opts",

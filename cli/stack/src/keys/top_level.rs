@@ -65,7 +65,13 @@ pub static VOLUME: Section = Section {
     rows: &[
         supported(&["driver", "external", "labels"], ""),
         supported(&["driver_opts", "name"], "an unset variable is an error in `name` and `device`"),
+        supported(&["x-backup"], "backs the volume up on this schedule; not a key of the specification"),
     ],
+};
+
+pub static BACKUP: Section = Section {
+    paths: &["volumes.*.x-backup"],
+    rows: &[supported(&["max_pause", "schedule", "timezone"], "")],
 };
 
 pub static SECRET_OR_CONFIG: Section = Section {

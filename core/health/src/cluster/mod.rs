@@ -5,6 +5,7 @@
 //! problems.
 
 mod addresses;
+mod backups;
 mod findings;
 mod jobs;
 mod releases;
@@ -16,6 +17,7 @@ use addresses::full_network;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use backups::{BackupFacts, unprotected_note};
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
 pub use releases::ReleaseFacts;
@@ -59,6 +61,7 @@ pub struct ClusterFacts {
     /// Only the services that do not run as they should.
     pub services: Vec<ServiceFacts>,
     pub releases: Vec<ReleaseFacts>,
+    pub backups: Vec<BackupFacts>,
     pub is_scheduling_paused: bool,
 }
 
@@ -205,6 +208,7 @@ impl ClusterCheck {
         report.findings.extend(facts.shortages.iter().filter(is_not_full).map(AddressShortage::finding));
         report.findings.extend(facts.is_scheduling_paused.then(scheduling_paused));
         report.findings.extend(facts.services.iter().map(unhealthy_service));
+        report.findings.extend(facts.backups.iter().map(BackupFacts::finding));
         report.findings.extend(facts.releases.iter().filter_map(|release| release.finding(&facts.services)));
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {

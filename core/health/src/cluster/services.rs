@@ -2,14 +2,14 @@
 
 use super::jobs::{JobProblem, unhealthy_job};
 use crate::commands::{
-    activate_node, add_subnet, forget_volume, import_volume, list_volumes, promote_service,
-    resume_scheduling, roll_service_back, show_service_logs,
+    activate_node, add_subnet, forget_volume, import_volume, list_volumes, promote_service, replace_node,
+    restore_volume, resume_scheduling, roll_service_back, show_service_logs,
 };
 use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
 use swarm_model::duration::approximate_ms;
-use swarm_model::{FailureReason, MissingData};
+use swarm_model::{FailureReason, MissingData, rfc3339};
 
 /// The codes of the findings that the log of a container may explain.
 pub const SERVICE_FAILS: &str = "service-fails";
@@ -43,6 +43,8 @@ pub enum ServiceTrouble {
     GaveUp(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
+    /// The node with its local volume is down or gone. `backup_ms` is the time of the last backup.
+    VolumeLost { reason: String, host: String, volume: String, backup_ms: Option<u64> },
     /// A task waits, because its node has lost its data. `outdated_on`: a host with a copy from before a move.
     DataMissing { host: String, missing: MissingData, outdated_on: Option<String> },
     /// A `VOLUME` of its image at `target` covers a part of a named volume.
@@ -107,6 +109,11 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
             format!("Make the node with the volume available again, move the volume, or fix the placement constraints that exclude it. `{}` shows where each \
                 volume is.", list_volumes()),
+        ),
+        ServiceTrouble::VolumeLost { reason, host, volume, backup_ms } => (
+            "service-unplaced",
+            format!("Service \"{name}\" is waiting for its volume: {reason}."),
+            fix_for_lost_host(host, volume, *backup_ms),
         ),
         ServiceTrouble::DataMissing { host, missing, outdated_on } => {
             let copy = outdated_on.as_ref().map(|other| format!(" {other} still has an outdated copy, which you can export."));
@@ -210,11 +217,26 @@ pub(super) fn scheduling_paused() -> Finding {
     }
 }
 
+fn fix_for_lost_host(host: &str, volume: &str, backup_ms: Option<u64>) -> String {
+    let replace = replace_node(host);
+    match backup_ms.map(rfc3339) {
+        Some(time) => format!(
+            "Bring {host} back. If it is lost, restore the backup of {time} on another node: `{replace}`"
+        ),
+        None => format!(
+            "Bring {host} back, because no backup of the volume is known. If it is lost, run `{replace}`. Then import an export, or \
+             start with an empty volume: `{}`",
+            forget_volume(host, volume)
+        ),
+    }
+}
+
 fn fix_for_missing_data(host: &str, missing: &MissingData) -> String {
     match missing {
         MissingData::Volume(volume) => format!(
-            "Check that the disk with the Docker engine's data is mounted on {host}, or restore an export with `{}`. To accept the \
-             loss and start with an empty volume, run `{}`",
+            "Check that the disk with the Docker engine's data is mounted on {host}, or restore a backup with `{}` or an export \
+             with `{}`. To accept the loss and start with an empty volume, run `{}`",
+            restore_volume(host, volume),
             import_volume(host, volume),
             forget_volume(host, volume)
         ),

@@ -161,6 +161,10 @@ impl Request<'_> {
             DockerState::Stopped | DockerState::Disabled => preparations.push(Preparation::StartDocker),
             DockerState::Running => {}
         }
+        preparations.extend(
+            (host.facts.system.lacks_restic && host.facts.system.has_apt)
+                .then_some(Preparation::InstallRestic),
+        );
         match self.choose_package(host) {
             Ok(choice) if choice.package.runs_on(host) && host.kept_package.is_some() => {}
             Ok(choice) => preparations.push(Preparation::Install(choice)),

@@ -51,6 +51,7 @@ pub enum Preparation {
     CancelJoin,
     InstallDocker,
     StartDocker,
+    InstallRestic,
     Install(PackageChoice),
     SetName(String),
     GrantAccess { user: String },
@@ -63,6 +64,7 @@ impl fmt::Display for Preparation {
             Self::CancelJoin => f.write_str("cancel its unfinished join"),
             Self::InstallDocker => f.write_str("install Docker"),
             Self::StartDocker => f.write_str("start Docker, now and at every boot"),
+            Self::InstallRestic => f.write_str("install restic, for backups"),
             Self::Install(choice) => write!(f, "install {}", choice.package),
             Self::SetName(name) => write!(f, "name the node \"{name}\""),
             Self::GrantAccess { user } => {

@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Lets all steps succeed and the rollout follow. Returns the number of steps that ran.
-    fn pass_hook(&mut self) -> usize {
+    pub(super) fn pass_hook(&mut self) -> usize {
         self.run_for(1_000);
         let mut steps = 0;
         while self.step().is_some() && steps < MAX_HOOK_STEPS {

@@ -3,7 +3,7 @@
 use super::error::DocumentError;
 use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::typed::yes_or_no;
@@ -17,7 +17,7 @@ use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, TaskTempl
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The stored form, without a registry login, a schedule and routes.
+/// The stored form, without a registry login, schedules and routes.
 pub fn stored_spec(
     spec: &ServiceSpec,
     networks: Vec<ServiceNetwork>,
@@ -49,6 +49,7 @@ pub fn stored_spec(
         template: task.to_json().to_string().into(),
         login: None,
         schedule: None,
+        backups: BTreeMap::new(),
         routes: Vec::new(),
         images: cluster_images(&task, steps)?,
         has_project_files: task.project_files().next().is_some(),

@@ -11,18 +11,20 @@ mod routes;
 mod support;
 mod validate;
 
+use alloc::collections::BTreeMap;
+use alloc::format;
 pub use error::DocumentError;
 pub use routes::has_same_route_labels;
 
 use crate::compare::is_same_container;
 use crate::login::bind_login;
-use crate::schedule::read_schedule;
+use crate::schedule::{read_backups, read_schedule};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    Alias, DnsName, ImageRef, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin, ServiceNetwork,
-    StoredSpec,
+    Alias, BackupPolicy, DnsName, ImageRef, JobSchedule, MacvlanNetwork, Network, NetworkId, RegistryLogin,
+    ServiceNetwork, StoredSpec,
 };
 use swarm_spec::{NetworkAttachment, ServiceSpec, TaskTemplate, check_spec_size};
 
@@ -81,6 +83,7 @@ pub fn read_service(
     let networks = if networks.is_empty() { legacy_networks } else { networks };
     let mut stored = derive::stored_spec(&spec, networks, &steps, canaries)?;
     stored.schedule = accept_schedule(&spec, previous.as_ref(), &mut warnings)?;
+    stored.backups = accept_backups(&spec, previous.as_ref(), &mut warnings)?;
     stored.routes = routes::accept(&spec, previous.as_ref().map(|previous| &previous.parsed), &mut warnings)?;
     if let Some(login) = login.filter(|_| !ImageRef::is_meant_by(&spec.task.container.image)) {
         match bind_login(login, &spec.task.container.image) {
@@ -121,6 +124,28 @@ fn accept_schedule(
         _ => {}
     }
     Ok(schedule?)
+}
+
+fn accept_backups(
+    spec: &ServiceSpec,
+    previous: Option<&PreviousSpec<'_>>,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, BackupPolicy>, DocumentError> {
+    let backups = read_backups(spec);
+    match (&backups, previous) {
+        // As for a schedule.
+        (Err(error), Some(previous)) if read_backups(&previous.parsed) == backups => {
+            warnings.push(error.clone());
+            return Ok(BTreeMap::new());
+        }
+        (Ok(backups), Some(previous)) => {
+            let mut dropped = spec.task.local_volumes();
+            dropped.retain(|name| previous.stored.backups.contains_key(name) && !backups.contains_key(name));
+            warnings.extend(dropped.iter().map(|name| format!("volume {name:?} gets no more backups")));
+        }
+        _ => {}
+    }
+    backups.map_err(DocumentError::Invalid)
 }
 
 /// Restores the `HostIP` values that an older client dropped from its update. `None` if none are missing, or if the update is invalid.

@@ -1,6 +1,9 @@
 //! Reads the schedule of a job from its labels, and computes its due times.
 
+mod backups;
 mod zoned;
+
+pub use backups::{read_backup_policy, read_backups};
 
 use alloc::format;
 use alloc::string::{String, ToString};

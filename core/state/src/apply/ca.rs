@@ -9,7 +9,7 @@
 //! Certificates are only text here. The proposer has checked them.
 
 use super::cluster::MAX_PEM_BYTES;
-use super::{Step, access, encryption, routes};
+use super::{Step, access, backups, encryption, routes};
 use crate::size::check_text;
 use crate::{Event, Refusal, Reply, RotateRoot};
 use alloc::collections::BTreeSet;
@@ -38,6 +38,9 @@ pub fn update_settings(step: &mut Step<'_>, change: &SettingsChange) -> Result<R
         // While scheduling is paused, every task is assigned as held, so each one changes.
         let tasks = step.state.tasks().map(|task| Event::TaskChanged { task: task.id, node: task.node });
         step.events.extend(tasks);
+        if !settings.is_scheduling_paused {
+            backups::migrations::await_dependencies(step);
+        }
     }
     if !change.added_addr_pools.is_empty() {
         step.state.note_manager_routes(&change.avoid);

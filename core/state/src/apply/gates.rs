@@ -39,6 +39,9 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     } else if is_new {
         gates.awaiting_promotion.insert(container);
     }
+    if is_new || intent != Intent::Change {
+        gates.prerequisites.clear();
+    }
     if let Some(hook) = gates.hook.as_mut().filter(|_| is_new || is_retry) {
         hook.state = HookState::Superseded;
     }

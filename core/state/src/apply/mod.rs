@@ -4,6 +4,7 @@
 //! is checked before the entry is proposed, not here.
 
 mod access;
+mod backups;
 mod ca;
 pub(crate) mod capacity;
 mod certificates;
@@ -204,6 +205,7 @@ impl Step<'_> {
             Command::Promote(promote) => releases::promote(self, promote),
             Command::AdvanceRelease(advance) => releases::advance(self, advance),
             Command::NoteTunnel(note) => encryption::note_tunnel(self, note),
+            Command::ChangeBackups(change) => backups::change(self, change),
             Command::AdvanceEncryption(advance) => Ok(encryption::advance(self, advance)),
             Command::SetCutOff { node, is_cut_off } => node::set_cut_off(self, *node, *is_cut_off),
         }

@@ -1,7 +1,7 @@
 //! Rules for continuing a cluster with one manager, after the others were lost or from a backup.
 
 use super::node::{check_admission, insert, put, set_state};
-use super::{Step, key_generations, volume_move};
+use super::{Step, backups, key_generations, volume_move};
 use crate::{Event, Refusal, ReplaceManagers, Reply};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,6 +31,7 @@ pub fn replace_managers(step: &mut Step<'_>, replace: &ReplaceManagers) -> Resul
     }
     key_generations::mark_newest_exposed(step);
     volume_move::abort_after_recovery(step);
+    backups::restore::fail_after_recovery(step);
     let Some(mut node) = known else { return Ok(insert(step, survivor, Some(manager.clone()))) };
     node.role = Role::Manager;
     node.addr = survivor.addr;

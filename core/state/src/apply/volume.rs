@@ -35,7 +35,7 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
         other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
     };
     for name in &task.volumes {
-        state.check_not_moving(task.node, name)?;
+        state.check_mountable(task.node, name)?;
         let mut predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
         let user_in_slot = predecessors.find(|other| other.volumes.contains(name));
         if let Some(user) = user_in_slot.or_else(|| state.closing_user(service, task.node, name)) {

@@ -3,7 +3,7 @@
 //! Only `MoveStep::Switch` changes which copy is current, and no task starts on either copy before the move has ended. So a move can be
 //! aborted at any step.
 
-use super::{Step, global_volume, hook, node, ownership, slot, task};
+use super::{Step, backups, global_volume, hook, node, ownership, slot, task};
 use crate::limits::{MAX_MESSAGE_BYTES, MAX_RECORDED_MOVES, MAX_VOLUME_NAME_BYTES};
 use crate::{AdvanceMove, BeginMove, Event, MoveStep, NoteImport, Refusal, Reply, VolumeConflict, size};
 use alloc::collections::BTreeSet;
@@ -102,7 +102,7 @@ fn turn_around(step: &mut Step<'_>, record: &mut VolumeMove, reason: &str) -> Re
 }
 
 /// A reason may quote a node's error. It must never keep a move from ending.
-fn bounded(reason: &str) -> String {
+pub fn bounded(reason: &str) -> String {
     reason.chars().filter(|c| !is_control_character(*c)).take(MAX_MESSAGE_BYTES).collect()
 }
 
@@ -120,6 +120,7 @@ pub fn redirect_outdated(step: &mut Step<'_>, volume: &Volume, to: Option<NodeId
 pub fn move_record(step: &mut Step<'_>, volume: Volume, to: NodeId) {
     unmark_outdated(step, to, &volume.name);
     redirect_outdated(step, &volume, Some(to));
+    backups::follow_volume(step, &volume, to);
     step.state.put_volume(Volume { node: to, hostname: step.host(to), ..volume }, &mut step.events);
 }
 
@@ -183,7 +184,7 @@ pub fn note_import(
     Ok(Reply::Done)
 }
 
-fn records_on(step: &Step<'_>, node: NodeId, name: &str) -> Vec<Volume> {
+pub fn records_on(step: &Step<'_>, node: NodeId, name: &str) -> Vec<Volume> {
     step.state.volumes_named(name).filter(|volume| volume.node == node).cloned().collect()
 }
 

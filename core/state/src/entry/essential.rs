@@ -1,6 +1,7 @@
 //! Decides which commands a leader still commits when its disk counts as full.
 
 use super::Command;
+use super::backups::BackupChange;
 use super::jobs::RunChange;
 use super::releases::HistoryChange;
 use super::services::ServiceChange;
@@ -51,6 +52,14 @@ impl Command {
             Self::RemoveService { .. } | Self::RemoveImage { .. } => true,
             // Until it stops the tasks, a move can wait without harm.
             Self::AdvanceMove(advance) => advance.step != MoveStep::StopTasks,
+            // A failed backup must be seen, and a restore may have stopped tasks.
+            Self::ChangeBackups(change) => matches!(
+                **change,
+                BackupChange::Note { .. }
+                    | BackupChange::Forget(_)
+                    | BackupChange::AdvanceRestore { .. }
+                    | BackupChange::CancelRestore(_)
+            ),
             Self::ChangeRun(run) => match run.change {
                 RunChange::Stop | RunChange::End { .. } => true,
                 RunChange::Start | RunChange::Advance { .. } => false,

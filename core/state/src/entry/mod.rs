@@ -8,6 +8,7 @@
 //! managers have reported that they know it.
 
 pub mod access;
+pub mod backups;
 pub mod encryption;
 mod essential;
 pub mod gates;
@@ -25,6 +26,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use backups::BackupChange;
 use core::fmt;
 use core::net::IpAddr;
 use encryption::{AdvanceEncryption, NoteTunnel};
@@ -281,6 +283,8 @@ pub enum Command {
     NoteTunnel(NoteTunnel),
     /// From the leader, since `TUNNELS_LEVEL`. → `Done`.
     AdvanceEncryption(AdvanceEncryption),
+    /// Since `BACKUPS_LEVEL`. → `Done`.
+    ChangeBackups(Box<BackupChange>),
 }
 
 impl Command {

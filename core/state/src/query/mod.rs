@@ -1,12 +1,14 @@
 //! Reads the state: objects by id, by name or by the reference that a user types.
 
 pub mod address_usage;
+mod backups;
 pub mod encryption;
 mod hand_overs;
 mod hooks;
 mod image_turnover;
 pub mod images;
 mod logins;
+mod migrations;
 mod releases;
 mod room;
 pub mod root;

@@ -120,7 +120,19 @@ impl State {
         })
     }
 
+    /// Also fails during a restore.
     pub fn check_not_moving(&self, node: NodeId, name: &str) -> Result<(), Refusal> {
+        match self.restore_at(node, name) {
+            Some(_) => Err(VolumeConflict::Restoring(name.into()).into()),
+            None => self.check_mountable(node, name),
+        }
+    }
+
+    /// Fails while a move or a restore lets no task start on the volume.
+    pub(crate) fn check_mountable(&self, node: NodeId, name: &str) -> Result<(), Refusal> {
+        if self.restore_at(node, name).is_some_and(|restore| restore.blocks_tasks()) {
+            return Err(VolumeConflict::Restoring(name.into()).into());
+        }
         match self.move_at(node, name) {
             Some(record) => {
                 Err(VolumeConflict::Moving { name: name.into(), host: self.hostname(record.to) }.into())

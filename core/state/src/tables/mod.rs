@@ -15,10 +15,10 @@ use alloc::vec::Vec;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
-    AcmeAccount, Cluster, ClusterImage, DnsName, Endpoint, EndpointId, ImageRef, IssuedToken, Network,
-    NetworkId, Node, NodeId, OutdatedCopy, RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User,
-    UserId, Volume, VolumeMove,
+    AcmeAccount, BackupSettings, BackupStatus, BackupSubject, Cluster, ClusterImage, DnsName, Endpoint,
+    EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy, RequestId, Revision,
+    SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId,
+    StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove, VolumeRestore,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -90,6 +90,13 @@ pub struct Tables {
     /// Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub stages: BTreeMap<RequestId, Arc<Stage>>,
+    /// This field and the next two exist since `BACKUPS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BackupSettings::is_default")]
+    pub backup_settings: BackupSettings,
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_statuses: BTreeMap<BackupSubject, Arc<BackupStatus>>,
+    #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
+    pub restores: BTreeMap<RequestId, Arc<VolumeRestore>>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

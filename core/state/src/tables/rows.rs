@@ -8,9 +8,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use swarm_model::{
-    ClusterImage, EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy,
-    RequestId, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SiteCertificate, SiteName, Slot, SlotId,
-    StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
+    BackupStatus, BackupSubject, ClusterImage, EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node,
+    NodeId, OutdatedCopy, RequestId, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SiteCertificate,
+    SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
+    VolumeRestore,
 };
 
 /// A row that contains its key.
@@ -35,6 +36,19 @@ impl Row for EndpointRow {
     type Key = EndpointId;
     fn key(&self) -> EndpointId {
         self.endpoint.id
+    }
+}
+
+impl Row for BackupStatus {
+    type Key = BackupSubject;
+    fn key(&self) -> BackupSubject {
+        self.subject.clone()
+    }
+}
+impl Row for VolumeRestore {
+    type Key = RequestId;
+    fn key(&self) -> RequestId {
+        self.id
     }
 }
 

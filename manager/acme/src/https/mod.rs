@@ -1,5 +1,7 @@
 //! The HTTP client for the CA. Requests are rare, so each has its own connection.
 
+pub mod ping;
+
 use crate::error::{CaError, CaErrorKind};
 use crate::exchange::{AGENT, AnyError, exchange};
 use bytes::Bytes;

@@ -42,7 +42,7 @@ pub async fn backup(ctx: &ManagerContext, permit: Authorized<BackupRequest>) -> 
 }
 
 /// The state at one moment, with the backup's header and summary.
-struct TakenBackup {
+pub struct TakenBackup {
     made: BackupHeader,
     state: Snapshot,
     summary: BackupSummary,
@@ -50,7 +50,7 @@ struct TakenBackup {
 
 impl TakenBackup {
     /// Takes a snapshot. This only copies pointers.
-    fn of(state: &State, term: u64) -> Option<Self> {
+    pub fn of(state: &State, term: u64) -> Option<Self> {
         let cluster = state.cluster()?;
         let made = BackupHeader {
             state_format: swarm_state::FORMAT,
@@ -63,7 +63,7 @@ impl TakenBackup {
         Some(Self { made, state: state.snapshot(), summary })
     }
 
-    fn seal(self, passphrase: &Passphrase) -> Result<(BackupSummary, Sealer), BackupError> {
+    pub fn seal(self, passphrase: &Passphrase) -> Result<(BackupSummary, Sealer), BackupError> {
         let plain = Contents::encode(&self.made, &self.state)?;
         let sealer = Sealer::new(plain, passphrase, Cost::NORMAL)?;
         Ok((BackupSummary { file_bytes: sealer.file_bytes(), ..self.summary }, sealer))

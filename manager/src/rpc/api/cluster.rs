@@ -8,7 +8,7 @@ use crate::rpc::api::freshness::is_being_demoted;
 use crate::rpc::api::root::{exposure, rotation};
 use crate::rpc::api::service_warnings::cut_off_warning;
 use crate::rpc::failure::unexpected;
-use crate::rpc::{ManagerContext, request_id};
+use crate::rpc::{ManagerContext, backup_status, request_id};
 use swarm_deployer::StackScope;
 use swarm_identity::{CaDigest, JoinToken, random};
 use swarm_model::{Cluster, Role, SwitchProblem};
@@ -38,6 +38,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             warnings,
             rotation: rotation(state),
             encryption_switch: encryption_switch(state),
+            backups: backup_status::overview(state, swarm_os::now_ms()),
             deployer_stack: String::new(),
             manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),

@@ -17,10 +17,11 @@ use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    no_engine_note, two_managers,
+    no_engine_note, two_managers, unprotected_note,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
+use swarm_planner::backups::unprotected_volumes;
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
@@ -80,6 +81,7 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| release_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
+    notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
     if let Some(sites) = sites {
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));

@@ -1,6 +1,6 @@
 //! Serves the control API as the table `control_rpcs` declares it. The handlers are in one file for each kind of object.
 
-mod backup;
+pub(crate) mod backup;
 mod caller_name;
 pub mod catalog;
 mod certificate_secrets;
@@ -21,7 +21,7 @@ mod liveness;
 mod lock;
 mod logins;
 mod network;
-mod node;
+pub(crate) mod node;
 mod page;
 mod policy;
 mod policy_counts;

@@ -139,7 +139,7 @@ fn needs_barrier(ctx: &ManagerContext, params: &v1::UpdateNodeRequest) -> bool {
 
 /// Checks that the managers keep a quorum without this node. The managers are asked directly, because the replicated
 /// state shows a lost node only after some seconds.
-async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
+pub async fn check_demotion(ctx: &ManagerContext, node: NodeId) -> Result<(), Status> {
     let is_one_of_several_voters = ctx.replica.read(|state| {
         let votes = state.node(&node).is_some_and(Node::votes);
         votes && state.managers().len() > 1

@@ -11,6 +11,7 @@ use super::{certificate_secrets, route_logins, routes};
 use crate::access::Authorized;
 use crate::audit::AuditObject;
 use crate::rpc::anonymous_volumes::{anonymous_volume_warning, hook_warnings};
+use crate::rpc::backup_status::check_destination;
 use crate::rpc::failure::{naming, refusal, unexpected};
 use crate::rpc::{ManagerContext, request_id};
 use swarm_deployer::{StackScope, network_outside_stack};
@@ -126,6 +127,7 @@ fn read_spec(
     accepted.warnings.extend(route_logins::check_service(records, scope, &accepted.spec, previous)?);
     accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
     accepted.warnings.extend(records.read(|state| service_gates::older_node_warning(state, &accepted.spec)));
+    accepted.warnings.extend(records.read(|state| check_destination(state, &accepted.spec, previous))?);
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
     Ok(accepted)

@@ -5,6 +5,7 @@
 //! survive the loss of the quorum, and end with their manager.
 
 mod admission;
+pub mod backups;
 mod budget;
 mod dial_back;
 mod one_off;

@@ -23,8 +23,10 @@ pub fn scope(operation: &Operation) -> Scope {
         Operation::Exec(_) | Operation::PortForward(_) | Operation::AttachOneOff(_) => Scope::Task,
         Operation::ContainerCall(_) => Scope::Task,
         Operation::ServiceLogs(_) => Scope::Node,
-        Operation::RunOneOff(_) | Operation::Volume(_) | Operation::PushImage(_) => Scope::Manager,
-        Operation::NodeVolume(_) => Scope::Node,
+        Operation::RunOneOff(_) | Operation::Volume(_) | Operation::Backups(_) | Operation::PushImage(_) => {
+            Scope::Manager
+        }
+        Operation::NodeVolume(_) | Operation::NodeBackup(_) => Scope::Node,
     }
 }
 
@@ -49,6 +51,8 @@ pub fn audit_text(operation: &Operation) -> Option<String> {
         Operation::AttachOneOff(_) => Some("attach".to_owned()),
         Operation::Volume(request) => Some(super::volumes::audit_text(request)),
         Operation::NodeVolume(request) => Some(format!("access volume {}", request.name)),
+        Operation::Backups(request) => super::backups::audit_text(request),
+        Operation::NodeBackup(_) => Some("access backups".to_owned()),
         Operation::ServiceLogs(logs) => Some(format!("read the logs of service {}", logs.service)),
         Operation::ContainerCall(call) => call.kind.as_ref().and_then(describe_call),
         Operation::PushImage(push) => Some(super::push_image::audit_text(push)),
@@ -67,6 +71,7 @@ pub async fn serve_here(
             super::one_off::run(ctx, permit.scope(), request, client, opener).await
         }
         Operation::Volume(request) => super::volumes::serve(ctx, permit, request, client).await,
+        Operation::Backups(request) => super::backups::serve(ctx, permit, request, &client.tx).await,
         Operation::PushImage(request) => super::push_image::serve(ctx, permit, request, client).await,
         _ => Err(Status::internal("this operation runs on a node")),
     }
@@ -114,7 +119,10 @@ impl AuditSummary for v1::StreamOpen {
                 StreamKind::Copy
             }
             Operation::ServiceLogs(_) | Operation::ContainerCall(_) => StreamKind::Read,
-            Operation::Volume(_) | Operation::NodeVolume(_) => StreamKind::Volume,
+            Operation::Volume(_)
+            | Operation::NodeVolume(_)
+            | Operation::Backups(_)
+            | Operation::NodeBackup(_) => StreamKind::Volume,
             Operation::PushImage(_) => StreamKind::Image,
         })
     }

@@ -4,6 +4,7 @@
 mod clients;
 mod containers;
 mod images;
+mod own_pauses;
 mod report;
 mod seen_data;
 mod slot_volumes;
@@ -20,6 +21,7 @@ pub(crate) use volume_locks::VolumeLock;
 use crate::{ServicesMode, WorkerConfig};
 use clients::OneOffClients;
 use images::Images;
+use own_pauses::OwnPauses;
 use parking_lot::Mutex;
 use seen_data::SeenDataRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +67,7 @@ pub(crate) struct TaskBoard {
     pub(crate) slot_volumes: Arc<SlotVolumeRecord>,
     pub(crate) images: Images,
     pub(crate) volume_locks: VolumeLocks,
+    pub(crate) own_pauses: OwnPauses,
     pub(crate) stand_ins: stand_ins::StandIns,
     pub(crate) clients: OneOffClients,
     /// Held while secrets and configs are written or removed.
@@ -117,6 +120,7 @@ impl TaskBoard {
             starting: Mutex::default(),
             stand_ins: stand_ins::StandIns::default(),
             volume_locks: VolumeLocks::default(),
+            own_pauses: OwnPauses::default(),
             turns: Semaphore::new(available_parallelism().map_or(1, NonZero::get) * STARTS_PER_CPU),
             containers: ContainerRecord::load(config.task_containers_file(), config.node),
             seen_data: SeenDataRecord::load(config.seen_data_file()),

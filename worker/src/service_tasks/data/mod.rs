@@ -14,13 +14,25 @@ pub(super) use watch::DataWatch;
 use super::start::{StartError, this_host};
 use crate::context::WorkerContext;
 use swarm_engine::client::DockerClient;
+use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, MissingData};
-use swarm_services::{FoundVolume, GuardedMounts};
+use swarm_services::{FoundVolume, GuardedMounts, GuardedVolume};
 
 /// Call this when a move or an import has replaced the volume's directory.
 pub(crate) async fn note_replaced_volume(host: &WorkerContext, docker: &DockerClient, name: &str) {
     let found = probe::volume(docker, name).await.unwrap_or(FoundVolume::Opaque);
     host.task_board.seen_data.change(|seen| seen.note_volume(name, found));
+}
+
+/// For a volume that has had data on this node.
+pub(crate) async fn is_volume_lost(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    name: &str,
+) -> Result<bool, DockerError> {
+    let found = probe::volume(docker, name).await?;
+    let volume = GuardedVolume { name: name.into(), expected_as: Some(name.into()) };
+    Ok(host.task_board.seen_data.read(|seen| seen.check_volume(&volume, found)).is_err())
 }
 
 /// Call this before a container is created, which would also create whatever is missing.

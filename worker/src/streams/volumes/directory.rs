@@ -1,6 +1,6 @@
 //! The directory with a local volume's files. All functions block.
 
-use rustix::fs::{Dir, Mode, OFlags, RenameFlags, fstatvfs, openat, renameat, renameat_with};
+use rustix::fs::{Dir, Mode, OFlags, RenameFlags, openat, renameat, renameat_with};
 use rustix::io::Errno;
 use std::ffi::OsString;
 use std::fs::File;
@@ -10,7 +10,7 @@ use std::path::Path;
 /// Stays usable if the engine stops.
 pub(super) struct VolumeDirectory {
     pub(super) data: File,
-    parent: File,
+    pub(super) parent: File,
     name: OsString,
 }
 
@@ -30,10 +30,20 @@ impl VolumeDirectory {
         Ok(true)
     }
 
-    /// `None` if the file system reports no size.
-    pub(super) fn available_bytes(&self) -> io::Result<Option<u64>> {
-        let system = fstatvfs(&self.data)?;
-        Ok((system.f_blocks > 0).then_some(system.f_bavail.saturating_mul(system.f_frsize)))
+    pub(super) fn below(&self, name: &str) -> io::Result<Self> {
+        Ok(Self {
+            data: open_in(&self.data, Path::new(name))?,
+            parent: self.data.try_clone()?,
+            name: name.into(),
+        })
+    }
+
+    /// Tries it with two directories beside this one, which stay.
+    pub(super) fn can_exchange(&self) -> io::Result<bool> {
+        for name in [".a", ".b"] {
+            swarm_archive::ensure_directory(&self.parent, name.as_ref())?;
+        }
+        Ok(renameat_with(&self.parent, ".a", &self.parent, ".b", RenameFlags::EXCHANGE).is_ok())
     }
 
     /// Takes the place of `target` atomically and durably. Without `replace`, the kernel does that only if `target` is empty.

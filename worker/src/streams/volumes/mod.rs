@@ -3,6 +3,7 @@
 //! A request that destroys data first locks the volume, and then waits until its manager has confirmed it against current records. So a
 //! delayed request of a former leader cannot take effect after a later one.
 
+pub(super) mod backups;
 mod delete;
 mod directory;
 mod local;
@@ -19,6 +20,7 @@ use crate::context::WorkerContext;
 use local::LocalVolume;
 use std::time::Duration;
 use swarm_archive::Checksum;
+use swarm_engine::client::DockerClient;
 use swarm_proto::stream::{Stream, broken};
 use swarm_proto::v1::{self, node_volume_request::Action};
 use tokio::time::timeout;
@@ -34,13 +36,7 @@ pub(super) async fn serve(
     stream: &mut Stream,
 ) -> Result<v1::StreamEnd, Status> {
     let hostname = &host.config.hostname;
-    // A task can mount any volume, so only a node that takes tasks has trusted the managers with them.
-    if !host.task_board.takes_tasks {
-        return Err(Status::permission_denied(format!(
-            "{hostname} does not run services, so its volumes are private"
-        )));
-    }
-    let docker = engine(host)?;
+    let docker = engine_for_volumes(host)?;
     let volume = LocalVolume { host, docker: &docker, name: &request.name };
     let reserve_bytes = request.reserve_bytes;
     match request.action {
@@ -55,6 +51,17 @@ pub(super) async fn serve(
         None => Err(Status::unimplemented(format!("{hostname} does not support this request; upgrade it"))),
     }?;
     Ok(v1::StreamEnd::default())
+}
+
+fn engine_for_volumes(host: &WorkerContext) -> Result<DockerClient, Status> {
+    let hostname = &host.config.hostname;
+    // A task can mount any volume, so only a node that takes tasks has trusted the managers with them.
+    if !host.task_board.takes_tasks {
+        return Err(Status::permission_denied(format!(
+            "{hostname} does not run services, so its volumes are private"
+        )));
+    }
+    engine(host)
 }
 
 async fn await_confirmation(stream: &mut Stream) -> Result<(), Status> {

@@ -10,6 +10,8 @@ use crate::context::WorkerContext;
 use crate::streams::engine::{engine, engine_status};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
@@ -40,6 +42,14 @@ impl Staging {
         target.blocking("prepare", save).await?;
         let created = target.docker.create_volume(&name, &BTreeMap::new()).await.map_err(engine_status)?;
         Ok(Arc::new(Self { directory: target.open(&created).await?, name, _lock: lock }))
+    }
+
+    /// Fails if the staged files could not take the target's place. Blocks.
+    pub(super) fn is_target_empty(&self, target: &VolumeDirectory) -> io::Result<bool> {
+        if target.data.metadata()?.dev() != self.directory.data.metadata()?.dev() {
+            return Err(io::Error::other("it is on another file system than the engine's other volumes"));
+        }
+        target.is_empty()
     }
 
     /// The engine responds only after a removal that is in progress.

@@ -23,7 +23,8 @@ pub(super) async fn check_target(
     request: v1::CheckTarget,
     reserve_bytes: u64,
 ) -> Result<(), Status> {
-    let space = Space::of(volume, prepare(volume, request.replace).await?, reserve_bytes).await?;
+    let staging = prepare(volume, request.replace).await?;
+    let space = Space::of(volume, &staging.directory.data, reserve_bytes).await?;
     volume.blocking("store", move || space.check_fits(request.needed_bytes)).await
 }
 
@@ -70,7 +71,7 @@ async fn fill(
     stream: &mut Stream,
 ) -> Result<(v1::VolumeChecksum, TreeVersion), Status> {
     let owners = Arc::new(volume.owners().await?);
-    let space = Space::of(volume, staging.clone(), reserve_bytes).await?;
+    let space = Space::of(volume, &staging.directory.data, reserve_bytes).await?;
     let (contents, foreign) = receive(volume, staging.clone(), owners.clone(), space, stream).await?;
     let (checksum, version) = sync_and_verify(volume, staging, owners, contents).await?;
     Ok((v1::VolumeChecksum { warnings: foreign.warnings(), ..checksum_message(checksum) }, version))
@@ -112,13 +113,7 @@ async fn check_replaceable(
     let Some(found) = volume.find().await? else { return Ok(None) };
     let existing = volume.open(&found).await?;
     volume.check_unused().await?;
-    let inspect = move || {
-        let metadata = existing.data.metadata()?;
-        if metadata.dev() != staging.directory.data.metadata()?.dev() {
-            return Err(io::Error::other("it is on another file system than the engine's other volumes"));
-        }
-        Ok((metadata, existing.is_empty()?))
-    };
+    let inspect = move || Ok((existing.data.metadata()?, staging.is_target_empty(&existing)?));
     let (metadata, is_empty) = volume.blocking("replace", inspect).await?;
     if is_empty || replace {
         Ok(Some(metadata))

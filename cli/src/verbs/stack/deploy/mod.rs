@@ -38,7 +38,7 @@ use identity_files::IdentitySearch;
 use invocation::{Attempt, Invocation};
 use project_files::Shipment;
 use std::collections::BTreeMap;
-use swarm_model::{IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
+use swarm_model::{BACKUPS_LEVEL, IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed};
 use swarm_stack::{BuildOptions, ImageSource, Stack};
@@ -97,6 +97,9 @@ impl<'d> Deploy<'d> {
         // An older manager would store the labels, and update all tasks without running a step.
         if stack.has_gates() {
             level::require(client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;
+        }
+        if stack.has_backups() {
+            level::require(client, BACKUPS_LEVEL, "deploying with `x-backup`").await?;
         }
         anonymous::renew(client, args, &cluster, &mut stack).await?;
         expand_short_images(client, &mut stack).await?;

@@ -4,10 +4,12 @@ use super::holders::{Holder, holders};
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::anonymous_volumes::volume_hiding;
+use crate::rpc::backup_status::standing_message;
 use crate::rpc::streams::add_sizes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_deployer::StackScope;
-use swarm_model::{MissingData, NodeId, NodeState, Task};
+use swarm_model::{BackupSubject, MissingData, NodeId, NodeState, Task};
+use swarm_planner::backups::{BackupStanding, backup_standings};
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_state::State;
 
@@ -27,8 +29,9 @@ fn list_records(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
     holders
         .iter_mut()
         .for_each(|holder| holder.volumes.retain(|volume| scope.includes_volume(state, volume)));
+    let backups = backup_standings(state, swarm_os::now_ms());
     let mut volumes: Vec<v1::Volume> =
-        holders.into_iter().flat_map(|holder| to_messages(state, scope, holder)).collect();
+        holders.into_iter().flat_map(|holder| to_messages(state, scope, holder, &backups)).collect();
     volumes.sort_by(|a, b| (&a.name, &a.service, a.slot).cmp(&(&b.name, &b.service, b.slot)));
     volumes.extend(state.outdated_copies().filter(|_| scope.grants().is_none()).map(|copy| v1::Volume {
         name: copy.name.clone(),
@@ -42,13 +45,19 @@ fn list_records(state: &State, scope: &StackScope) -> v1::ListVolumesResponse {
     v1::ListVolumesResponse { volumes }
 }
 
-fn to_messages(state: &State, scope: &StackScope, holder: Holder) -> impl Iterator<Item = v1::Volume> {
+fn to_messages(
+    state: &State,
+    scope: &StackScope,
+    holder: Holder,
+    backups: &BTreeMap<BackupSubject, BackupStanding>,
+) -> impl Iterator<Item = v1::Volume> {
     let (used, missing) = (used_volumes(state, holder.id), missing_volumes(state, holder.id));
     holder.volumes.into_iter().map(move |volume| {
         let target = state.move_target(holder.id, &volume.name);
         let shows_service = !volume.is_unclaimed() && scope.includes_user_of(state, &volume);
         let service = if shows_service { volume.service.to_string() } else { String::new() };
         let status = match holder.state {
+            _ if state.restore_at(holder.id, &volume.name).is_some() => VolumeStatus::Restoring,
             None => VolumeStatus::NodeGone,
             Some(NodeState::Down) => VolumeStatus::NodeDown,
             Some(_) if target.is_some() => VolumeStatus::Moving,
@@ -57,7 +66,9 @@ fn to_messages(state: &State, scope: &StackScope, holder: Holder) -> impl Iterat
             Some(_) if used.contains(&volume.name) => VolumeStatus::InUse,
             Some(_) => VolumeStatus::Unused,
         };
+        let backup = backups.get(&BackupSubject::Volume { name: volume.name.clone(), node: holder.id });
         v1::Volume {
+            backup: backup.map(|standing| standing_message(state, standing)),
             hidden_by: volume_hiding(state, &volume).filter(|_| shows_service).map(Into::into),
             name: volume.name,
             service,

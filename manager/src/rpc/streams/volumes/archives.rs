@@ -1,7 +1,7 @@
 //! Exports and imports a volume as a tar archive.
 
 use super::node::{receive, unless_idle};
-use super::{VolumeCall, current_copies, is_member, with_help};
+use super::{VolumeCall, current_copies, with_help};
 use crate::rpc::failure::refusal;
 use crate::rpc::streams::Opener;
 use crate::rpc::streams::budget::Holder;
@@ -106,7 +106,7 @@ fn plan_import(state: &State, call: VolumeCall<'_>, stack: &str) -> Result<NoteI
     // An import takes over the records of a node that is no longer a member.
     let record = current_copies(state, name)
         .find(|volume| volume.node == node)
-        .or_else(|| state.volumes_named(name).find(|volume| !is_member(state, volume.node)));
+        .or_else(|| state.volumes_named(name).find(|volume| !state.has_member(volume.node)));
     let stack = match record {
         None => given,
         Some(volume) if given.is_none() || given == volume.stack => volume.stack.clone(),

@@ -7,7 +7,7 @@ mod remove;
 mod sizes;
 
 pub use node::NodeVolume;
-pub(super) use node::unless_idle;
+pub(super) use node::{Presence, unless_idle};
 pub use sizes::add_sizes;
 
 use crate::access::Authorized;
@@ -16,7 +16,7 @@ use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeMap;
 use swarm_identity::random;
-use swarm_model::{NodeId, NodeState, Purpose, VOLUME_MOVES_LEVEL, Volume};
+use swarm_model::{NodeId, Purpose, VOLUME_MOVES_LEVEL, Volume};
 use swarm_proto::stream::Stream;
 use swarm_proto::v1::{self, volume_request::Action};
 use swarm_state::{Command, Refusal, State};
@@ -110,10 +110,11 @@ impl<'a> VolumeCall<'a> {
                     "several nodes have a volume {name:?} ({hosts}); choose one with `{flag}`"
                 )))
             }
-            Some((node, _)) if is_member(state, *node) => Ok(*node),
+            Some((node, _)) if state.has_member(*node) => Ok(*node),
             Some((_, host)) => Err(Status::failed_precondition(format!(
                 "volume {name:?} is on {host}, which is no longer a member; if the host has rejoined, run `swarmctl volume adopt NODE`; \
-                 to restore a backup, `swarmctl volume import --node NODE {name} FILE`; to give up the data, `swarmctl volume forget {name}`"
+                 to restore a backup, `swarmctl volume restore --node NODE {name}`; \
+                 to use an export, `swarmctl volume import --node NODE {name} FILE`; to give up the data, `swarmctl volume forget {name}`"
             ))),
         }
     }
@@ -136,15 +137,11 @@ fn current_copies<'s>(state: &'s State, name: &'s str) -> impl Iterator<Item = &
     state.volumes_named(name).chain(state.global_volumes().filter(move |volume| volume.name == name))
 }
 
-fn is_member(state: &State, node: NodeId) -> bool {
-    state.node(&node).is_some_and(|node| node.status.state != NodeState::Disconnected)
-}
-
 /// A host that has rejoined shares its hostname with its old record, so a hostname means the member.
-fn find_node(state: &State, reference: &str) -> Result<NodeId, Status> {
+pub(super) fn find_node(state: &State, reference: &str) -> Result<NodeId, Status> {
     let named = state
         .nodes()
-        .filter(|node| node.hostname.eq_ignore_ascii_case(reference) && is_member(state, node.id));
+        .filter(|node| node.hostname.eq_ignore_ascii_case(reference) && state.has_member(node.id));
     match named.collect::<Vec<_>>().as_slice() {
         [node] => Ok(node.id),
         _ => state.resolve_node(reference, Purpose::Change).map(|node| node.id).map_err(|e| refusal(&e)),

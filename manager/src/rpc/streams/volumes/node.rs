@@ -29,7 +29,7 @@ pub struct StagedVolume {
 
 /// Says whether a node has a volume, and whether the volume has files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Presence {
+pub enum Presence {
     /// Or the node cannot read it.
     Missing,
     Empty,
@@ -64,7 +64,7 @@ impl NodeVolume<'_> {
         open_to_node(self.ctx, self.node, open, opener).await
     }
 
-    pub(super) async fn presence(self) -> Result<Presence, Status> {
+    pub async fn presence(self) -> Result<Presence, Status> {
         let request = v1::MeasureVolumes { names: vec![self.name.to_owned()] };
         let found: v1::VolumeSizes = receive(&mut self.open(Action::Measure(request)).await?).await?;
         Ok(match (found.sizes.is_empty(), found.empty.is_empty()) {

@@ -1,7 +1,7 @@
 //! Deletes copies of a volume, and then their records.
 
 use super::node::{Presence, proceed, receive};
-use super::{VolumeCall, current_copies, is_member, with_help};
+use super::{VolumeCall, current_copies, with_help};
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
 use swarm_model::{NodeId, NodeState};
@@ -48,7 +48,7 @@ fn select_copies(
     let mut outdated: Vec<NodeId> =
         state.outdated_copies().filter(|copy| copy.name == name).map(|copy| copy.node).collect();
     // An unreachable copy ends the request, so those come last.
-    outdated.sort_by_key(|node| !is_member(state, *node));
+    outdated.sort_by_key(|node| !state.has_member(*node));
     match (call.named_node(state)?, request.outdated, outdated.is_empty()) {
         (Some(node), ..) => Ok(vec![node]),
         (None, true, false) => Ok(outdated),
@@ -67,7 +67,7 @@ fn check_removable(state: &State, node: NodeId, name: &str, request: v1::RemoveV
     if !is_current && !state.is_outdated_copy(node, name) {
         return Err(Status::not_found(format!("the cluster has no record of volume {name:?} on {host}")));
     }
-    if !is_member(state, node) {
+    if !state.has_member(node) {
         let adopt =
             if is_current { "if the host has rejoined, run `swarmctl volume adopt NODE`; " } else { "" };
         return rejected(format!(

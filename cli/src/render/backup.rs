@@ -1,0 +1,168 @@
+//! The printed form of backups, and of the plans of restores.
+
+use super::words::binary_size;
+use super::{Row, View};
+use serde::Serialize;
+use swarm_model::duration::{approximate_ms, exact_ms};
+use swarm_model::rfc3339;
+use swarm_proto::v1::{self, BackupHealth};
+
+/// One volume of a backup, or the cluster's state.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct BackupRow {
+    #[serde(rename = "ID")]
+    id: String,
+    /// Empty for the cluster's state.
+    pub volume: String,
+    slot: u32,
+    created_at: String,
+    size_bytes: u64,
+    pause_ms: u64,
+    #[serde(rename = "ClusterID")]
+    cluster_id: String,
+    other_cluster: bool,
+    #[serde(skip)]
+    age: String,
+}
+
+impl BackupRow {
+    pub fn all(backup: &v1::StoredBackup, now_ms: u64) -> Vec<Self> {
+        let state = backup.volumes.is_empty().then(v1::SavedVolume::default);
+        backup.volumes.iter().chain(&state).map(|volume| Self::new(backup, volume, now_ms)).collect()
+    }
+
+    fn new(backup: &v1::StoredBackup, volume: &v1::SavedVolume, now_ms: u64) -> Self {
+        Self {
+            id: short_id(backup).to_owned(),
+            volume: volume.name.clone(),
+            slot: volume.slot,
+            created_at: rfc3339(backup.at_ms),
+            size_bytes: volume.bytes,
+            pause_ms: backup.pause_ms,
+            cluster_id: backup.cluster.clone(),
+            other_cluster: backup.is_foreign,
+            age: age(backup.at_ms, now_ms),
+        }
+    }
+}
+
+impl View for BackupRow {
+    fn example() -> Self {
+        Self::default()
+    }
+}
+
+impl Row for BackupRow {
+    const HEADERS: &'static [&'static str] = &["ID", "VOLUME", "CREATED", "AGE", "SIZE", "PAUSE"];
+
+    fn cells(&self, _: bool) -> Vec<String> {
+        let [mut what, size, pause] = match self.volume.as_str() {
+            "" => ["(cluster state)", "-", "-"].map(String::from),
+            name => [name.to_owned(), binary_size(self.size_bytes), exact_ms(self.pause_ms)],
+        };
+        what.extend((self.slot > 1).then(|| format!(" (slot {})", self.slot)));
+        what.extend(self.other_cluster.then_some(" (of another cluster)"));
+        vec![self.id.clone(), what, self.created_at.clone(), self.age.clone(), size, pause]
+    }
+
+    fn id(&self, _: bool) -> &str {
+        &self.id
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct BackupState {
+    /// `none`, `pending`, `current`, `failed`, `overdue` or `paused`.
+    pub status: &'static str,
+    /// Empty if no backup has succeeded.
+    last_at: String,
+    pub error: String,
+    /// As in `12 min ago`.
+    #[serde(skip)]
+    pub text: String,
+}
+
+impl BackupState {
+    pub fn new(standing: Option<&v1::BackupStanding>, now_ms: u64) -> Self {
+        let standing = standing.cloned().unwrap_or_default();
+        let status = match standing.health() {
+            BackupHealth::Unspecified => "none",
+            BackupHealth::Current => "current",
+            BackupHealth::Pending => "pending",
+            BackupHealth::Failed => "failed",
+            BackupHealth::Overdue => "overdue",
+            BackupHealth::Paused => "paused",
+        };
+        let text = match standing.last_ms.map(|last_ms| age(last_ms, now_ms)) {
+            None => status.to_owned(),
+            Some(age) if standing.health() == BackupHealth::Current => format!("{age} ago"),
+            Some(age) => format!("{status}, last {age} ago"),
+        };
+        Self {
+            status,
+            last_at: standing.last_ms.map(rfc3339).unwrap_or_default(),
+            error: standing.error,
+            text,
+        }
+    }
+}
+
+fn short_id(backup: &v1::StoredBackup) -> &str {
+    backup.id.get(..8).unwrap_or(&backup.id)
+}
+
+fn age(at_ms: u64, now_ms: u64) -> String {
+    approximate_ms(now_ms.saturating_sub(at_ms))
+}
+
+pub fn new_backup(backup: &v1::StoredBackup) -> String {
+    let id = short_id(backup);
+    let added = binary_size(backup.added_bytes);
+    if backup.volumes.is_empty() {
+        return format!("Backed up the cluster's state and images as {id}: {added} new.\n");
+    }
+    let names: Vec<&str> = backup.volumes.iter().map(|volume| volume.name.as_str()).collect();
+    let size = binary_size(backup.volumes.iter().map(|volume| volume.bytes).sum());
+    format!(
+        "Backed up {} as {id}: {size}, {added} new, paused for {}.\n",
+        names.join(", "),
+        exact_ms(backup.pause_ms)
+    )
+}
+
+/// One line for each thing that will happen.
+pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
+    let v1::RestorePlan { hostname, old_hostname, .. } = plan;
+    let mut lines = Vec::new();
+    if !old_hostname.is_empty() {
+        lines.push(format!("remove {old_hostname} from the cluster"));
+        lines.extend(
+            plan.labels.iter().map(|(key, value)| format!("give {hostname} the label {key}={value}")),
+        );
+    }
+    for restore in &plan.restores {
+        let backup = restore.backup.clone().unwrap_or_default();
+        let origin = format!(
+            "backup {} of {} ({} ago)",
+            short_id(&backup),
+            rfc3339(backup.at_ms),
+            age(backup.at_ms, now_ms)
+        );
+        lines
+            .extend(restore.volumes.keys().map(|name| format!("restore {name} on {hostname} from {origin}")));
+    }
+    let verb = if old_hostname.is_empty() { "restart" } else { "start" };
+    lines.extend(
+        plan.stopped
+            .iter()
+            .filter(|name| !plan.migrated.contains(name))
+            .map(|name| format!("{verb} {name} with that data")),
+    );
+    lines.extend(
+        plan.migrated.iter().map(|name| format!("stop {name}, run its migrations again, and start it")),
+    );
+    lines.extend(plan.lost.iter().map(|name| format!("leave the tasks of {name} waiting: it has NO BACKUP")));
+    lines.iter().fold("Plan:\n".to_owned(), |text, line| text + "  " + line + "\n")
+}

@@ -1,0 +1,109 @@
+//! `node replace`, and the part of `restore --repository` that puts this host in the place of the lost ones.
+
+use super::ask;
+use super::follow::{follow, note_paused};
+use crate::args::node::NodeReplaceArgs;
+use crate::client::{Client, Target, call, request_id};
+use crate::error::CliError;
+use crate::render::backup::restore_plan;
+use crate::stdio::{print, print_warnings, say};
+use crate::verbs::confirm;
+use crate::verbs::poller::Poller;
+use std::time::Duration;
+use swarm_os::now_ms;
+use swarm_proto::v1::{self, backups_request::Action};
+
+const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
+const ENGINE_POLL: Duration = Duration::from_millis(200);
+
+pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError> {
+    let request = v1::ReplaceNode { old: args.old, new: args.new, dry_run: args.dry_run || !args.yes };
+    let mut plan = show_plan(target, request.clone()).await?;
+    if !plan.present.is_empty() {
+        say(&format!("warning: {}", already_present(&plan)));
+    }
+    if args.dry_run {
+        return Ok(());
+    }
+    if !args.yes {
+        if !confirm::is_possible() {
+            return Err(CliError::Usage("there is no terminal to ask for confirmation".into())
+                .with_help("pass `--yes`"));
+        }
+        say(&format!("The services lose whatever was written on {} after these backups.", plan.old_hostname));
+        confirm::to_continue().await?;
+        plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
+    }
+    if !follow(target, &plan).await? {
+        note_paused();
+    }
+    print(&format!("{} has replaced {}.\n", plan.hostname, plan.old_hostname))?;
+    check_nothing_lost(&plan)
+}
+
+async fn show_plan(target: &Target, request: v1::ReplaceNode) -> Result<v1::RestorePlan, CliError> {
+    let plan: v1::RestorePlan = ask(target, Action::Replace(request)).await?;
+    print(&restore_plan(&plan, now_ms()))?;
+    print_warnings(&plan.warnings);
+    Ok(plan)
+}
+
+fn already_present(v1::RestorePlan { hostname, old_hostname, present, .. }: &v1::RestorePlan) -> String {
+    format!(
+        "{hostname} already has files in {}, which a restore sets aside; if they are the current data, remove the old node and run \
+         `swarmctl volume adopt {hostname} --from {old_hostname}` instead",
+        present.join(", ")
+    )
+}
+
+fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
+    let Some(first) = plan.lost.first() else { return Ok(()) };
+    Err(CliError::Failed(format!(
+        "tasks are still waiting for volumes that have no backup: {}",
+        plan.lost.join(", ")
+    ))
+    .with_help(format!(
+        "to use an export, run `swarmctl volume import --node {} {first} FILE`\n\
+         to start without the data, run `swarmctl volume forget --node {} {first}`",
+        plan.hostname, plan.old_hostname
+    )))
+}
+
+/// Restores the volumes of these nodes on `own`, the only manager of a cluster that was just restored.
+pub async fn take_over(target: &Target, own: &str, lost: &[v1::Node]) -> Result<(), CliError> {
+    await_engine(&Client::connect(target).await?, own).await?;
+    for node in lost {
+        let request = v1::ReplaceNode { old: node.id.clone(), new: own.to_owned(), dry_run: true };
+        let plan = show_plan(target, request.clone()).await?;
+        if !plan.present.is_empty() {
+            return Err(CliError::Failed(already_present(&plan)));
+        }
+        follow(target, &ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Resumes scheduling, and returns when all services are up.
+pub async fn start_services(target: &Target) -> Result<(), CliError> {
+    let client = Client::connect(target).await?;
+    let request = v1::UpdateClusterRequest {
+        is_scheduling_paused: Some(false),
+        request_id: request_id()?,
+        ..Default::default()
+    };
+    call(client.control().update_cluster(request)).await?;
+    let awaited = client.services("").await?.into_iter().map(|service| service.name).collect();
+    follow(target, &v1::RestorePlan { awaited, ..Default::default() }).await.map(drop)
+}
+
+async fn await_engine(client: &Client, own: &str) -> Result<(), CliError> {
+    let poller = Poller::every(ENGINE_POLL);
+    while !client.nodes().await?.iter().any(|node| node.id == own && node.engine.is_some()) {
+        if poller.waited() > ENGINE_DEADLINE {
+            return Err(CliError::Failed("no Docker engine is running on this host".into()));
+        }
+        poller.pause().await;
+    }
+    Ok(())
+}

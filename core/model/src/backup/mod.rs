@@ -1,0 +1,133 @@
+//! Backups: when a volume is due for one, what the repository holds, and how the last attempts have ended.
+
+mod repository;
+mod restore;
+
+pub use repository::{Repository, RepositoryError, SSH_KEY_VARIABLE, SSH_KNOWN_HOSTS_VARIABLE};
+pub use restore::{RestorePhase, VolumeRestore};
+
+use crate::{ClusterId, JobSchedule, KeyText, NodeId};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// A service label of this prefix and a volume's name holds the volume's [`BackupPolicy`].
+pub const BACKUP_LABEL_PREFIX: &str = "swarm.backup.";
+/// A node label of this prefix and a hostname holds the ID of a node that this one has replaced.
+pub const REPLACES_LABEL_PREFIX: &str = "swarm.replaces.";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPolicy {
+    pub schedule: JobSchedule,
+    /// A backup fails rather than pause the volume's writers for longer.
+    pub max_pause_ms: u64,
+}
+
+impl BackupPolicy {
+    pub const DEFAULT_PAUSE_MS: u64 = 5_000;
+    pub const LONGEST_PAUSE_MS: u64 = 10 * 60_000;
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSettings {
+    pub repository: Option<Repository>,
+    /// The leader calls this URL while all backups are current. Whoever knows it can silence the monitor.
+    pub ping: Option<KeyText>,
+    /// The cluster only reads the repository. A restore sets this, because the original cluster may still run.
+    pub is_paused: bool,
+    /// The highest [`Backup::order`] so far.
+    pub last_order: u64,
+}
+
+impl BackupSettings {
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// One snapshot in the repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// restic's ID, or its beginning.
+    pub id: String,
+    pub cluster: ClusterId,
+    /// When it began. It has every write before this time.
+    pub at_ms: u64,
+    /// Like `at_ms`, but higher for each later backup even if a clock was wrong.
+    pub order: u64,
+    pub pause_ms: u64,
+    /// Captured at one moment. Empty if this is a backup of the cluster's state and images.
+    pub volumes: Vec<SavedVolume>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedVolume {
+    pub name: String,
+    /// The lowest slot that had this copy. Replicas on different nodes have different volumes of one name.
+    pub slot: u32,
+    pub stack: Option<Arc<str>>,
+    /// The number of files of any type. A restore must produce exactly this and `bytes`.
+    pub entries: u64,
+    pub bytes: u64,
+}
+
+impl Backup {
+    /// As restic shows it.
+    pub fn short_id(&self) -> &str {
+        self.id.get(..8).unwrap_or(&self.id)
+    }
+
+    pub fn volume(&self, name: &str) -> Option<&SavedVolume> {
+        self.volumes.iter().find(|volume| volume.name == name)
+    }
+}
+
+/// What the leader has to do regularly.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum BackupSubject {
+    /// The cluster's state and images.
+    Cluster,
+    Volume {
+        name: String,
+        node: NodeId,
+    },
+    Pruning,
+    Ping,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupStatus {
+    pub subject: BackupSubject,
+    /// No backup could have been made before this time, so none was overdue.
+    pub since_ms: u64,
+    pub success: Option<BackupSuccess>,
+    /// Set if the last attempt has failed.
+    pub failure: Option<BackupFailure>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSuccess {
+    /// This field and the next two are as in [`Backup`].
+    pub at_ms: u64,
+    pub order: u64,
+    pub pause_ms: u64,
+    pub took_ms: u64,
+    /// For the cluster's state: differs after each change that is worth another backup.
+    pub fingerprint: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFailure {
+    pub at_ms: u64,
+    pub reason: String,
+    /// Failures in a row.
+    pub count: u32,
+}
+
+/// The state of a subject whose backups need attention.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupProblem {
+    Failed(String),
+    Overdue,
+}

@@ -1,0 +1,95 @@
+//! Decides when a restore gives up, when migrations may run on its data, and whether the services have come back.
+
+use crate::counts::{count_wanted, finished_slots};
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::pace::has_recorded_monitor_run;
+use crate::waiting::waiting;
+use alloc::format;
+use alloc::string::String;
+use swarm_model::{NodeState, RestorePhase, Service, SlotResult, Task, VolumeRestore};
+use swarm_state::{RestoreStep, State};
+
+/// Downloads, by all leaders together.
+const MAX_ATTEMPTS: u32 = 5;
+
+pub fn after_failed_attempt(
+    state: &State,
+    record: &VolumeRestore,
+    reason: String,
+    is_permanent: bool,
+) -> RestoreStep {
+    let may_be_mixed = record.phase == RestorePhase::Installing;
+    let is_hopeless = is_permanent || record.attempt >= MAX_ATTEMPTS;
+    if !state.has_member(record.node) || (is_hopeless && !may_be_mixed) {
+        RestoreStep::Fail(reason)
+    } else {
+        RestoreStep::NoteError(reason)
+    }
+}
+
+/// Fails while a migration has to wait for another service.
+pub fn check_prerequisites(state: &State, service: &Service, now_ms: u64) -> Result<(), Blocked> {
+    let mut needed = service.gates.prerequisites.iter().filter_map(|name| state.service_named(name));
+    match needed.find(|other| !other.is_scheduled() && count_up(state, other, now_ms) == 0) {
+        Some(other) => {
+            Err(Blocked::new(WaitCause::Gate, Prospect::Soon, format!("waiting for {}", other.spec.name)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Counts the tasks that are stable or have completed.
+fn count_up(state: &State, service: &Service, now_ms: u64) -> usize {
+    let is_on_ready_node =
+        |task: &&Task| state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+    let tasks = state.tasks_of(&service.id).filter(|task| task.wanted && !service.spec.mode.is_job());
+    let is_stable =
+        |task: &&Task| has_recorded_monitor_run(task, &service.spec, now_ms) || task.status.is_periodic();
+    tasks.filter(is_on_ready_node).filter(is_stable).count()
+        + finished_slots(state, service, SlotResult::Completed).len()
+}
+
+/// Each text is a sentence for operators.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Comeback {
+    /// A step has its own timeout.
+    Migrating(String),
+    Pending(String),
+    Failed(String),
+    /// It waits for another service, whose own state says more.
+    Dependent(String),
+    Up,
+}
+
+/// The state of a service after a restore. That of several services is the least of theirs.
+pub fn comeback(state: &State, service: &Service, now_ms: u64) -> Comeback {
+    let name = &service.spec.name;
+    let describe = |why: &str| format!("service \"{name}\" is not up: {why}");
+    if service.is_scheduled() || count_up(state, service, now_ms) >= count_wanted(state, service, now_ms) {
+        return Comeback::Up;
+    }
+    if let Some(failure) = service.hook_failure() {
+        return Comeback::Failed(format!("{}; a deploy runs the steps again", describe(&failure.error)));
+    }
+    if state.step_tasks(service).next().is_some() {
+        return Comeback::Migrating(format!("running the pre_start steps of {name}"));
+    }
+    if !finished_slots(state, service, SlotResult::GaveUp).is_empty() {
+        return Comeback::Failed(describe(
+            "its task has failed, and the restart policy allows no further attempt",
+        ));
+    }
+    if let Some(blocked) =
+        waiting(state, service, now_ms).iter().find(|waiting| waiting.prospect != Prospect::Soon)
+    {
+        return Comeback::Failed(describe(&blocked.reason));
+    }
+    if let Err(blocked) = check_prerequisites(state, service, now_ms) {
+        return Comeback::Dependent(describe(&blocked.reason));
+    }
+    let failing = state
+        .tasks_of(&service.id)
+        .find(|task| task.is_live() && !task.is_running() && task.status.failures > 0);
+    let why = failing.map(|task| describe(task.status.without_details().failure_message()));
+    Comeback::Pending(why.unwrap_or_else(|| format!("waiting for {name}")))
+}

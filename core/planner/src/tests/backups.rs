@@ -1,0 +1,181 @@
+//! Backups run when they are due, and a restore lets no task see the wrong data.
+
+use super::hooks::{MINUTE_MS, read};
+use super::volumes::with_volume;
+use super::*;
+use crate::backups::*;
+use swarm_model::{
+    Backup, BackupProblem, BackupSubject, BackupSuccess, KeyText, Repository, SavedVolume, VolumeRestore,
+};
+use swarm_state::{BackupChange, RestoreStep};
+
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+fn protected(mut spec: StoredSpec) -> StoredSpec {
+    let policy = swarm_services::read_backup_policy("@hourly").unwrap();
+    spec.backups = spec.local_volumes.iter().map(|name| (name.clone(), policy.clone())).collect();
+    spec
+}
+
+fn location() -> KeyText {
+    KeyText("/srv".into())
+}
+
+/// Service 1 is pinned to h2, and has the volume `data`.
+fn database() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.accept(BackupChange::SetRepository(Some(Repository {
+        location: location(),
+        environment: BTreeMap::new(),
+    })));
+    cluster.create(1, protected(constrained(with_volume("db", 1, "data"), "node.hostname == h2")));
+    cluster.settle();
+    cluster
+}
+
+fn data() -> BackupSubject {
+    BackupSubject::Volume { name: "data".into(), node: id(2) }
+}
+
+fn wish() -> RestoreWish<'static> {
+    RestoreWish { id: id(7), name: "data", node: None, at: None, new_name: None }
+}
+
+impl Cluster {
+    fn accept(&mut self, change: BackupChange) {
+        assert_eq!(self.ask(change.into()), Reply::Done);
+    }
+
+    fn note_backups(&mut self, subjects: &[BackupSubject], result: Result<(), &str>) {
+        let success = BackupSuccess {
+            at_ms: self.now_ms,
+            fingerprint: state_fingerprint(&self.state),
+            ..Default::default()
+        };
+        let result = result.map(|()| success).map_err(String::from);
+        self.accept(BackupChange::Note { location: location(), subjects: subjects.to_vec(), result });
+    }
+
+    fn is_data_due_in(&self, ms: u64) -> bool {
+        let due = due_duties(&self.state, &[BackupDuty::Cluster], self.now_ms + ms);
+        matches!(due.as_slice(), [BackupDuty::Volumes(_)])
+    }
+
+    fn backup(&self, at_ms: u64, volumes: &[(&str, u32)]) -> Backup {
+        let saved =
+            volumes.iter().map(|&(name, slot)| SavedVolume { name: name.into(), slot, ..Default::default() });
+        let cluster = self.state.cluster().unwrap().id;
+        Backup { id: at_ms.to_string(), cluster, at_ms, order: at_ms, pause_ms: 0, volumes: saved.collect() }
+    }
+
+    fn advance_restore(&mut self, record: &VolumeRestore, step: RestoreStep) -> Reply {
+        self.ask(BackupChange::AdvanceRestore { id: record.id, attempt: 0, step }.into())
+    }
+
+    fn complete_restore(&mut self, record: &VolumeRestore) {
+        for step in [RestoreStep::StopTasks, RestoreStep::Install { kept: BTreeMap::new() }] {
+            assert_eq!(self.advance_restore(record, step), Reply::Done);
+            self.run_for(MINUTE_MS);
+            assert_eq!(self.started(), 0);
+        }
+        assert_eq!(self.advance_restore(record, RestoreStep::Finish), Reply::Done);
+        self.run_for(MINUTE_MS);
+    }
+}
+
+#[test]
+fn backup_is_due_at_once_then_on_schedule_and_soon_after_a_failure() {
+    let mut cluster = database();
+    cluster.now_ms = cluster.now_ms.next_multiple_of(HOUR_MS) + MINUTE_MS;
+    assert!(cluster.is_data_due_in(0));
+    cluster.note_backups(&[data()], Ok(()));
+    assert_eq!([58, 59].map(|minutes| cluster.is_data_due_in(minutes * MINUTE_MS)), [false, true]);
+    cluster.note_backups(&[data()], Err("no space"));
+    assert_eq!([20_000, 40_000].map(|ms| cluster.is_data_due_in(ms)), [false, true]);
+    cluster.accept(BackupChange::SetPaused(true));
+    assert_eq!(due_duties(&cluster.state, &[], cluster.now_ms + 48 * HOUR_MS), []);
+}
+
+#[test]
+fn backups_that_stop_become_overdue_and_end_the_ping() {
+    let mut cluster = database();
+    cluster.now_ms = cluster.now_ms.next_multiple_of(HOUR_MS);
+    assert!(!may_ping(&cluster.state, cluster.now_ms));
+    cluster.note_backups(&[data()], Ok(()));
+    cluster.lose(2);
+    for (minutes, problem) in [(89, None), (2, Some(BackupProblem::Overdue))] {
+        cluster.now_ms += minutes * MINUTE_MS;
+        cluster.note_backups(&[BackupSubject::Cluster], Ok(()));
+        assert_eq!(may_ping(&cluster.state, cluster.now_ms), problem.is_none());
+        assert_eq!(backup_standings(&cluster.state, cluster.now_ms)[&data()].problem, problem);
+    }
+}
+
+#[test]
+fn retention_counts_each_cluster_and_volume_by_itself() {
+    let cluster = Cluster::new();
+    let mut all: Vec<Backup> =
+        (1..24 * 70).map(|hour| cluster.backup(hour * HOUR_MS, &[("data", 1)])).collect();
+    all.push(cluster.backup(1, &[("data", 1), ("removed", 1)]));
+    all.push(cluster.backup(2, &[("data", 2)]));
+    all.push(cluster.backup(3, &[]));
+    all.push(Backup { cluster: id(999), ..cluster.backup(4, &[("data", 1)]) });
+    let expired = expired_backups(&all, all[0].cluster);
+    assert!(expired.iter().all(|backup| backup.at_ms > 4));
+    // The last day's hours, 13 earlier days, and 6 earlier weeks.
+    assert_eq!(all.len() - expired.len(), 4 + 24 + 13 + 6);
+}
+
+#[test]
+fn pinned_service_follows_its_own_latest_backup_to_the_replacement() {
+    let mut cluster = database();
+    let foreign = Backup { cluster: id(999), ..cluster.backup(9, &[("data", 1)]) };
+    let of_wrong_clock = Backup { order: 1, ..cluster.backup(99, &[("data", 1)]) };
+    let all = [of_wrong_clock, cluster.backup(2, &[("data", 1)]), cluster.backup(3, &[("data", 2)]), foreign];
+    let plan = |cluster: &Cluster, all| plan_replacement(&cluster.state, all, id(2), id(3), &mut || [7; 16]);
+    assert!(plan(&cluster, &all[..]).is_err());
+    cluster.lose(2);
+    assert_eq!(plan(&cluster, &all[2..]).unwrap().lost, ["data".to_string()].into());
+    let restores = plan(&cluster, &all[..]).unwrap().restores;
+    assert_eq!(restores[0].backup.id, "2");
+    cluster.accept(BackupChange::ReplaceNode { old: id(2), new: id(3), restores: restores.clone() });
+    assert_eq!(cluster.reasons(1), ["waiting for volume data to be restored"]);
+    cluster.complete_restore(&restores[0]);
+    assert_eq!(cluster.hosts(1), "h3");
+    assert_eq!(cluster.live(1)[0].expected_volumes, ["data"]);
+}
+
+#[test]
+fn restore_waits_for_exits_and_rejects_an_earlier_attempt() {
+    let mut cluster = database();
+    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
+    let running = cluster.ids();
+    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    cluster.settle();
+    assert_eq!(cluster.ids(), running);
+    let install = RestoreStep::Install { kept: BTreeMap::new() };
+    cluster.advance_restore(&record, RestoreStep::StopTasks);
+    assert!(matches!(
+        cluster.advance_restore(&record, install.clone()),
+        Reply::Refused(Refusal::VolumeInUse { .. })
+    ));
+    cluster.settle();
+    cluster.advance_restore(&record, RestoreStep::BeginAttempt);
+    assert!(matches!(cluster.advance_restore(&record, install), Reply::Refused(Refusal::Volume(_))));
+    cluster.accept(BackupChange::CancelRestore(record.id));
+    cluster.settle();
+    assert!(cluster.live(1)[0].is_running());
+}
+
+#[test]
+fn hook_runs_again_before_a_task_sees_restored_data() {
+    let hook = r#""swarm.pre-start": "[{\"command\": [\"migrate\"]}]""#;
+    let mount = r#""Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}],"#;
+    let mut cluster = Cluster::serving(read("v1", hook, r#"{"Replicated": {"Replicas": 1}}"#, mount));
+    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
+    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    cluster.complete_restore(&record);
+    assert_eq!(cluster.images(), "");
+    assert_eq!(cluster.pass_hook(), 1);
+    assert_eq!(comeback(&cluster.state, &cluster.service(1), cluster.now_ms), Comeback::Up);
+}
