@@ -6,10 +6,10 @@ export CARGO_TERM_COLOR ?= auto
 PROGRAMS := -p swarmd -p swarmctl -p swarm-cni
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
-PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql
+PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql restic
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
 PACKAGES += $(if $(shell command -v npm),,npm)
-FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx
+FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx sqlite3 xfsprogs
 # For the servers on which `swarmctl host` is tested.
 FULL_PACKAGES += debootstrap debian-archive-keyring dpkg-dev openssh-client
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
@@ -173,6 +173,9 @@ packages:
 
 full-packages: packages
 	@deploy/packages.sh $(FULL_PACKAGES)
+	@PATH=$$PATH:target/tools/seaweedfs/bin command -v weed >/dev/null \
+	  || micromamba create -qy -p $(CURDIR)/target/tools/seaweedfs -c conda-forge seaweedfs \
+	  || echo "The test of backups in S3 needs SeaweedFS. Put weed into PATH, or install micromamba." >&2
 
 bench-packages:
 	@deploy/packages.sh $(BENCH_PACKAGES)

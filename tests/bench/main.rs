@@ -2,6 +2,7 @@
 #![allow(clippy::restriction, reason = "test code may panic")]
 
 mod attach;
+mod backups;
 mod client;
 mod concurrent_attach;
 mod containers;
@@ -99,6 +100,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
     ("images", "a deploy from source against Docker's own swarm with a registry", images::rows),
+    ("backups", "the pause, upload and memory of a backup", backups::rows),
     ("streams", "exec, logs and a volume move against the local engine and `tar | nc`", streams::rows),
     ("stalled", "a manager's memory with stalled streams at every limit", stalled_streams::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
@@ -124,7 +126,8 @@ const GROUPS: &[(&str, &str, Measure)] = &[
 const PROGRAMS: &[&str] =
     &["dockerd", "docker", "etcd", "iperf3", "ethtool", "strace", "nc", "ip", "unshare", "nsenter"];
 /// Programs that only one group needs.
-const GROUP_PROGRAMS: &[(&str, &[&str])] = &[("proxy", proxy::PROGRAMS), ("images", images::PROGRAMS)];
+const GROUP_PROGRAMS: &[(&str, &[&str])] =
+    &[("proxy", proxy::PROGRAMS), ("images", images::PROGRAMS), ("backups", backups::PROGRAMS)];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

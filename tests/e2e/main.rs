@@ -105,6 +105,7 @@ mod trace;
 mod tunnels;
 mod ui;
 mod unit;
+mod volume_backups;
 mod volume_commands;
 mod volume_data;
 mod zones;

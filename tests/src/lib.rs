@@ -4,6 +4,7 @@
 //! It uses `swarmd` and `swarmctl` through their command lines only and must not link their crates.
 #![allow(clippy::restriction, reason = "test code may panic")]
 
+pub mod backups;
 pub mod boot;
 pub mod capture;
 pub mod cni;
