@@ -37,7 +37,7 @@ impl BackupRow {
             id: short_id(backup).to_owned(),
             volume: volume.name.clone(),
             slot: volume.slot,
-            created_at: rfc3339(backup.at_ms),
+            created_at: time(backup.at_ms),
             size_bytes: volume.bytes,
             pause_ms: backup.pause_ms,
             cluster_id: backup.cluster.clone(),
@@ -113,6 +113,11 @@ fn short_id(backup: &v1::StoredBackup) -> &str {
     backup.id.get(..8).unwrap_or(&backup.id)
 }
 
+/// In whole seconds.
+fn time(at_ms: u64) -> String {
+    rfc3339(at_ms - at_ms % 1_000).replace(".000", "")
+}
+
 fn age(at_ms: u64, now_ms: u64) -> String {
     approximate_ms(now_ms.saturating_sub(at_ms))
 }
@@ -147,7 +152,7 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
         let origin = format!(
             "backup {} of {} ({} ago)",
             short_id(&backup),
-            rfc3339(backup.at_ms),
+            time(backup.at_ms),
             age(backup.at_ms, now_ms)
         );
         lines

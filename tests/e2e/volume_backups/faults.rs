@@ -48,9 +48,9 @@ impl FaultyRestic {
     }
 }
 
-/// Puts the volumes of the host's future engine on a file system of 400 MB, and returns its path.
+/// Puts the files of the host's future engine on a file system of 400 MB, and returns its path.
 fn small_disk(w: &World, host: &Host, mkfs: &str) -> Result<String> {
-    let dir = format!("{}/docker-{}/data/volumes", w.dir().display(), host.name);
+    let dir = format!("{}/docker-{}/data", w.dir().display(), host.name);
     host.sh(&format!(
         "set -e; mkdir -p {dir}; truncate -s 400M {dir}.img; {mkfs} {dir}.img; mount -o loop {dir}.img {dir}"
     ))?
@@ -204,7 +204,7 @@ mod slow {
             ensure!(free_mib(host, &disk)? > before - 5, "the mirror takes space");
             in_database(host, "echo short >/data/a")?;
             host.ctl("volume backup shop_data")?.ok()?;
-            let mirror = format!("{disk}/swarmd-backup-mirrors/mirrors/shop_data");
+            let mirror = format!("{disk}/volumes/swarmd-backup-mirrors/mirrors/shop_data");
             ensure!(host.sh(&format!("cat {mirror}/a"))?.ok()? == "short");
             let deployed = deploy(w, &files_stack("", "h1"))?;
             ensure!(deployed.stderr.contains("gets no more backups"), "{}", deployed.stderr);
