@@ -39,6 +39,15 @@ pub struct NodesArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeReplaceArgs {
+    /// Do not run hooks and migration jobs again
+    #[arg(long)]
+    pub no_migrations: bool,
+    /// Restore nothing, because NEW still has the data; run `volume adopt` afterward
+    #[arg(long, conflicts_with = "no_migrations")]
+    pub no_restore: bool,
+    /// Continue although OLD still responds, or NEW already has files in the volumes
+    #[arg(short, long)]
+    pub force: bool,
     /// Only show the plan
     #[arg(long)]
     pub dry_run: bool,

@@ -223,7 +223,13 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub passphrase: PassphraseArgs,
     /// Restore from this backup repository, with images and volumes, instead of a file
-    #[arg(long, alias = "backup-repository", value_name = "REPOSITORY", requires = "backup_env", conflicts_with_all = ["file", "passphrase_file"])]
+    #[arg(
+        long,
+        alias = "backup-repository",
+        value_name = "REPOSITORY",
+        requires = "backup_env",
+        conflicts_with = "file"
+    )]
     pub repository: Option<String>,
     /// File with the repository's password and credentials (`-` for stdin)
     #[arg(long, value_name = "FILE|-", value_parser = path(), conflicts_with = "file")]
@@ -234,9 +240,9 @@ pub struct RestoreArgs {
     /// Restore the volumes of all nodes on this host; implied if the cluster had one node
     #[arg(long, conflicts_with = "file")]
     pub all_lost: bool,
-    /// Leave scheduling paused, as for a drill
+    /// Rehearse beside the running cluster: restore all volumes, and start no service
     #[arg(long, conflicts_with = "file")]
-    pub no_start: bool,
+    pub drill: bool,
     /// Backup file to read (`-` for stdin)
     #[arg(value_name = "FILE|-", value_parser = path(), required_unless_present = "repository")]
     pub file: Option<PathBuf>,

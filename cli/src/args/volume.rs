@@ -199,6 +199,9 @@ pub struct VolumeRestoreArgs {
     /// Node to restore on [default: the node with the volume]
     #[arg(long, value_name = "NODE", value_parser = reference)]
     pub node: Option<String>,
+    /// Do not run hooks and migration jobs again
+    #[arg(long)]
+    pub no_migrations: bool,
     /// Only show the plan
     #[arg(long)]
     pub dry_run: bool,

@@ -3,7 +3,7 @@
 use super::words::binary_size;
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::duration::{approximate_ms, exact_ms};
+use swarm_model::duration::approximate_ms;
 use swarm_model::rfc3339;
 use swarm_proto::v1::{self, BackupHealth};
 
@@ -59,7 +59,7 @@ impl Row for BackupRow {
     fn cells(&self, _: bool) -> Vec<String> {
         let [mut what, size, pause] = match self.volume.as_str() {
             "" => ["(cluster state)", "-", "-"].map(String::from),
-            name => [name.to_owned(), binary_size(self.size_bytes), exact_ms(self.pause_ms)],
+            name => [name.to_owned(), binary_size(self.size_bytes), format!("{}ms", self.pause_ms)],
         };
         what.extend((self.slot > 1).then(|| format!(" (slot {})", self.slot)));
         what.extend(self.other_cluster.then_some(" (of another cluster)"));
@@ -74,7 +74,7 @@ impl Row for BackupRow {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupState {
-    /// `none`, `pending`, `current`, `failed`, `overdue` or `paused`.
+    /// `off`, `pending`, `current`, `failed`, `overdue` or `paused`.
     pub status: &'static str,
     /// Empty if no backup has succeeded.
     last_at: String,
@@ -88,7 +88,7 @@ impl BackupState {
     pub fn new(standing: Option<&v1::BackupStanding>, now_ms: u64) -> Self {
         let standing = standing.cloned().unwrap_or_default();
         let status = match standing.health() {
-            BackupHealth::Unspecified => "none",
+            BackupHealth::Unspecified => "off",
             BackupHealth::Current => "current",
             BackupHealth::Pending => "pending",
             BackupHealth::Failed => "failed",
@@ -131,9 +131,9 @@ pub fn new_backup(backup: &v1::StoredBackup) -> String {
     let names: Vec<&str> = backup.volumes.iter().map(|volume| volume.name.as_str()).collect();
     let size = binary_size(backup.volumes.iter().map(|volume| volume.bytes).sum());
     format!(
-        "Backed up {} as {id}: {size}, {added} new, paused for {}.\n",
+        "Backed up {} as {id}: {size}, {added} new, paused for {}ms.\n",
         names.join(", "),
-        exact_ms(backup.pause_ms)
+        backup.pause_ms
     )
 }
 
@@ -155,18 +155,16 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
             time(backup.at_ms),
             age(backup.at_ms, now_ms)
         );
-        lines
-            .extend(restore.volumes.keys().map(|name| format!("restore {name} on {hostname} from {origin}")));
+        for (name, source) in &restore.volumes {
+            let bytes =
+                backup.volumes.iter().filter(|saved| saved.name == *source).map(|saved| saved.bytes).sum();
+            lines.push(format!("restore {name} ({}) on {hostname} from {origin}", binary_size(bytes)));
+        }
     }
-    let verb = if old_hostname.is_empty() { "restart" } else { "start" };
+    lines.extend(plan.migrated.iter().map(|name| format!("run the migrations of {name} again")));
+    lines.extend(plan.stopped.iter().map(|name| format!("restart {name}")));
     lines.extend(
-        plan.stopped
-            .iter()
-            .filter(|name| !plan.migrated.contains(name))
-            .map(|name| format!("{verb} {name} with that data")),
-    );
-    lines.extend(
-        plan.migrated.iter().map(|name| format!("stop {name}, run its migrations again, and start it")),
+        plan.left_out.iter().map(|name| format!("leave out {name}: another replica has it on {hostname}")),
     );
     lines.extend(plan.lost.iter().map(|name| format!("leave the tasks of {name} waiting: it has NO BACKUP")));
     lines.iter().fold("Plan:\n".to_owned(), |text, line| text + "  " + line + "\n")

@@ -3,9 +3,7 @@
 use crate::At;
 use crate::fields::{Fields, Findings};
 use crate::keys;
-use crate::objects::Volume;
 use crate::yaml::Value;
-use std::collections::BTreeMap;
 use swarm_model::BACKUP_LABEL_PREFIX;
 use swarm_services::{read_backup_policy, read_backups};
 use swarm_spec::ServiceSpec;
@@ -42,10 +40,15 @@ fn long_form(fields: &Fields<'_>) -> String {
         .join(" ")
 }
 
-pub fn add_labels(spec: &mut ServiceSpec, volumes: &BTreeMap<String, Volume>, findings: &Findings) {
-    for Volume { name, backup, .. } in volumes.values() {
-        let is_mounted = spec.task.container.mounts.iter().any(|mount| mount.source == *name);
-        let Some(VolumeBackup { at, label }) = backup.as_ref().filter(|_| is_mounted) else { continue };
+pub fn add_labels<'s>(
+    spec: &mut ServiceSpec,
+    volumes: impl Iterator<Item = (&'s str, &'s VolumeBackup)>,
+    findings: &Findings,
+) {
+    for (name, VolumeBackup { at, label }) in volumes {
+        if spec.task.container.mounts.iter().all(|mount| mount.source != name) {
+            continue;
+        }
         let key = format!("{BACKUP_LABEL_PREFIX}{name}");
         if spec.labels.insert(key.clone(), label.clone()).is_some_and(|other| other != *label) {
             findings.error(*at, format!("`x-backup` conflicts with the label \"{key}\"; remove one"));
@@ -58,12 +61,12 @@ pub fn add_labels(spec: &mut ServiceSpec, volumes: &BTreeMap<String, Volume>, fi
 
 pub fn note_unmounted<'s>(
     specs: impl Iterator<Item = &'s ServiceSpec> + Clone,
-    volumes: &BTreeMap<String, Volume>,
+    volumes: impl Iterator<Item = (&'s str, &'s VolumeBackup)>,
     findings: &Findings,
 ) {
-    for Volume { name, backup, .. } in volumes.values() {
+    for (name, backup) in volumes {
         let mut mounts = specs.clone().flat_map(|spec| &spec.task.container.mounts);
-        if let Some(backup) = backup.as_ref().filter(|_| mounts.all(|mount| mount.source != *name)) {
+        if mounts.all(|mount| mount.source != name) {
             findings.note(backup.at, "`x-backup` has no effect: no service mounts this volume");
         }
     }
@@ -98,6 +101,7 @@ mod tests {
             ("", "x-backup: {schedule: '@daily', max_pause: 1h}", "invalid max_pause"),
             ("", "x-backup: {schedule: '@daily', keep: 3}", "unknown key keep"),
             ("", "x-backup: '@daily', driver_opts: {type: nfs}", "only local volumes"),
+            ("deploy: {labels: [swarm.leave-volumes=true]}", "x-backup: '@daily'", "an empty volume"),
             ("deploy: {mode: global}", "x-backup: '@daily'", "a global service"),
         ] {
             let found = errors(&file(service, volume));

@@ -18,6 +18,11 @@ pub struct Volume {
     pub backup: Option<VolumeBackup>,
 }
 
+/// The volumes with `x-backup`, by their full names.
+pub fn backed_up(volumes: &BTreeMap<String, Volume>) -> impl Iterator<Item = (&str, &VolumeBackup)> {
+    volumes.values().filter_map(|volume| Some((volume.name.as_str(), volume.backup.as_ref()?)))
+}
+
 /// The objects of a top-level section.
 pub fn declared<'n>(top: &Fields<'n>, key: &'static str) -> &'n [Entry] {
     top.take(key).map(|node| fields::entries(node, top.findings)).unwrap_or_default()

@@ -6,7 +6,7 @@ use crate::fields::{Fields, Findings};
 use crate::inputs::{Inputs, Options};
 use crate::network_drivers;
 use crate::networks::{read_networks, used_networks};
-use crate::objects::read_volumes;
+use crate::objects::{backed_up, read_volumes};
 use crate::redirects::check_loops;
 use crate::relations::resolve;
 use crate::routes::{check_protocols, share_certificates};
@@ -61,7 +61,11 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
-    backups::note_unmounted(services.iter().map(|service| &service.spec), &scope.volumes, findings);
+    backups::note_unmounted(
+        services.iter().map(|service| &service.spec),
+        backed_up(&scope.volumes),
+        findings,
+    );
     let (builds, build_names) = select_builds(&mut services, entries, root, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);

@@ -4,7 +4,7 @@ use crate::build::{BuildPolicy, ImageSource};
 use crate::container::container_spec;
 use crate::fields::{Fields, Findings};
 use crate::networks::{add_alias, attachments};
-use crate::objects::{with_namespace, without_dots};
+use crate::objects::{backed_up, with_namespace, without_dots};
 use crate::relations::Relations;
 use crate::scope::Scope;
 use crate::stack::{IMAGE, StackService};
@@ -73,7 +73,7 @@ fn service_spec(key: &str, image: &str, fields: &Fields<'_>, scope: &Scope<'_>) 
     spec.endpoint.ports = ports::read(fields.items("ports"), fields.findings);
     routes::read(fields, scope, &mut spec.labels);
     gates::read_hook(fields, scope, &mut spec.labels);
-    backups::add_labels(&mut spec, &scope.volumes, fields.findings);
+    backups::add_labels(&mut spec, backed_up(&scope.volumes), fields.findings);
     spec.labels = with_namespace(spec.labels, scope.inputs.stack);
     spec.labels.insert(IMAGE.to_owned(), image.to_owned());
     spec

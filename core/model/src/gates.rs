@@ -32,7 +32,7 @@ pub struct Gates {
     /// The current container stays in `awaiting_hook`, with or without steps, until a deploy lets it start. Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_start_held: bool,
-    /// After a restore, the hook or the job waits until these services are up. The next deploy clears it. Since `BACKUPS_LEVEL`.
+    /// After a restore, its hook and its first task wait until these services are up. Since `BACKUPS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub prerequisites: BTreeSet<DnsName>,
 }

@@ -48,6 +48,7 @@ mod open_requests;
 mod pace;
 mod pass;
 mod place;
+mod prerequisites;
 mod rebalance;
 mod rehearsal;
 mod release;

@@ -8,12 +8,12 @@
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
 use crate::absent::{AbsentNodes, check_can_stop};
-use crate::backups::check_prerequisites;
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::place::Placer;
+use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
 use crate::slots::ServiceView;
 use crate::steps::Steps;
@@ -186,9 +186,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
-        if target.spec.mode.is_job() {
-            check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
-        }
+        self.check_start(target)?;
         if !self.has_turn(target) || self.placer.is_exhausted() {
             return Ok(());
         }
@@ -303,11 +301,21 @@ impl<'v, 'a> Replacer<'v, 'a> {
         self.absent_nodes().check_callers(self.view, old)
     }
 
+    /// A task that is held for its hook only pulls its image, and an earlier container has no prerequisites.
+    fn check_start(&self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
+        let service = self.view.service;
+        if target.awaits_hook || service.container_of(target.version) != service.container() {
+            return Ok(());
+        }
+        check_prerequisites(self.view.state, service, self.view.now_ms)
+    }
+
     fn absent_nodes(&self) -> &AbsentNodes<'a> {
         self.absent_nodes.get_or_init(|| AbsentNodes::of(self.view))
     }
 
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {
+        self.check_start(target)?;
         self.steps.changes.push(self.placer.release(target, held)?);
         Ok(())
     }

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{AssignedTask, MissingData, ServiceId, is_derived_job, volume_name};
 use swarm_spec::{DataKind, Mount};
 
+/// The label of a service whose tasks may move to nodes that do not have their local volumes.
+pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
+
 /// The volumes and paths that a node remembers. Those that were seen least recently make room.
 const MAX_SEEN: usize = 4096;
 

@@ -50,6 +50,7 @@ pub async fn restore(
     mut parts: Streaming<pb::RestorePart>,
 ) -> Result<pb::RestoreResponse, Status> {
     daemon.must_be_outside()?;
+    let has_passphrase = !begin.passphrase.is_empty();
     let passphrase = Passphrase::given(std::mem::take(&mut begin.passphrase));
     let repository = begin.repository.take();
     let at = Some(std::mem::take(&mut begin.at)).filter(|id| !id.is_empty());
@@ -57,7 +58,13 @@ pub async fn restore(
     let backup = match repository {
         Some(repository) => {
             daemon.launcher.check_disk_space(0)?;
-            OpenedBackup::fetch(repository.into(), at.as_deref(), &daemon.config.state_dir).await?
+            OpenedBackup::fetch(
+                repository.into(),
+                has_passphrase.then_some(passphrase),
+                at.as_deref(),
+                &daemon.config.state_dir,
+            )
+            .await?
         }
         None => open_file(daemon, &mut parts, passphrase).await?,
     };

@@ -1,6 +1,6 @@
 //! Starts restic. Credentials reach it in its environment and in memory files, never in its arguments or on disk.
 
-use crate::ResticError;
+use crate::error::ResticError;
 use crate::process::Limit;
 use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
 use std::fs::File;

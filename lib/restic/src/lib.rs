@@ -3,8 +3,11 @@
 //! Reading takes no lock. So a drill writes nothing to the repository, and the lock of a lost host delays no restore.
 
 mod command;
+mod error;
 mod process;
 mod tags;
+
+pub use error::ResticError;
 
 use command::Invocation;
 use process::{Finished, Limit};
@@ -22,33 +25,6 @@ const LOCK_WAIT: Duration = Duration::from_secs(30);
 const LOCK_RETRY: Duration = Duration::from_secs(1);
 /// Keeps the command line short. The next pruning takes the rest.
 const MAX_FORGOTTEN: usize = 10_000;
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ResticError {
-    #[error("restic is not installed; install it, as with `apt install restic`")]
-    NotInstalled,
-    #[error("RESTIC_PASSWORD is not the password of the repository")]
-    WrongPassword,
-    #[error("the repository is locked, by a running restic or by one that died less than 30 minutes ago")]
-    Locked,
-    #[error("{0}")]
-    Invalid(String),
-    #[error("restic: {0}")]
-    Failed(String),
-}
-
-/// `Aborted` means that another attempt may succeed.
-impl From<ResticError> for tonic::Status {
-    fn from(error: ResticError) -> Self {
-        match error {
-            ResticError::Locked | ResticError::Failed(_) => Self::aborted(error.to_string()),
-            ResticError::NotInstalled | ResticError::WrongPassword => {
-                Self::failed_precondition(error.to_string())
-            }
-            ResticError::Invalid(reason) => Self::invalid_argument(reason),
-        }
-    }
-}
 
 pub struct Restic {
     repository: Repository,
@@ -81,12 +57,20 @@ impl Restic {
     /// Returns true if the repository is new. restic never initializes one that exists.
     pub async fn open_or_create(&self) -> Result<bool, ResticError> {
         let limit = Limit::Total(OPEN_DEADLINE);
-        match self.run(&Invocation::new(&["cat", "config", "--no-lock"], limit)).await?.output() {
+        match self.read_config().await?.output() {
             Err(ResticError::Failed(_)) => {
                 self.run(&Invocation::new(&["init"], limit)).await?.output().map(|_| true)
             }
             opened => opened.map(|_| false),
         }
+    }
+
+    pub async fn check_readable(&self) -> Result<(), ResticError> {
+        self.read_config().await?.output().map(drop)
+    }
+
+    async fn read_config(&self) -> Result<Finished, ResticError> {
+        self.run(&Invocation::new(&["cat", "config", "--no-lock"], Limit::Total(OPEN_DEADLINE))).await
     }
 
     /// The backups of all clusters, oldest first. Other programs' snapshots are left out.

@@ -1,6 +1,6 @@
 //! Reads the output of a running restic, and ends one that hangs.
 
-use crate::ResticError;
+use crate::error::ResticError;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::VecDeque;

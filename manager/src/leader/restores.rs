@@ -24,6 +24,7 @@ const POLL: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(3);
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
 const EXIT_DEADLINE: Duration = Duration::from_secs(30 * 60);
+const FINISH_ATTEMPTS: usize = 10;
 /// Each runs a restic.
 const MAX_PER_NODE: usize = 2;
 
@@ -109,6 +110,13 @@ async fn attempt(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Sta
         .await?;
     node.tx.message(&v1::Proceed {}).await?;
     node.rx.data().await?;
+    // Another attempt would download everything again, while the tasks are stopped.
+    for _ in 1..FINISH_ATTEMPTS {
+        if write(ctx, record, RestoreStep::Finish).await.is_ok() {
+            return Ok(());
+        }
+        sleep(RECHECK).await;
+    }
     write(ctx, record, RestoreStep::Finish).await
 }
 

@@ -181,6 +181,8 @@ fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> Nod
         since_ms: node.status.since_ms,
         endpoints: state.endpoints_of(&node.id).count(),
         is_manager: node.votes(),
+        may_have_backups: state.backup_settings().repository.is_some()
+            && state.volumes().any(|volume| volume.node == node.id),
         is_alive: false,
         has_old_certificate: not_renewed.contains(&node.id),
         trouble: if is_old_release { node.status.message.clone() } else { String::new() },

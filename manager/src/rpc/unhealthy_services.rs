@@ -8,6 +8,7 @@ use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble, waiting_canaries
 use swarm_model::{
     FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus, is_step_job,
 };
+use swarm_planner::backups::missing_prerequisite;
 use swarm_planner::{
     Prospect, WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting,
 };
@@ -206,7 +207,9 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         WaitCause::Volume => Some(volume_trouble(state, service, waiting)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
         // The pause has one finding for the whole cluster, and a failed hook has its own.
-        WaitCause::SchedulingPaused | WaitCause::Predecessor | WaitCause::Gate => None,
+        WaitCause::SchedulingPaused | WaitCause::Predecessor => None,
+        WaitCause::Gate => missing_prerequisite(state, service, now_ms)
+            .map(|other| ServiceTrouble::AwaitsService(other.spec.name.to_string())),
     })
 }
 

@@ -1677,6 +1677,8 @@ pub struct RestoreVolume {
     pub new_name: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
     pub dry_run: bool,
+    #[prost(bool, tag = "6")]
+    pub skips_migrations: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRestore {
@@ -1691,6 +1693,10 @@ pub struct ReplaceNode {
     pub new: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
+    #[prost(bool, tag = "4")]
+    pub skips_migrations: bool,
+    #[prost(bool, tag = "5")]
+    pub skips_data: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestorePlan {
@@ -1699,7 +1705,7 @@ pub struct RestorePlan {
     pub hostname: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
     pub restores: ::prost::alloc::vec::Vec<PlannedRestore>,
-    /// the services that mount the volumes
+    /// the services that mount the volumes, or wait for a migration
     #[prost(string, repeated, tag = "3")]
     pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the services whose migrations run again
@@ -1725,6 +1731,12 @@ pub struct RestorePlan {
     /// the volumes in which its successor has files already
     #[prost(string, repeated, tag = "10")]
     pub present: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the volumes that need another successor
+    #[prost(string, repeated, tag = "11")]
+    pub left_out: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// gossip still reaches the node that is replaced
+    #[prost(bool, tag = "12")]
+    pub is_old_alive: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlannedRestore {
@@ -1771,7 +1783,7 @@ pub struct NodeBackupRequest {
     /// as in NodeVolumeRequest
     #[prost(uint64, tag = "2")]
     pub reserve_bytes: u64,
-    #[prost(oneof = "node_backup_request::Action", tags = "3, 4, 5")]
+    #[prost(oneof = "node_backup_request::Action", tags = "3, 4, 5, 6")]
     pub action: ::core::option::Option<node_backup_request::Action>,
 }
 /// Nested message and enum types in `NodeBackupRequest`.
@@ -1784,6 +1796,8 @@ pub mod node_backup_request {
         Fetch(super::FetchBackup),
         #[prost(message, tag = "5")]
         DropMirrors(super::DropMirrors),
+        #[prost(message, tag = "6")]
+        CheckFetch(super::CheckFetch),
     }
 }
 /// The node sends the StoredBackup, with its ID, pause and sizes.
@@ -1793,6 +1807,9 @@ pub struct CaptureVolumes {
     pub backup: ::core::option::Option<StoredBackup>,
     #[prost(uint64, tag = "2")]
     pub max_pause_ms: u64,
+    /// fails instead of pausing a writer
+    #[prost(bool, tag = "3")]
+    pub needs_idle: bool,
 }
 /// The node sends Proceed once it has verified the files. After the manager's Proceed, it locks the volumes and sends KeptVolumes.
 /// After another Proceed, it replaces their contents.
@@ -1822,6 +1839,14 @@ pub struct KeptVolumes {
 pub struct DropMirrors {
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Fails unless the node can read the repository, and has room for this much.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckFetch {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -102,6 +102,7 @@ mod slow {
             cut_power(&engines[2])?;
             let advice = commands::replace_node("h3");
             Fix::new("service-unplaced", advice.clone()).find(manager)?;
+            Fix::new("node-down", advice.clone()).find(manager)?;
             let words = advice.replace("swarmctl ", "").replace("NODE", "h2");
             let asked = project.ctl(&words)?;
             ensure!(asked.stdout.contains(" ago)"), "{}", asked.stdout);
@@ -152,6 +153,34 @@ mod slow {
             Fix::new("backups-paused", commands::resume_backups()).run(new, new)?;
             new.ctl("volume backup")?.ok()?;
             eventually("doctor finds nothing", || ensure_healthy(new))
+        });
+    }
+
+    #[test]
+    fn host_that_kept_its_volumes_returns_with_them() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let stack = format!(
+                "services: {{db: {{image: {}, command: sleep 9999, stop_grace_period: 1s, volumes: [data:/data]}}}}\n\
+                 volumes: {{data: {{x-backup: {{schedule: '0 0 29 2 *'}}}}}}",
+                swarm_tests::docker::IMAGE
+            );
+            let _cluster = crate::volume_backups::backed_up(w, &stack)?;
+            let repository = Repository::directory(w)?;
+            await_saved_state(host)?;
+            swarm_tests::backups::in_database(host, "echo newer >/data/a")?;
+            host.ctl("leave --force")?.ok()?;
+
+            host.ctl(&repository.restore())?.refused_naming(&[code::FAILED], &["--no-restore h1 h1"])?;
+            let repeated = host.ctl(&repository.restore())?;
+            ensure!(repeated.stdout.contains("node replace OLD h1"), "{}", repeated.stdout);
+            repeated.fails()?;
+            host.ctl("node replace --yes --no-restore h1 h1")?.ok()?;
+            host.ctl("volume adopt h1 --from h1")?.ok()?;
+            host.ctl("update --scheduling resume")?.ok()?;
+            crate::services::all_run(host, "shop_db", 1)?;
+            ensure!(read_volume(host, "shop_data", "a")? == "newer");
+            Ok(())
         });
     }
 }

@@ -4,6 +4,7 @@ mod access;
 mod consistency;
 mod drills;
 mod faults;
+mod migrations;
 mod pauses;
 
 use crate::code;

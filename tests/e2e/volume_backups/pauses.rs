@@ -91,8 +91,10 @@ mod alone {
             during_pause(host, || host.sh(&request)?.ok().map(drop))?.ok()?;
             ensure!(database_container(host)? == container, "the pause has made the container unhealthy");
 
+            // The removal returns only after the thaw, because the daemon is the network's driver.
             let replace = format!(
-                "docker rm -f {container}; cd $(docker volume inspect -f '{{{{.Mountpoint}}}}' shop_data); rm big; echo last >a"
+                "docker rm -f {container} >/dev/null 2>&1 & sleep 2; \
+                 cd $(docker volume inspect -f '{{{{.Mountpoint}}}}' shop_data); rm big; echo last >a"
             );
             during_pause(host, || {
                 host.freeze().and_then(|()| host.sh(&replace)?.ok()).and_then(|_| host.thaw())

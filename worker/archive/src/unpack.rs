@@ -112,7 +112,7 @@ pub fn create_special(parent: &File, name: &OsStr, kind: &Kind) -> io::Result<()
             replace(parent, name, || mknodat(parent, name, file_type, private, device)).map_err(
                 |e| match e.kind() {
                     ErrorKind::PermissionDenied => {
-                        invalid("this is a device file, which swarmd is not permitted to create")
+                        invalid("this is a device file, which swarmd is not permitted to create; delete it from the source")
                     }
                     _ => e,
                 },

@@ -76,7 +76,7 @@ const isFirstOfCopy = ({ Name, Node }, index, all) => all.findIndex(other => oth
 
 /** @type {(volume: Volume) => HTMLElement} */
 function backupState({ Name, Node, Backup: { Status, LastAt, Error } }) {
-  const last = LastAt ? `backed up ${age(LastAt)} ago` : 'no backup';
+  const last = LastAt ? `backed up ${age(LastAt)} ago` : Status === 'off' ? 'backups are off' : 'no backup yet';
   const hasProblem = ['failed', 'overdue', 'paused'].includes(Status);
   return h('small', { class: hasProblem ? 'warning' : null, title: Error || `on ${Node}` }, `${Name}: ${last}`, hasProblem && ` (${Status})`);
 }

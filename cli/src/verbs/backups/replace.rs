@@ -17,10 +17,16 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
 const ENGINE_POLL: Duration = Duration::from_millis(200);
 
 pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError> {
-    let request = v1::ReplaceNode { old: args.old, new: args.new, dry_run: args.dry_run || !args.yes };
-    let mut plan = show_plan(target, request.clone()).await?;
-    if !plan.present.is_empty() {
-        say(&format!("warning: {}", already_present(&plan)));
+    let request = v1::ReplaceNode {
+        old: args.old,
+        new: args.new,
+        dry_run: true,
+        skips_migrations: args.no_migrations,
+        skips_data: args.no_restore,
+    };
+    let plan = show_plan(target, request.clone()).await?;
+    if let Some(doubt) = newer_data(&plan).filter(|_| !args.force) {
+        return Err(CliError::Failed(doubt).with_help("to restore the backups anyway, pass `--force`"));
     }
     if args.dry_run {
         return Ok(());
@@ -30,14 +36,25 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
             return Err(CliError::Usage("there is no terminal to ask for confirmation".into())
                 .with_help("pass `--yes`"));
         }
-        say(&format!("The services lose whatever was written on {} after these backups.", plan.old_hostname));
+        if !plan.restores.is_empty() {
+            say(&format!(
+                "The services lose whatever was written on {} after these backups.",
+                plan.old_hostname
+            ));
+        }
         confirm::to_continue().await?;
-        plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
     }
+    let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
     if !follow(target, &plan).await? {
         note_paused();
     }
     print(&format!("{} has replaced {}.\n", plan.hostname, plan.old_hostname))?;
+    if args.no_restore {
+        print(&format!(
+            "Tasks with volumes wait until you run `swarmctl volume adopt {} --from {}`.\n",
+            plan.hostname, plan.old_hostname
+        ))?;
+    }
     check_nothing_lost(&plan)
 }
 
@@ -48,15 +65,28 @@ async fn show_plan(target: &Target, request: v1::ReplaceNode) -> Result<v1::Rest
     Ok(plan)
 }
 
+/// Why there may be newer data than that of the backups.
+fn newer_data(plan: &v1::RestorePlan) -> Option<String> {
+    let is_alive = plan.is_old_alive.then(|| {
+        format!("{} still responds to other nodes, so its containers may still run", plan.old_hostname)
+    });
+    is_alive.or_else(|| (!plan.present.is_empty()).then(|| already_present(plan)))
+}
+
 fn already_present(v1::RestorePlan { hostname, old_hostname, present, .. }: &v1::RestorePlan) -> String {
     format!(
-        "{hostname} already has files in {}, which a restore sets aside; if they are the current data, remove the old node and run \
-         `swarmctl volume adopt {hostname} --from {old_hostname}` instead",
+        "{hostname} already has files in {}, which a restore sets aside; if they are the current data, run \
+         `swarmctl node replace --no-restore {old_hostname} {hostname}` instead",
         present.join(", ")
     )
 }
 
 fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
+    if !plan.left_out.is_empty() {
+        let error = CliError::Failed(format!("tasks are still waiting for {}", plan.left_out.join(", ")));
+        return Err(error
+            .with_help(format!("run `swarmctl node replace {} NODE` with another node", plan.old_hostname)));
+    }
     let Some(first) = plan.lost.first() else { return Ok(()) };
     Err(CliError::Failed(format!(
         "tasks are still waiting for volumes that have no backup: {}",
@@ -73,7 +103,12 @@ fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
 pub async fn take_over(target: &Target, own: &str, lost: &[v1::Node]) -> Result<(), CliError> {
     await_engine(&Client::connect(target).await?, own).await?;
     for node in lost {
-        let request = v1::ReplaceNode { old: node.id.clone(), new: own.to_owned(), dry_run: true };
+        let request = v1::ReplaceNode {
+            old: node.id.clone(),
+            new: own.to_owned(),
+            dry_run: true,
+            ..Default::default()
+        };
         let plan = show_plan(target, request.clone()).await?;
         if !plan.present.is_empty() {
             return Err(CliError::Failed(already_present(&plan)));

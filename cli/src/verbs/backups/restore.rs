@@ -24,6 +24,7 @@ pub async fn run(target: &Target, args: VolumeRestoreArgs) -> Result<(), CliErro
         at: args.at.unwrap_or_default(),
         new_name: args.new_name.unwrap_or_default(),
         dry_run: args.dry_run || asks,
+        skips_migrations: args.no_migrations,
     };
     let mut plan: v1::RestorePlan = ask(target, Action::Restore(request.clone())).await?;
     print(&restore_plan(&plan, now_ms()))?;

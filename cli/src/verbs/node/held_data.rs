@@ -47,9 +47,10 @@ fn volume_lines(node: &v1::Node, volumes: &[v1::Volume]) -> Vec<String> {
     vec![
         format!("warning: node \"{}\" holds volumes, whose data stays on that host: {}", node.hostname, Vec::from_iter(names).join(", ")),
         "help: while the node is a member and ready, `swarmctl volume move NAME NODE` copies a volume to another node".to_owned(),
-        "help: after the removal, join the host again and run `swarmctl volume adopt NODE`, or restore a backup with \
+        "help: after the removal, join the host again and run `swarmctl volume adopt NODE`, or restore an export with \
          `swarmctl volume import --node NODE NAME FILE`"
             .to_owned(),
+        format!("help: to restore their backups on another node, run `swarmctl node replace {} NODE`", node.hostname),
         "help: to start without the data, run `swarmctl volume forget NAME`".to_owned(),
     ]
 }

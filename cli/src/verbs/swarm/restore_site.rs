@@ -3,10 +3,12 @@
 use super::contents;
 use super::restore::{begin, print_cautions};
 use crate::args::swarm::RestoreArgs;
-use crate::client::{Client, Target};
+use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::{print, say};
 use crate::verbs::backups::replace::{start_services, take_over};
+use crate::verbs::passphrase::{self, PASSPHRASE};
+use std::collections::BTreeSet;
 use swarm_model::rfc3339;
 use swarm_proto::v1::{self, restore_part::Part};
 
@@ -17,12 +19,24 @@ pub async fn run(
     args: &RestoreArgs,
     repository: v1::BackupRepository,
 ) -> Result<(), CliError> {
+    let client = Client::connect(target).await?;
+    // This fails on a host outside a cluster.
+    if let Ok(Some(steps)) = unfinished_steps(&client).await {
+        print(&steps)?;
+        return Err(CliError::Failed(
+            "this host already has a cluster; the steps above finish its restore".into(),
+        ));
+    }
+    let passphrase = match &args.passphrase.passphrase_file {
+        Some(file) => passphrase::given(&PASSPHRASE, Some(file)).await?,
+        None => String::new(),
+    };
     let begin = v1::RestoreBegin {
+        passphrase,
         repository: Some(repository),
         at: args.at.clone().unwrap_or_default(),
         ..begin(args)
     };
-    let client = Client::connect(target).await?;
     say("downloading the cluster's state and images");
     // The daemon ends a download that stalls.
     let parts = tokio_stream::once(v1::RestorePart { part: Some(Part::Begin(begin)) });
@@ -30,7 +44,9 @@ pub async fn run(
     let backup = response.backup.clone().unwrap_or_default();
     print(&format!("Restored the cluster as of {}, with {}.\n", rfc3339(backup.made_ms), contents(&backup)))?;
     let result = bring_back(target, args, &response).await;
-    print_cautions(&response)?;
+    if !args.drill {
+        print_cautions(&response)?;
+    }
     result
 }
 
@@ -39,20 +55,21 @@ async fn bring_back(
     args: &RestoreArgs,
     response: &v1::RestoreResponse,
 ) -> Result<(), CliError> {
-    let mut former = Client::connect(target).await?.nodes().await?;
-    let has_left = |node: &v1::Node| {
-        node.status.as_ref().is_some_and(|status| status.state() == v1::NodeState::Disconnected)
-    };
-    former.retain(|node| node.id != response.node && !has_left(node));
+    let client = Client::connect(target).await?;
+    let former = former_nodes(&client, &response.node).await?;
     // A node that has survived has newer data than any backup.
-    if former.len() > 1 && !args.all_lost {
-        return print(&next_steps(&former, &response.advertise_addr));
+    if former.len() > 1 && !args.all_lost && !args.drill {
+        return print(&next_steps(&client).await?);
     }
     if let Err(error) = take_over(target, &response.node, &former).await {
-        print(&next_steps(&former, &response.advertise_addr))?;
+        if !args.drill
+            && let Ok(steps) = next_steps(&client).await
+        {
+            print(&steps)?;
+        }
         return Err(error);
     }
-    if args.no_start || !response.still_there.is_empty() {
+    if args.drill || !response.still_there.is_empty() {
         return print(&format!(
             "No service was started. To start them all, also the jobs, run:\n\n    {RESUME}\n"
         ));
@@ -61,13 +78,40 @@ async fn bring_back(
     print("All services are up. Point the DNS records of your sites at this host.\n")
 }
 
-fn next_steps(former: &[v1::Node], address: &str) -> String {
-    let names: Vec<&str> = former.iter().map(|node| node.hostname.as_str()).collect();
-    format!(
-        "\nScheduling is paused. The cluster's nodes were: {}. To finish:\n\n    \
-         swarmctl rejoin {address}   # on each one that has survived\n    \
-         swarmctl node replace OLD self   # here, for each one that is lost\n    \
+async fn former_nodes(client: &Client, own: &str) -> Result<Vec<v1::Node>, CliError> {
+    let has_left = |node: &v1::Node| {
+        node.status.as_ref().is_some_and(|status| status.state() == v1::NodeState::Disconnected)
+    };
+    Ok(client.nodes().await?.into_iter().filter(|node| node.id != own && !has_left(node)).collect())
+}
+
+/// A restore leaves scheduling and backups paused until it is finished.
+async fn unfinished_steps(client: &Client) -> Result<Option<String>, CliError> {
+    let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
+    let backups = overview.backups.and_then(|backups| backups.state).unwrap_or_default();
+    let settings = overview.cluster.and_then(|cluster| cluster.settings).unwrap_or_default();
+    if backups.health() == v1::BackupHealth::Paused && settings.is_scheduling_paused {
+        return next_steps(client).await.map(Some);
+    }
+    Ok(None)
+}
+
+async fn next_steps(client: &Client) -> Result<String, CliError> {
+    let own = call(client.daemon().info(v1::InfoRequest {})).await?;
+    let names: BTreeSet<String> =
+        former_nodes(client, &own.node).await?.into_iter().map(|node| node.hostname).collect();
+    if names.is_empty() {
+        return Ok(format!(
+            "\nScheduling is paused. Check the data with `swarmctl volume ls`, and then run:\n\n    {RESUME}\n"
+        ));
+    }
+    Ok(format!(
+        "\nScheduling is paused. The cluster's other nodes were: {}. To finish:\n\n    \
+         swarmctl rejoin {}   # on each one that has survived\n    \
+         swarmctl node replace OLD {}   # here, for each one that is lost\n    \
          {RESUME}\n",
-        names.join(", ")
-    )
+        Vec::from_iter(names).join(", "),
+        own.managers.first().map_or(&own.node_addr, |manager| &manager.addr),
+        own.hostname
+    ))
 }

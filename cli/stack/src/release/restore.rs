@@ -7,7 +7,8 @@ use crate::{
     route_labels,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use swarm_model::{SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind, ServiceMode};
+use swarm_model::{BACKUP_LABEL_PREFIX, SCHEDULE_LABEL, STACK_LABEL, SecretOrConfigKind, ServiceMode};
+use swarm_services::read_backups;
 use swarm_spec::{SecretOrConfigDocument, ServiceSpec};
 
 pub struct Restored {
@@ -26,6 +27,7 @@ pub fn restore(release: &RecordedRelease, deployed: &Deployed) -> Restored {
         if let Some(known) = deployed.services.get(&service.name) {
             notes.extend(choose_replicas(service, known, release));
             keep_restarts(&mut service.spec, known);
+            keep_backups(&mut service.spec, known);
         }
     }
     order::sort(&mut stack.services, release, deployed);
@@ -145,6 +147,16 @@ fn keep_restarts(spec: &mut ServiceSpec, known: &DeployedService) {
     let stable = known.previous.as_ref().filter(|_| known.has_unfinished_update);
     spec.task.force_update = stable.unwrap_or(&known.spec).task.force_update;
     spec.task.container.set_renewal(stable.unwrap_or(&known.spec).task.container.renewal());
+}
+
+/// A rollback ends no backups, unless its spec cannot have them.
+fn keep_backups(spec: &mut ServiceSpec, known: &DeployedService) {
+    for (key, policy) in known.spec.labels.iter().filter(|(key, _)| key.starts_with(BACKUP_LABEL_PREFIX)) {
+        spec.labels.insert(key.clone(), policy.clone());
+        if read_backups(spec).is_err() {
+            spec.labels.remove(key);
+        }
+    }
 }
 
 fn route_secrets(services: &[StackService]) -> BTreeSet<(SecretOrConfigKind, String)> {

@@ -182,3 +182,14 @@ fn recreated_htpasswd_file_warns_of_revoked_passwords() {
     release.files.insert((SecretOrConfigKind::Secret, KEY.to_owned()), vec![RecordedFile::default()]);
     assert!(restore(&release, &cluster(NEW)).warnings[0].contains("revoked"));
 }
+
+#[test]
+fn rollback_keeps_the_backups_of_a_volume() {
+    let file = |tag, keys| {
+        format!(
+            "services: {{db: {{image: 'db:{tag}', volumes: ['data:/d']}}}}\nvolumes: {{data: {{{keys}}}}}"
+        )
+    };
+    let plan = rollback(&release(&file(1, "")), &cluster(&file(2, "x-backup: '@daily'")));
+    assert_eq!(plan.lines(), ["~ service shop_db: image 2 → 1"]);
+}

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::commands::{
     examine, force_new_cluster, rejoin_with_address, remove_manager, remove_node, remove_pending_node,
-    rename_host, replace_root_ca, restart_daemon, show_node,
+    rename_host, replace_node, replace_root_ca, restart_daemon, show_node,
 };
 use crate::listing::name_some;
 use crate::membership::renewal_failure;
@@ -62,7 +62,13 @@ impl ClusterFacts {
 
     fn dead_node_fix(&self, node: &NodeFacts) -> String {
         let reference = self.reference(&node.node);
-        let remove = if node.is_manager { remove_manager(&reference) } else { remove_node(&reference) };
+        let remove = if node.may_have_backups {
+            replace_node(&reference)
+        } else if node.is_manager {
+            remove_manager(&reference)
+        } else {
+            remove_node(&reference)
+        };
         let mut fix = format!("Start the host, or run `{}` there.", restart_daemon());
         if node.is_manager {
             // Nodes do not find a manager at a new address if an operator gave the old one explicitly.

@@ -105,6 +105,7 @@ pub struct NodeFacts {
     pub since_ms: u64,
     pub endpoints: usize,
     pub is_manager: bool,
+    pub may_have_backups: bool,
     /// Gossip still reaches the node, so its host and its swarmd are running.
     pub is_alive: bool,
     /// True while the root CA is being replaced and this node still uses a certificate of the old one.

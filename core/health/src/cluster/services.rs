@@ -43,6 +43,8 @@ pub enum ServiceTrouble {
     GaveUp(String),
     /// The node with its local volume cannot run it.
     VolumeAway(String),
+    /// After a restore, it waits for this service.
+    AwaitsService(String),
     /// The node with its local volume is down or gone. `backup_ms` is the time of the last backup.
     VolumeLost { reason: String, host: String, volume: String, backup_ms: Option<u64> },
     /// A task waits, because its node has lost its data. `outdated_on`: a host with a copy from before a move.
@@ -109,6 +111,11 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
             format!("Make the node with the volume available again, move the volume, or fix the placement constraints that exclude it. `{}` shows where each \
                 volume is.", list_volumes()),
+        ),
+        ServiceTrouble::AwaitsService(other) => (
+            "service-unplaced",
+            format!("Service \"{name}\" starts after a restore only once \"{other}\" is up or has completed."),
+            "Fix that service, or scale it up.".into(),
         ),
         ServiceTrouble::VolumeLost { reason, host, volume, backup_ms } => (
             "service-unplaced",

@@ -17,6 +17,7 @@ fn node(number: u8, state: NodeState) -> NodeFacts {
         since_ms: 1,
         endpoints: 2,
         is_manager: number <= 3,
+        may_have_backups: false,
         is_alive: false,
         has_old_certificate: false,
         trouble: String::new(),

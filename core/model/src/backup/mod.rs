@@ -22,6 +22,8 @@ pub struct BackupPolicy {
     pub schedule: JobSchedule,
     /// A backup fails rather than pause the volume's writers for longer.
     pub max_pause_ms: u64,
+    /// False if the service mounts the volume read-only.
+    pub is_writer: bool,
 }
 
 impl BackupPolicy {

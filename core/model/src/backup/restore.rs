@@ -15,6 +15,7 @@ pub struct VolumeRestore {
     pub node: NodeId,
     /// The node that the volumes' records name until the restore is complete. `None` if the volumes are new.
     pub holder: Option<NodeId>,
+    pub skips_migrations: bool,
     pub phase: RestorePhase,
     /// Counts the downloads, from 1. The steps of an earlier attempt are rejected.
     pub attempt: u32,

@@ -7,12 +7,13 @@ mod restore_plan;
 mod retention;
 mod schedule;
 
-pub(crate) use outcome::check_prerequisites;
+pub use crate::prerequisites::missing_prerequisite;
 pub use outcome::{Comeback, after_failed_attempt, comeback};
 pub use problems::{BackupStanding, backup_standings, may_ping};
 pub use protected::{Capture, captures, unprotected_volumes};
 pub use restore_plan::{
     Replacement, RestoreError, RestoreWish, choose_state_backup, plan_replacement, plan_restore,
+    shrinkage_warnings,
 };
 pub use retention::expired_backups;
 pub use schedule::{BackupDuty, due_duties, state_fingerprint};

@@ -1,12 +1,12 @@
-//! Decides when a restore gives up, when migrations may run on its data, and whether the services have come back.
+//! Decides when a restore gives up, and whether the services have come back.
 
 use crate::counts::{count_wanted, finished_slots};
-use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::pace::has_recorded_monitor_run;
+use crate::obstacle::Prospect;
+use crate::prerequisites::{check_prerequisites, count_up};
 use crate::waiting::waiting;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{NodeState, RestorePhase, Service, SlotResult, Task, VolumeRestore};
+use swarm_model::{RestorePhase, Service, SlotResult, VolumeRestore};
 use swarm_state::{RestoreStep, State};
 
 /// Downloads, by all leaders together.
@@ -25,28 +25,6 @@ pub fn after_failed_attempt(
     } else {
         RestoreStep::NoteError(reason)
     }
-}
-
-/// Fails while a migration has to wait for another service.
-pub fn check_prerequisites(state: &State, service: &Service, now_ms: u64) -> Result<(), Blocked> {
-    let mut needed = service.gates.prerequisites.iter().filter_map(|name| state.service_named(name));
-    match needed.find(|other| !other.is_scheduled() && count_up(state, other, now_ms) == 0) {
-        Some(other) => {
-            Err(Blocked::new(WaitCause::Gate, Prospect::Soon, format!("waiting for {}", other.spec.name)))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Counts the tasks that are stable or have completed.
-fn count_up(state: &State, service: &Service, now_ms: u64) -> usize {
-    let is_on_ready_node =
-        |task: &&Task| state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
-    let tasks = state.tasks_of(&service.id).filter(|task| task.wanted && !service.spec.mode.is_job());
-    let is_stable =
-        |task: &&Task| has_recorded_monitor_run(task, &service.spec, now_ms) || task.status.is_periodic();
-    tasks.filter(is_on_ready_node).filter(is_stable).count()
-        + finished_slots(state, service, SlotResult::Completed).len()
 }
 
 /// Each text is a sentence for operators.
@@ -69,7 +47,10 @@ pub fn comeback(state: &State, service: &Service, now_ms: u64) -> Comeback {
         return Comeback::Up;
     }
     if let Some(failure) = service.hook_failure() {
-        return Comeback::Failed(format!("{}; a deploy runs the steps again", describe(&failure.error)));
+        return Comeback::Failed(format!(
+            "{}; a deploy runs the steps again; `swarmctl volume restore --no-migrations NAME` does without them",
+            describe(&failure.error)
+        ));
     }
     if state.step_tasks(service).next().is_some() {
         return Comeback::Migrating(format!("running the pre_start steps of {name}"));

@@ -3,7 +3,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{BackupPolicy, BackupSubject, NodeId, SavedVolume, Service, Volume, volume_name};
+use swarm_model::{
+    BackupPolicy, BackupSubject, NodeId, SavedVolume, Service, ServiceId, Volume, volume_name,
+};
 use swarm_services::next_due_ms;
 use swarm_state::State;
 
@@ -17,6 +19,8 @@ pub struct Capture {
     pub(super) updated_ms: u64,
     /// True while such a service is not stable, or its stack is being deployed.
     pub(super) is_deploying: bool,
+    /// The jobs that write to the volumes. `None` if another service does too.
+    pub(super) dumping_jobs: Option<Vec<ServiceId>>,
 }
 
 impl Capture {
@@ -30,6 +34,11 @@ impl Capture {
     /// The limit of the volume that needs the longest pause.
     pub fn max_pause_ms(&self) -> u64 {
         self.policies.iter().map(|policy| policy.max_pause_ms).max().unwrap_or(BackupPolicy::DEFAULT_PAUSE_MS)
+    }
+
+    /// True if only jobs write to the volumes. A database recovers from a crash, but half a dump is useless.
+    pub fn needs_idle(&self) -> bool {
+        self.dumping_jobs.as_ref().is_some_and(|jobs| !jobs.is_empty())
     }
 
     /// The records of all slots.
@@ -62,6 +71,8 @@ impl Capture {
         self.policies.dedup();
         self.updated_ms = self.updated_ms.max(other.updated_ms);
         self.is_deploying |= other.is_deploying;
+        self.dumping_jobs =
+            self.dumping_jobs.take().zip(other.dumping_jobs).map(|(own, more)| [own, more].concat());
     }
 }
 
@@ -98,6 +109,7 @@ fn of_slot(state: &State, service: &Service, slot: u32) -> Vec<Capture> {
     let mut by_node: BTreeMap<NodeId, Capture> = BTreeMap::new();
     let has_open_release =
         service.stack.as_deref().and_then(|stack| state.history(stack)?.running()).is_some();
+    let writes = service.spec.backups.values().any(|policy| policy.is_writer);
     for (source, policy) in &service.spec.backups {
         let name = volume_name(source, &service.spec.name, service.id, slot).unwrap_or_default();
         let Some(home) = state.volume_for(service, slot, &name).filter(|home| home.has_data) else {
@@ -108,6 +120,8 @@ fn of_slot(state: &State, service: &Service, slot: u32) -> Vec<Capture> {
             volumes: BTreeSet::new(),
             policies: Vec::new(),
             updated_ms: service.updated_ms,
+            dumping_jobs: (!writes || service.spec.mode.is_job())
+                .then(|| writes.then_some(service.id).into_iter().collect()),
             is_deploying: has_open_release || !(service.is_good || service.spec.mode.is_job()),
         });
         capture.volumes.insert(name);

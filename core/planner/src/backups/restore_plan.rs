@@ -8,7 +8,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    BACKUPS_LEVEL, Backup, Id, Node, NodeId, NodeState, RequestId, RestorePhase, Role, VolumeRestore, rfc3339,
+    BACKUPS_LEVEL, Backup, Id, Node, NodeId, NodeState, REPLACES_LABEL_PREFIX, RequestId, RestorePhase, Role,
+    SavedVolume, VolumeRestore, rfc3339,
 };
 use swarm_state::{Refusal, State, VolumeConflict};
 
@@ -119,6 +120,8 @@ pub struct Replacement {
     pub restores: Vec<VolumeRestore>,
     /// The volumes that tasks need, and that have no backup.
     pub lost: BTreeSet<String>,
+    /// The volumes that need another node, because this one has a replica's volume of the same name.
+    pub left_out: BTreeSet<String>,
     pub warnings: Vec<String>,
 }
 
@@ -149,6 +152,10 @@ pub fn plan_replacement(
         }
     }
     for restore in by_backup.into_values() {
+        if restore.volumes.keys().any(|name| is_on(state, name, Some(new))) {
+            plan.left_out.extend(restore.volumes.into_keys());
+            continue;
+        }
         state.check_restore(&restore)?;
         let mut obstacles = obstacles(state, &restore, &successor);
         // A restored cluster may have no other node yet, and its data comes first.
@@ -165,10 +172,13 @@ pub fn plan_replacement(
 
 fn not_inherited(old: &Node, successor: &Node) -> Vec<String> {
     let host = &successor.hostname;
-    let differing = old.labels.iter().filter(|(key, value)| successor.labels.get(*key) != Some(value));
+    let differing = old.labels.iter().filter(|(key, value)| {
+        !key.starts_with(REPLACES_LABEL_PREFIX) && successor.labels.get(*key) != Some(value)
+    });
     let mut warnings: Vec<String> =
         differing.map(|(key, _)| format!("{host} keeps its own value of the label {key:?}")).collect();
-    if old.role == Role::Manager {
+    let is_back = successor.role == Role::Manager && *host == old.hostname;
+    if old.role == Role::Manager && !is_back {
         warnings.push(format!(
             "{} was a manager; give the cluster another with `swarmctl node promote NODE`",
             old.hostname
@@ -190,6 +200,22 @@ fn obstacles(state: &State, restore: &VolumeRestore, node: &Node) -> alloc::vec:
         }
     }
     found.into_iter()
+}
+
+/// The latest backup may be one of data that was already deleted.
+pub fn shrinkage_warnings(backups: &[Backup], latest: &Backup) -> Vec<String> {
+    latest.volumes.iter().filter_map(|saved| shrinkage_warning(backups, latest, saved)).collect()
+}
+
+fn shrinkage_warning(backups: &[Backup], latest: &Backup, saved: &SavedVolume) -> Option<String> {
+    let is_larger = |earlier: &SavedVolume| earlier.slot == saved.slot && earlier.bytes / 2 > saved.bytes;
+    let own = backups.iter().filter(|backup| backup.cluster == latest.cluster);
+    let larger = own.filter(|backup| backup.volume(&saved.name).is_some_and(is_larger));
+    let id = larger.max_by_key(|backup| backup.order)?.short_id();
+    let name = &saved.name;
+    Some(format!(
+        "{name} was more than twice as large in backup {id}; `swarmctl volume restore {name} --at {id}` restores that one"
+    ))
 }
 
 /// The backup of a cluster's state with this ID, or else the latest one of the only cluster in the repository.
@@ -269,6 +295,7 @@ fn new_restore(id: RequestId, backup: &Backup, node: NodeId, holder: Option<Node
         node,
         holder,
         phase: RestorePhase::Downloading,
+        skips_migrations: false,
         attempt: 0,
         last_error: String::new(),
         kept: BTreeMap::new(),

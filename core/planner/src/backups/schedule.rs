@@ -5,10 +5,11 @@
 use super::protected::{Capture, captures};
 use super::{DAY_MS, HOUR_MS, MINUTE_MS};
 use crate::lost::has_running_engine;
+use crate::runs::next_run_ms;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{BackupStatus, BackupSubject, NodeId, NodeState};
+use swarm_model::{BackupStatus, BackupSubject, NodeId, NodeState, Service};
 use swarm_state::State;
 
 /// How long a backup waits for a deploy to end, so that it holds neither a database that is being initialized nor half a release.
@@ -83,10 +84,17 @@ fn is_capture_due(state: &State, capture: &Capture, now_ms: u64) -> bool {
     let mut statuses = subjects.iter().map(|subject| state.backup_status(subject));
     let is_new = statuses.clone().all(|status| status.is_none());
     let is_settling = is_new && capture.is_deploying && now_ms.abs_diff(capture.updated_ms) < SETTLE_MS;
+    let mut jobs = capture.dumping_jobs.iter().flatten().filter_map(|job| state.service(job));
     !is_settling
+        && !jobs.any(|job| is_running_or_due(state, job, now_ms))
         && is_reachable(state, capture.node)
         && capture.volumes.iter().all(|name| state.check_not_moving(capture.node, name).is_ok())
         && statuses.any(|status| is_due(status, now_ms, |after_ms| capture.next_due_ms(after_ms)))
+}
+
+fn is_running_or_due(state: &State, job: &Service, now_ms: u64) -> bool {
+    let is_due = !state.is_scheduling_paused() && next_run_ms(job).is_some_and(|due_ms| due_ms <= now_ms);
+    is_due || job.runs.open().is_some() || state.tasks_of(&job.id).any(|task| !task.status.state.is_final())
 }
 
 fn last_attempt_ms(state: &State, capture: &Capture) -> Option<u64> {

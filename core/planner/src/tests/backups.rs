@@ -33,6 +33,12 @@ fn database() -> Cluster {
     cluster
 }
 
+fn hooked(image: &str) -> StoredSpec {
+    let hook = r#""swarm.pre-start": "[{\"command\": [\"migrate\"]}]""#;
+    let mount = r#""Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}],"#;
+    read(image, hook, r#"{"Replicated": {"Replicas": 1}}"#, mount)
+}
+
 fn data() -> BackupSubject {
     BackupSubject::Volume { name: "data".into(), node: id(2) }
 }
@@ -162,20 +168,57 @@ fn restore_waits_for_exits_and_rejects_an_earlier_attempt() {
     cluster.settle();
     cluster.advance_restore(&record, RestoreStep::BeginAttempt);
     assert!(matches!(cluster.advance_restore(&record, install), Reply::Refused(Refusal::Volume(_))));
-    cluster.accept(BackupChange::CancelRestore(record.id));
     cluster.settle();
     assert!(cluster.live(1)[0].is_running());
 }
 
 #[test]
 fn hook_runs_again_before_a_task_sees_restored_data() {
-    let hook = r#""swarm.pre-start": "[{\"command\": [\"migrate\"]}]""#;
-    let mount = r#""Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}],"#;
-    let mut cluster = Cluster::serving(read("v1", hook, r#"{"Replicated": {"Replicas": 1}}"#, mount));
+    let mut cluster = Cluster::serving(hooked("v1"));
     let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
     cluster.accept(BackupChange::BeginRestore(record.clone()));
     cluster.complete_restore(&record);
     assert_eq!(cluster.images(), "");
     assert_eq!(cluster.pass_hook(), 1);
     assert_eq!(comeback(&cluster.state, &cluster.service(1), cluster.now_ms), Comeback::Up);
+}
+
+#[test]
+fn hook_of_a_rolled_back_version_runs_only_on_data_from_before_the_newer_one() {
+    let mut cluster = Cluster::serving(hooked("v1"));
+    let before_ms = cluster.now_ms;
+    cluster.deploy(hooked("v2"));
+    cluster.pass_hook();
+    cluster.change(1, ServiceChange::Back);
+    cluster.run_for(MINUTE_MS);
+    for (at_ms, runs) in [(before_ms, 1), (cluster.now_ms, 0)] {
+        let record = plan_restore(&cluster.state, &[cluster.backup(at_ms, &[("data", 1)])], wish()).unwrap();
+        assert_eq!(cluster.state.migrations_after(&record).repeated.len(), runs);
+    }
+}
+
+#[test]
+fn volume_of_another_replica_does_not_block_the_replacement() {
+    let mut cluster = database();
+    let mut spread = protected(with_volume("cache", 5, "own"));
+    spread.placement.most_on_node = Some(1);
+    cluster.create(2, spread);
+    cluster.settle();
+    let slot = cluster.state.volumes_named("own").find(|volume| volume.node == id(2)).unwrap().slot;
+    cluster.lose(2);
+    let all = [cluster.backup(1, &[("data", 1)]), cluster.backup(2, &[("own", slot)])];
+    let plan = plan_replacement(&cluster.state, &all, id(2), id(3), &mut || [7; 16]).unwrap();
+    assert_eq!((plan.restores.len(), plan.left_out), (1, ["own".to_string()].into()));
+}
+
+#[test]
+fn latest_backup_that_has_shrunk_names_the_last_large_one() {
+    let cluster = database();
+    let mut backups = [1, 2, 3].map(|at_ms| cluster.backup(at_ms, &[("data", 1)]));
+    for (backup, bytes) in backups.iter_mut().zip([100, 90, 10]) {
+        backup.volumes[0].bytes = bytes;
+    }
+    let warnings = crate::backups::shrinkage_warnings(&backups, &backups[2]);
+    assert!(warnings[0].contains(&alloc::format!("--at {}`", backups[1].short_id())), "{warnings:?}");
+    assert!(crate::backups::shrinkage_warnings(&backups[..2], &backups[1]).is_empty());
 }

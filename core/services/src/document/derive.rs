@@ -1,6 +1,7 @@
 //! Derives from a spec the values that managers base their decisions on.
 
 use super::error::DocumentError;
+use crate::data_guard::LEAVES_VOLUMES;
 use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,6 @@ use swarm_model::{
 };
 use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
 
-/// The label of a service whose tasks may move to nodes that do not have their local volumes.
-pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
 const NS_PER_MS: u64 = 1_000_000;
 
 /// The stored form, without a registry login, schedules and routes.

@@ -1,7 +1,7 @@
 //! Accepting and rejecting documents.
 
-use super::derive::LEAVES_VOLUMES;
 use super::*;
+use crate::data_guard::LEAVES_VOLUMES;
 use alloc::format;
 use serde_json::{Value, json};
 use swarm_model::{FailureAction, Id, Resources, ServiceMode, UpdateOrder, UpdateRules};

@@ -1,10 +1,12 @@
 //! Reads the backup policies of a service's volumes from its labels, as in `swarm.backup.shop_data=@daily max_pause=30s`.
 
 use super::{MAX_LABEL_BYTES, ScheduleError, find_zone, read_cron};
+use crate::data_guard::LEAVES_VOLUMES;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::typed::yes_or_no;
 use swarm_model::{BACKUP_LABEL_PREFIX, BackupPolicy, JobSchedule, duration};
 use swarm_spec::ServiceSpec;
 
@@ -19,8 +21,10 @@ pub fn read_backups(spec: &ServiceSpec) -> Result<BTreeMap<String, BackupPolicy>
         })?;
         let policy =
             check_volume(spec, source).map_err(String::from).and_then(|()| read_backup_policy(value));
-        policies
-            .insert(source.into(), policy.map_err(|why| format!("cannot back up volume {source:?}: {why}"))?);
+        let policy = policy.map_err(|why| format!("cannot back up volume {source:?}: {why}"))?;
+        let is_writer =
+            spec.task.container.mounts.iter().any(|mount| mount.source == source && !mount.read_only);
+        policies.insert(source.into(), BackupPolicy { is_writer, ..policy });
     }
     Ok(policies)
 }
@@ -34,6 +38,8 @@ fn check_volume(spec: &ServiceSpec, source: &str) -> Result<(), &'static str> {
         Err("only local volumes without driver options have backups; use the tools of the storage behind it")
     } else if spec.mode.resolve().is_some_and(|mode| mode.is_global()) {
         Err("a global service has a separate volume on each node; use a replicated service")
+    } else if spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)) {
+        Err("with swarm.leave-volumes, an empty volume would become the latest backup; remove that label")
     } else if placeholders.any(|(name, _)| ![".Task.Slot", ".Service.Name"].contains(&name.trim())) {
         Err("its name would differ on another node; use only the placeholders .Task.Slot and .Service.Name")
     } else {
@@ -62,7 +68,7 @@ pub fn read_backup_policy(text: &str) -> Result<BackupPolicy, String> {
     let cron = read_cron(&fields.join(" ")).map_err(describe)?;
     let schedule =
         JobSchedule { cron: Some(cron), timezone: timezone.into(), timeout_ms: None, max_attempts: 1 };
-    Ok(BackupPolicy { schedule, max_pause_ms })
+    Ok(BackupPolicy { schedule, max_pause_ms, is_writer: true })
 }
 
 fn read_pause(text: &str) -> Result<u64, String> {

@@ -1,6 +1,6 @@
 //! Keeps the records of slots in step with their tasks.
 
-use super::{Step, job, task};
+use super::{Step, backups, job, task};
 use crate::legacy;
 use crate::limits::MAX_SLOTS;
 use alloc::vec::Vec;
@@ -67,6 +67,7 @@ pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
 
 /// Call this after the reported task has been stored.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
+    backups::migrations::end_wait(step, task);
     let slot = step.state.slot(task.service, task.slot_id());
     let (Some(mut slot), Some(service)) = (slot.cloned(), step.state.service(&task.service)) else { return };
     let has_successor = !task.wanted

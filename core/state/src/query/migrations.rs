@@ -5,6 +5,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Service, VolumeRestore, is_derived_job};
 
+#[derive(Debug, Default)]
+pub struct Migrations<'s> {
+    pub repeated: Vec<&'s Service>,
+    /// They depend on a repeated job, so they stop until it has completed.
+    pub dependents: Vec<&'s Service>,
+    /// Each with a reason that follows "because".
+    pub skipped: Vec<(&'s Service, &'static str)>,
+}
+
 impl State {
     /// The services that mount the restored volumes.
     pub fn restore_users(&self, restore: &VolumeRestore) -> Vec<&Service> {
@@ -16,18 +25,41 @@ impl State {
 
     /// The migrations that mount the volumes or depend on a service that does. `depends_on` is optional, so the stack's other
     /// migrations count too if they have run since the backup.
-    pub fn migrations_after(&self, restore: &VolumeRestore) -> Vec<&Service> {
+    pub fn migrations_after(&self, restore: &VolumeRestore) -> Migrations<'_> {
         let users = self.restore_users(restore);
-        let migrations = self.services().filter(|service| self.is_migration(service));
-        migrations
-            .filter(|service| users.iter().any(|user| self.may_migrate(service, user, restore.backup.at_ms)))
-            .collect()
+        let concerns = |service: &&Service| {
+            users.iter().any(|user| self.may_migrate(service, user, restore.backup.at_ms))
+        };
+        let mut found = Migrations::default();
+        for migration in self.services().filter(|service| self.is_migration(service)).filter(concerns) {
+            match self.reason_to_skip(migration, restore) {
+                Some(reason) => found.skipped.push((migration, reason)),
+                None => found.repeated.push(migration),
+            }
+        }
+        let is_repeated = |service: &Service| found.repeated.iter().any(|repeated| repeated.id == service.id);
+        let needs_job = |service: &&Service| {
+            self.dependencies_of(service).any(|job| job.spec.mode.is_job() && is_repeated(job))
+        };
+        let others = self.services().filter(|service| !service.spec.mode.is_job() && !is_repeated(service));
+        found.dependents = others.filter(needs_job).collect();
+        found
     }
 
     fn may_migrate(&self, migration: &Service, user: &Service, backup_ms: u64) -> bool {
-        let ran_ms = migration.gates.hook.as_ref().map_or(migration.updated_ms, |hook| hook.started_ms);
         let is_of_stack = user.stack.is_some() && user.stack == migration.stack;
-        migration.id == user.id || (is_of_stack && (ran_ms >= backup_ms || self.depends_on(migration, user)))
+        let needs_user = || self.all_dependencies_of(migration).iter().any(|needed| needed.id == user.id);
+        migration.id == user.id
+            || (is_of_stack && (self.last_active_ms(migration) >= backup_ms || needs_user()))
+    }
+
+    fn last_active_ms(&self, migration: &Service) -> u64 {
+        let began_ms = migration.gates.hook.as_ref().map_or(migration.updated_ms, |hook| hook.started_ms);
+        let jobs = migration.step_jobs().iter().chain(migration.spec.mode.is_job().then_some(&migration.id));
+        let statuses = jobs.flat_map(|job| self.tasks_of(job)).map(|task| &task.status);
+        statuses
+            .map(|status| if status.state.is_final() { status.since_ms } else { u64::MAX })
+            .fold(began_ms, u64::max)
     }
 
     fn is_migration(&self, service: &Service) -> bool {
@@ -37,15 +69,59 @@ impl State {
             || (is_plain_job && self.services().filter(|other| other.stack == service.stack).any(needs_it))
     }
 
-    /// The services that must be up before a migration runs on the data of `users`.
-    pub(crate) fn prerequisites(&self, migration: &Service, users: &[&Service]) -> BTreeSet<DnsName> {
-        let mut needed: Vec<&Service> = self.dependencies_of(migration).collect();
-        if needed.is_empty() && users.iter().all(|user| user.id != migration.id) {
-            let servers =
-                users.iter().copied().filter(|user| user.spec.hook_steps == 0 && !user.spec.mode.is_job());
-            needed.extend(servers.filter(|user| !self.depends_on(user, migration)));
+    fn reason_to_skip(&self, migration: &Service, restore: &VolumeRestore) -> Option<&'static str> {
+        let is_job = migration.spec.mode.is_job();
+        let other_hook = migration.gates.hook.as_ref().filter(|hook| hook.container != migration.container());
+        if restore.skips_migrations {
+            Some("you have passed `--no-migrations`")
+        } else if migration.is_paused() || (is_job && !migration.is_good) {
+            // A paused rollout runs no hook, so its tasks would never return.
+            Some("its last deploy has not succeeded")
+        } else if is_job && self.is_left_by_rollback(migration) {
+            Some("they belong to a release that was rolled back")
+        } else if !migration.awaits_hook()
+            && other_hook.is_some()
+            && self.last_active_ms(migration) < restore.backup.at_ms
+        {
+            // After a rollback, the older steps may reject the newer schema.
+            Some("this version has already run on that data without them")
+        } else {
+            None
         }
-        needed.into_iter().map(|service| service.spec.name.clone()).collect()
+    }
+
+    /// A rollback changes no job.
+    fn is_left_by_rollback(&self, job: &Service) -> bool {
+        let Some(history) = job.stack.as_deref().and_then(|stack| self.history(stack)) else { return false };
+        let mut target = None;
+        for release in history.releases.iter().rev() {
+            match (target, release.restores) {
+                (None, None) => return false,
+                (Some(number), _) if number != release.number => {}
+                (_, Some(earlier)) => target = Some(earlier),
+                (Some(_), None) => {
+                    return release
+                        .services
+                        .get(&job.spec.name)
+                        .is_none_or(|then| then.container != job.container());
+                }
+            }
+        }
+        true
+    }
+
+    /// The services that must be up before this one migrates or starts on the data of `users`. A user that is no declared dependency counts
+    /// only if it waits for no migration itself, so that no two services wait for each other.
+    pub(crate) fn prerequisites(&self, service: &Service, users: &[&Service]) -> BTreeSet<DnsName> {
+        let mut needed = self.all_dependencies_of(service);
+        needed.retain(|other| other.is_good || !other.spec.mode.is_job());
+        let is_server = |other: &Service| other.spec.hook_steps == 0 && !other.spec.mode.is_job();
+        let is_independent =
+            |user: &&Service| is_server(user) && self.all_dependencies_of(user).into_iter().all(is_server);
+        if users.iter().all(|user| user.id != service.id) {
+            needed.extend(users.iter().copied().filter(is_independent));
+        }
+        needed.into_iter().map(|other| other.spec.name.clone()).collect()
     }
 
     /// The required `depends_on` in the last release of the service's stack.
@@ -57,15 +133,15 @@ impl State {
         required.filter_map(move |wait| self.service_of_stack(stack, &wait.service))
     }
 
-    /// Directly or through others.
-    fn depends_on(&self, service: &Service, other: &Service) -> bool {
-        let mut seen = BTreeSet::new();
+    /// Also those through others.
+    fn all_dependencies_of<'s>(&'s self, service: &'s Service) -> Vec<&'s Service> {
+        let mut found = BTreeMap::new();
         let mut open = Vec::from([service]);
         while let Some(next) = open.pop() {
-            for needed in self.dependencies_of(next) {
-                open.extend(seen.insert(needed.id).then_some(needed));
+            for needed in self.dependencies_of(next).filter(|needed| needed.id != service.id) {
+                open.extend(found.insert(needed.id, needed).is_none().then_some(needed));
             }
         }
-        seen.contains(&other.id)
+        found.into_values().collect()
     }
 }

@@ -8,7 +8,7 @@ mod hooks;
 mod image_turnover;
 pub mod images;
 mod logins;
-mod migrations;
+pub(crate) mod migrations;
 mod releases;
 mod room;
 pub mod root;

@@ -2,22 +2,52 @@
 
 use crate::apply::{Step, task};
 use alloc::vec::Vec;
-use swarm_model::{BACKUPS_LEVEL, HookState, Service, Slot, TaskId, VolumeRestore};
+use swarm_model::{BACKUPS_LEVEL, HookState, Service, Slot, Task, TaskId, VolumeRestore};
 
 pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     let users = step.state.restore_users(restore);
-    let mut repeated = Vec::new();
-    // A paused rollout runs no hook, so its tasks would never return.
-    for migration in step.state.migrations_after(restore).into_iter().filter(|service| !service.is_paused()) {
-        let mut service = migration.clone();
-        service.gates.prerequisites.extend(step.state.prerequisites(migration, &users));
-        repeated.push(service);
+    let migrations = step.state.migrations_after(restore);
+    let mut stopped = Vec::new();
+    for migration in migrations.repeated {
+        let mut service = with_prerequisites(step, migration, &users);
+        set_hook_due(&mut service, migration.spec.hook_steps > 0);
+        stopped.push(service);
     }
-    repeated.into_iter().for_each(|service| run_again(step, service));
+    stopped.extend(migrations.dependents.iter().map(|service| with_prerequisites(step, service, &[])));
+    let stacks: Vec<_> = migrations.skipped.iter().map(|(service, _)| &service.stack).collect();
+    let of_stacks =
+        step.state.services().filter(|service| restore.skips_migrations && stacks.contains(&&service.stack));
+    let freed: Vec<Service> = of_stacks.filter_map(without_waits).collect();
+    stopped.into_iter().for_each(|service| start_over(step, service));
+    freed.into_iter().for_each(|service| step.state.put_service(service, &mut step.events));
+}
+
+fn with_prerequisites(step: &Step<'_>, before: &Service, users: &[&Service]) -> Service {
+    let mut service = before.clone();
+    service.gates.prerequisites.extend(step.state.prerequisites(before, users));
+    service
+}
+
+/// Frees a service that the failed migration of an earlier restore keeps down. Only a restore closes the gates of a stable version.
+fn without_waits(before: &Service) -> Option<Service> {
+    let waits = before.hook_failure().is_some() || !before.gates.prerequisites.is_empty();
+    let mut service = (before.is_good && waits && !before.spec.mode.is_job()).then(|| before.clone())?;
+    service.gates.prerequisites.clear();
+    set_hook_due(&mut service, false);
+    Some(service)
+}
+
+fn set_hook_due(service: &mut Service, is_due: bool) {
+    let container = service.container();
+    service.gates.awaiting_hook.remove(&container);
+    service.gates.awaiting_hook.extend((is_due || service.gates.is_start_held).then_some(container));
+    if let Some(hook) = &mut service.gates.hook {
+        hook.state = HookState::Superseded;
+    }
 }
 
 /// The service's tasks stop, because they must not see data that is not migrated (O11).
-fn run_again(step: &mut Step<'_>, mut service: Service) {
+fn start_over(step: &mut Step<'_>, service: Service) {
     let container = service.container();
     let tasks = step.state.tasks_of(&service.id);
     let started = tasks.filter(|task| !task.is_held && service.container_of(task.version) == container);
@@ -28,25 +58,30 @@ fn run_again(step: &mut Step<'_>, mut service: Service) {
         slot.runs.retain(|runs| runs.container != container);
         step.state.put_slot(slot);
     }
-    if service.spec.hook_steps > 0 {
-        service.gates.awaiting_hook.insert(container);
-    }
-    if let Some(hook) = &mut service.gates.hook {
-        hook.state = HookState::Superseded;
-    }
     step.state.put_service(service, &mut step.events);
 }
 
 /// Call this when scheduling resumes. A deploy that was only stored could not wait for the dependencies of its hooks.
 pub fn await_dependencies(step: &mut Step<'_>) {
-    if step.state.feature_level() < BACKUPS_LEVEL {
-        return;
+    let hooked = step
+        .state
+        .services()
+        .filter(|service| service.awaits_hook() && step.state.feature_level() >= BACKUPS_LEVEL);
+    for service in hooked.map(|service| with_prerequisites(step, service, &[])).collect::<Vec<_>>() {
+        step.state.put_service(service, &mut step.events);
     }
-    for mut service in
-        step.state.services().filter(|service| service.awaits_hook()).cloned().collect::<Vec<_>>()
+}
+
+/// Call this for a reported task. Once one has started, the service restarts whatever its dependencies do.
+pub fn end_wait(step: &mut Step<'_>, task: &Task) {
+    if let Some(service) =
+        step.state.service(&task.service).filter(|service| !service.gates.prerequisites.is_empty())
+        && task.wanted
+        && task.status.has_had_container()
+        && service.container_of(task.version) == service.container()
     {
-        let needed = step.state.prerequisites(&service, &[]);
-        service.gates.prerequisites.extend(needed);
+        let mut service = service.clone();
+        service.gates.prerequisites.clear();
         step.state.put_service(service, &mut step.events);
     }
 }

@@ -69,6 +69,12 @@ fn check(step: &Step<'_>, restores: &[VolumeRestore]) -> Result<(), Refusal> {
 pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreStep) -> Result<(), Refusal> {
     let record = step.state.restore(&id).filter(|record| record.is_active() && record.attempt == attempt);
     let mut record = record.ok_or(VolumeConflict::RestoreEnded)?.clone();
+    // Nothing has changed yet, so the tasks may run during the next download.
+    if record.phase == RestorePhase::Stopping
+        && matches!(next, RestoreStep::BeginAttempt | RestoreStep::NoteError(_))
+    {
+        record.phase = RestorePhase::Downloading;
+    }
     match (next, &record.phase) {
         (RestoreStep::BeginAttempt, _) => record.attempt = attempt.saturating_add(1),
         (RestoreStep::StopTasks, RestorePhase::Downloading) => {
@@ -91,7 +97,12 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
             record.phase = RestorePhase::Complete;
         }
         (RestoreStep::NoteError(reason), _) => record.last_error = bounded(reason),
-        (RestoreStep::Fail(reason), _) => record.phase = failed(&record, reason),
+        (RestoreStep::Fail(reason), phase) => {
+            if *phase == RestorePhase::Installing && record.holder == Some(record.node) {
+                migrations::repeat(step, &record);
+            }
+            record.phase = failed(&record, reason);
+        }
         (RestoreStep::Install { .. } | RestoreStep::Finish, _) => {
             return Err(VolumeConflict::RestoreEnded.into());
         }

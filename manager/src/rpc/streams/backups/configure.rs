@@ -1,6 +1,7 @@
 //! Changes the settings of backups. A repository is stored only once it has been opened.
 
 use super::BackupCall;
+use std::path::Path;
 use swarm_model::{KeyText, Repository};
 use swarm_proto::v1;
 use swarm_restic::{Restic, ResticError};
@@ -41,6 +42,13 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ConfigureBackups) -
 }
 
 async fn open(call: BackupCall<'_>, repository: &Repository) -> Result<bool, ResticError> {
+    // restic would create the whole path on the local disk, in place of a share that is not mounted.
+    if repository.is_directory()
+        && let Some(parent) = Path::new(&repository.location.0).parent()
+        && tokio::fs::try_exists(parent).await.is_ok_and(|exists| !exists)
+    {
+        return Err(ResticError::Invalid(format!("{} does not exist; mount or create it", parent.display())));
+    }
     Restic::new(repository.clone(), &call.ctx.state_dir)?.open_or_create().await
 }
 

@@ -46,6 +46,28 @@ pub async fn fetch_backup(ctx: &ManagerContext, record: &VolumeRestore) -> Resul
     open(ctx, record.node, Some(&super::repository(ctx)?), Action::Fetch(request)).await
 }
 
+pub(super) async fn check_fetch(
+    ctx: &ManagerContext,
+    node: NodeId,
+    restores: &[VolumeRestore],
+) -> Result<(), Status> {
+    let saved: Vec<_> = restores
+        .iter()
+        .flat_map(|record| record.volumes.values().filter_map(|name| record.backup.volume(name)))
+        .collect();
+    let Some(first) = saved.first() else { return Ok(()) };
+    let request = v1::CheckFetch {
+        name: first.name.clone(),
+        bytes: saved.iter().map(|volume| volume.bytes).fold(0, u64::saturating_add),
+    };
+    let checked =
+        open(ctx, node, Some(&super::repository(ctx)?), Action::CheckFetch(request)).await?.rx.data().await;
+    let host = ctx.replica.read(|state| state.hostname(node));
+    checked
+        .map(drop)
+        .map_err(|e| Status::failed_precondition(format!("{host} cannot take the volumes: {}", e.message())))
+}
+
 pub async fn drop_mirrors(
     ctx: &ManagerContext,
     node: NodeId,

@@ -1,6 +1,7 @@
 //! Replaces a lost node with another one.
 
 use super::BackupCall;
+use super::node::check_fetch;
 use super::restore::describe;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::node::check_demotion;
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::{NodeId, NodeState, NodeUpdate, REPLACES_LABEL_PREFIX, Role};
-use swarm_planner::backups::{Replacement, plan_replacement};
+use swarm_planner::backups::{Replacement, plan_replacement, shrinkage_warnings};
 use swarm_proto::v1;
 use swarm_state::{BackupChange, Command, State, UpdateNode};
 use tokio::time::{Instant, sleep};
@@ -23,18 +24,27 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
     let ctx = call.ctx;
     let new = ctx.replica.read(|state| find_ready(state, &request.new))?;
     let old = ctx.replica.read(|state| find_lost(state, &request.old, new))?;
-    let has_data = ctx.replica.read(|state| state.volumes().any(|volume| volume.node == old));
+    let has_data =
+        !request.skips_data && ctx.replica.read(|state| state.volumes().any(|volume| volume.node == old));
     let backups = if has_data && super::repository(ctx).is_ok() { call.backups().await? } else { Vec::new() };
     let planned = ctx.replica.read(|state| plan_replacement(state, &backups, old, new, &mut random::bytes));
-    let replacement = planned.map_err(restore_failure)?;
+    let mut replacement = planned.map_err(restore_failure)?;
+    if request.skips_data {
+        replacement.lost.clear();
+    }
+    for record in &mut replacement.restores {
+        replacement.warnings.extend(shrinkage_warnings(&backups, &record.backup));
+        record.skips_migrations = request.skips_migrations;
+    }
     let mut plan = ctx.replica.read(|state| describe_replacement(call, state, &replacement, old, new));
     plan.present = present_volumes(ctx, &replacement, new).await?;
-    if ctx.local_gossip.alive().contains(&old) {
-        plan.warnings.push(format!(
-            "{} still responds to other nodes, so its containers may still run",
-            plan.old_hostname
-        ));
+    plan.is_old_alive = ctx.local_gossip.alive().contains(&old);
+    let has_no_data = plan.restores.is_empty() && plan.lost.is_empty() && plan.left_out.is_empty();
+    if has_no_data && ctx.replica.read(|state| state.node(&old).is_none()) {
+        return Err(Status::not_found(format!("no lost node {:?} is left to replace", request.old)));
     }
+    // The old node's labels can be given away only once.
+    check_fetch(ctx, new, &replacement.restores).await?;
     if !request.dry_run {
         demote(call, old).await?;
         call.write(BackupChange::ReplaceNode { old, new, restores: replacement.restores }).await?;
@@ -53,7 +63,11 @@ fn find_ready(state: &State, reference: &str) -> Result<NodeId, Status> {
 
 /// Also finds a removed node that still has volumes.
 fn find_lost(state: &State, reference: &str, new: NodeId) -> Result<NodeId, Status> {
-    let holders: Vec<_> = state.volumes().map(|volume| (volume.node, &volume.hostname)).collect();
+    let holders: Vec<_> = state
+        .volumes()
+        .filter(|volume| !volume.is_unclaimed())
+        .map(|volume| (volume.node, &volume.hostname))
+        .collect();
     let members = state.nodes().map(|node| (node.id, &node.hostname)).collect();
     let is_ready = |id| state.node(&id).is_some_and(|node| node.status.state == NodeState::Ready);
     for candidates in [holders, members] {
@@ -90,6 +104,7 @@ fn describe_replacement(
     plan.labels.retain(|key, _| is_new(key) && !key.starts_with(REPLACES_LABEL_PREFIX));
     plan.hostname = state.hostname(new);
     plan.old_hostname = state.last_hostname(old).unwrap_or_default().to_owned();
+    plan.left_out = replacement.left_out.iter().cloned().collect();
     plan.lost = replacement.lost.iter().cloned().collect();
     plan.warnings.extend(replacement.warnings.iter().cloned());
     plan

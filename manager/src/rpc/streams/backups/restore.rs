@@ -6,10 +6,10 @@ use crate::rpc::failure::refusal;
 use crate::rpc::streams::volumes::find_node;
 use std::collections::BTreeSet;
 use swarm_identity::random;
-use swarm_model::{Service, VolumeRestore};
-use swarm_planner::backups::{RestoreWish, plan_restore};
+use swarm_model::{Backup, Service, VolumeRestore};
+use swarm_planner::backups::{RestoreWish, plan_restore, shrinkage_warnings};
 use swarm_proto::v1;
-use swarm_state::{BackupChange, State};
+use swarm_state::{BackupChange, Migrations, State};
 use tonic::Status;
 
 pub(super) async fn begin(call: BackupCall<'_>, request: v1::RestoreVolume) -> Result<(), Status> {
@@ -22,20 +22,22 @@ pub(super) async fn begin(call: BackupCall<'_>, request: v1::RestoreVolume) -> R
         new_name: given(&request.new_name),
     };
     let begun = replica.read(|state| state.active_restores().find(|record| is_same(record, wish)).cloned());
+    let backups = if begun.is_none() { call.backups().await? } else { Vec::new() };
     let record = match begun {
         Some(record) => record,
-        None => plan(call, wish).await?,
+        None => VolumeRestore { skips_migrations: request.skips_migrations, ..plan(call, &backups, wish)? },
     };
     replica.read(|state| call.permit.scope().check_restore(state, &record)).map_err(|e| refusal(&e))?;
-    let plan = replica.read(|state| describe(call, state, &[&record]));
+    let mut plan = replica.read(|state| describe(call, state, &[&record]));
+    let latest = backups.iter().find(|backup| wish.at.is_none() && backup.id == record.backup.id);
+    plan.warnings.extend(latest.into_iter().flat_map(|latest| shrinkage_warnings(&backups, latest)));
     if !request.dry_run {
         call.write(BackupChange::BeginRestore(record)).await?;
     }
     call.client.message(&plan).await
 }
 
-async fn plan(call: BackupCall<'_>, wish: RestoreWish<'_>) -> Result<VolumeRestore, Status> {
-    let backups = call.backups().await?;
+fn plan(call: BackupCall<'_>, backups: &[Backup], wish: RestoreWish<'_>) -> Result<VolumeRestore, Status> {
     // Other errors would tell a deployer about the volumes of other stacks.
     if backups.iter().all(|backup| backup.volume(wish.name).is_none()) {
         return Err(Status::not_found(format!(
@@ -43,7 +45,7 @@ async fn plan(call: BackupCall<'_>, wish: RestoreWish<'_>) -> Result<VolumeResto
             wish.name
         )));
     }
-    call.ctx.replica.read(|state| plan_restore(state, &backups, wish)).map_err(restore_failure)
+    call.ctx.replica.read(|state| plan_restore(state, backups, wish)).map_err(restore_failure)
 }
 
 pub(super) async fn cancel(call: BackupCall<'_>, name: &str) -> Result<(), Status> {
@@ -75,21 +77,26 @@ fn is_same(record: &VolumeRestore, wish: RestoreWish<'_>) -> bool {
 }
 
 pub(super) fn describe(call: BackupCall<'_>, state: &State, restores: &[&VolumeRestore]) -> v1::RestorePlan {
-    let users: Vec<&Service> = restores.iter().flat_map(|record| state.restore_users(record)).collect();
-    let migrations = restores.iter().flat_map(|record| state.migrations_after(record));
-    let (paused, migrated): (Vec<_>, Vec<_>) = migrations.partition(|service| service.is_paused());
-    let not_migrated = |name: &String| {
-        format!(
-            "the pre_start steps of {name} do not run again, because its last update has failed; deploy it afterward"
-        )
-    };
+    let mut stopped = Vec::new();
+    let mut migrated = Vec::new();
+    let mut warnings = BTreeSet::new();
+    for record in restores {
+        let Migrations { repeated, dependents, mut skipped } = state.migrations_after(record);
+        stopped.extend([state.restore_users(record), dependents, repeated.clone()].concat());
+        migrated.extend(repeated);
+        skipped.retain(|(service, _)| call.permit.scope().includes(&service.stack));
+        warnings.extend(skipped.iter().map(|(service, why)| {
+            format!("the migrations of {} do not run again, because {why}", service.spec.name)
+        }));
+    }
+    stopped.retain(|service| !service.spec.mode.is_job());
     v1::RestorePlan {
         hostname: restores.first().map(|record| state.hostname(record.node)).unwrap_or_default(),
         restores: restores.iter().map(|record| planned(call, state, record)).collect(),
-        stopped: visible_names(call, users.iter()),
+        stopped: visible_names(call, stopped.iter()),
         migrated: visible_names(call, migrated.iter()),
-        awaited: visible_names(call, users.iter().filter(|user| !user.spec.mode.is_job()).chain(&migrated)),
-        warnings: visible_names(call, paused.iter()).iter().map(not_migrated).collect(),
+        awaited: visible_names(call, stopped.iter().chain(&migrated)),
+        warnings: warnings.into_iter().collect(),
         ..v1::RestorePlan::default()
     }
 }

@@ -111,8 +111,11 @@ impl<'a> Run<'a> {
             volumes: self.ctx.replica.read(|state| capture.saved_volumes(state)),
             ..self.draft.clone()
         };
-        let request =
-            v1::CaptureVolumes { backup: Some((&backup).into()), max_pause_ms: capture.max_pause_ms() };
+        let request = v1::CaptureVolumes {
+            backup: Some((&backup).into()),
+            max_pause_ms: capture.max_pause_ms(),
+            needs_idle: capture.needs_idle(),
+        };
         let mut stream =
             node::open(self.ctx, capture.node, Some(self.restic.repository()), Action::Capture(request))
                 .await?;

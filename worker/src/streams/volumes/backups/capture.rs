@@ -31,6 +31,7 @@ struct Capture<'a> {
     volumes: Vec<LocalVolume<'a>>,
     mirrors: Arc<Mirrors>,
     max_pause: Duration,
+    needs_idle: bool,
 }
 
 pub(super) async fn serve(
@@ -43,6 +44,7 @@ pub(super) async fn serve(
         call,
         volumes: call.volumes(draft.volumes.iter().map(|saved| &saved.name))?,
         mirrors: Mirrors::lock(call).await?,
+        needs_idle: request.needs_idle,
         max_pause: Duration::from_millis(request.max_pause_ms.min(BackupPolicy::LONGEST_PAUSE_MS)),
     };
     let pause_ms = capture.update_mirrors().await?.as_millis().try_into().unwrap_or(u64::MAX);
@@ -83,6 +85,9 @@ impl Capture<'_> {
         }
         if running.is_empty() {
             return self.copy_unless_changed(sources, &expected, None).await.map(|()| Duration::ZERO);
+        }
+        if self.needs_idle {
+            return Err(Status::aborted("a job is writing to the volume; try again when it has ended"));
         }
         let mut pause = Pause::prepare(self.call.host, running, self.max_pause).await?;
         let began = Instant::now();

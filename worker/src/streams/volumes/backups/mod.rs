@@ -36,6 +36,7 @@ pub(in crate::streams) async fn serve(
             stream.tx.message(&capture::serve(call, &restic()?, request).await?).await?
         }
         Action::Fetch(request) => restore::serve(call, &restic()?, request, stream).await?,
+        Action::CheckFetch(request) => restore::check(call, &restic()?, &request).await?,
         Action::DropMirrors(request) => {
             Mirrors::lock(call).await?.remove(&call.volumes(&request.names)?).await?
         }

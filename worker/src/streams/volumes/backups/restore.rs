@@ -68,6 +68,18 @@ pub(super) async fn serve(
     replace_all(incoming, &staging, request.replace, stream).await
 }
 
+pub(super) async fn check(
+    call: BackupCall<'_>,
+    restic: &Restic,
+    request: &v1::CheckFetch,
+) -> Result<(), Status> {
+    restic.check_readable().await?;
+    let volume = call.volume(&request.name)?;
+    let staging = Staging::create(volume).await?;
+    let space = Space::of(volume, &staging.directory.data, call.reserve_bytes).await?;
+    check_room(volume, Arc::new(space), request.bytes).await
+}
+
 async fn check_room(volume: LocalVolume<'_>, space: Arc<Space>, bytes: u64) -> Result<(), Status> {
     volume.blocking("restore", move || space.check_fits_with_headroom(bytes)).await
 }
