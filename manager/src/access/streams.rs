@@ -18,7 +18,7 @@ pub fn permits_stream(operation: &Operation, caller_role: CallerRole) -> bool {
         Operation::PushImage(_) => permits(Method::ReuseImage, caller_role),
         Operation::Backups(request) => match request.action {
             Some(Action::Configure(_) | Action::Replace(_)) => permits_host_access(caller_role),
-            // Whoever may deploy can mount the volumes. The handlers confine a deployer to its own.
+            // A user who may deploy can already mount the volumes. The handlers confine a deployer to its own stack.
             Some(
                 Action::BackUp(_)
                 | Action::List(_)

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const STATE: &str = "state";
 const IMAGES: &str = "images";
 
-/// Its files are removed when it is dropped, or else by the next one.
+/// Dropping a bundle removes its files. After a crash, the next bundle removes them.
 pub struct Bundle {
     path: PathBuf,
     pub directory: File,

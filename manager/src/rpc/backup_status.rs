@@ -8,6 +8,8 @@ use swarm_proto::v1::{self, BackupHealth};
 use swarm_state::State;
 use tonic::Status;
 
+pub const PAUSED_WARNING: &str = "backups are paused; `swarmctl update --backups resume` resumes them";
+
 pub fn no_repository() -> Status {
     Status::failed_precondition(
         "the cluster has no backup repository; set one with `swarmctl update --backup-repository REPOSITORY --backup-env FILE`",
@@ -33,7 +35,7 @@ pub fn check_destination(
         _ if spec.backups.is_empty() => return Ok(None),
         _ if settings.repository.is_none() => no_repository().message().to_owned(),
         _ if settings.is_paused => {
-            return Ok(Some("backups are paused; `swarmctl update --backups resume` resumes them".into()));
+            return Ok(Some(PAUSED_WARNING.into()));
         }
         Some(_) => {
             "the last backup of the cluster has failed; `swarmctl volume backup` tries again, and says why"

@@ -77,7 +77,7 @@ mod alone {
     }
 
     #[test]
-    fn request_waits_for_the_pause_and_a_replaced_container_repeats_the_capture() {
+    fn pause_holds_requests_and_survives_a_replaced_container() {
         scenario(Setup::hosts(1), |w| {
             let host = w.host(1);
             let _cluster = backed_up(w, &stack("10m"))?;

@@ -184,7 +184,7 @@ fn hook_runs_again_before_a_task_sees_restored_data() {
 }
 
 #[test]
-fn hook_of_a_rolled_back_version_runs_only_on_data_from_before_the_newer_one() {
+fn older_hook_runs_only_on_data_from_before_the_newer_one() {
     let mut cluster = Cluster::serving(hooked("v1"));
     let before_ms = cluster.now_ms;
     cluster.deploy(hooked("v2"));

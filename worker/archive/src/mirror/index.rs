@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// A write that begins in the same tick leaves the change time as it is, and one that has set it may still be copying its data.
 const SETTLED_SECONDS: u64 = 2;
-/// Its pages are never clean, so writes to mapped files leave no trace.
+/// tmpfs never writes pages back, so a write to a mapped file may not update its change time.
 const TMPFS_MAGIC: i128 = 0x0102_1994;
 
 /// Changes whenever the file or its copy does.

@@ -82,7 +82,7 @@ struct Updater<'a> {
 
 struct Level {
     directory: File,
-    /// Its entries that the walk has not reached, in descending order. Those that the walk skips are gone from the source.
+    /// The names in the copy that the walk has not reached, in descending order. The walk skips a name if the source lacks it.
     unvisited: Vec<OsString>,
     /// Set last, because new files change a directory's time.
     attributes: Attributes,

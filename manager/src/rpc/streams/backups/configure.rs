@@ -1,6 +1,7 @@
 //! Changes the settings of backups. A repository is stored only once it has been opened.
 
 use super::BackupCall;
+use crate::rpc::backup_status::PAUSED_WARNING;
 use std::path::Path;
 use swarm_model::{KeyText, Repository};
 use swarm_proto::v1;
@@ -34,9 +35,7 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ConfigureBackups) -
         call.write(change).await?;
     }
     if request.is_paused.is_none() && call.ctx.replica.read(|state| state.backup_settings().is_paused) {
-        response
-            .warnings
-            .push("backups are paused; `swarmctl update --backups resume` resumes them".to_owned());
+        response.warnings.push(PAUSED_WARNING.to_owned());
     }
     call.client.message(&response).await
 }

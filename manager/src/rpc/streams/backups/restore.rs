@@ -29,8 +29,9 @@ pub(super) async fn begin(call: BackupCall<'_>, request: v1::RestoreVolume) -> R
     };
     replica.read(|state| call.permit.scope().check_restore(state, &record)).map_err(|e| refusal(&e))?;
     let mut plan = replica.read(|state| describe(call, state, &[&record]));
-    let latest = backups.iter().find(|backup| wish.at.is_none() && backup.id == record.backup.id);
-    plan.warnings.extend(latest.into_iter().flat_map(|latest| shrinkage_warnings(&backups, latest)));
+    if wish.at.is_none() {
+        plan.warnings.extend(shrinkage_warnings(&backups, &record.backup));
+    }
     if !request.dry_run {
         call.write(BackupChange::BeginRestore(record)).await?;
     }

@@ -15,7 +15,7 @@ use swarm_proto::v1::{self, node_backup_request::Action};
 use swarm_restic::Restic;
 use tonic::Status;
 
-/// What all steps of a request share.
+/// The context of one request.
 #[derive(Clone, Copy)]
 struct BackupCall<'a> {
     host: &'a WorkerContext,
