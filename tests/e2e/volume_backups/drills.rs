@@ -172,6 +172,9 @@ mod slow {
             host.ctl("leave --force")?.ok()?;
 
             host.ctl(&repository.restore())?.refused_naming(&[code::FAILED], &["--no-restore h1 h1"])?;
+            let drill = host.ctl(&format!("{} --drill", repository.restore()))?;
+            ensure!(!drill.stdout.contains("rejoin"), "{}", drill.stdout);
+            drill.fails()?;
             let repeated = host.ctl(&repository.restore())?;
             ensure!(repeated.stdout.contains("node replace OLD h1"), "{}", repeated.stdout);
             repeated.fails()?;

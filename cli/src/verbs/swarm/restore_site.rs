@@ -20,8 +20,10 @@ pub async fn run(
     repository: v1::BackupRepository,
 ) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    // This fails on a host outside a cluster.
-    if let Ok(Some(steps)) = unfinished_steps(&client).await {
+    // The query fails on a host outside a cluster. The steps would make the real nodes rejoin a drill.
+    if !args.drill
+        && let Ok(Some(steps)) = unfinished_steps(&client).await
+    {
         print(&steps)?;
         return Err(CliError::Failed(
             "this host already has a cluster; the steps above finish its restore".into(),
