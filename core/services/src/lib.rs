@@ -67,8 +67,8 @@ pub use data_changes::{
 };
 pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
 pub use document::{
-    AcceptedService, DocumentError, FoundNetwork, has_same_route_labels, parse_stored, read_service,
-    with_host_ips,
+    AcceptedService, DocumentError, FoundNetwork, ended_backup_warnings, has_same_route_labels, parse_stored,
+    read_service, with_host_ips,
 };
 pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};

@@ -98,6 +98,7 @@ pub fn read_service(
         if gains_host_rights && is_same_container(previous.stored, &stored) {
             stored.has_host_rights = false;
         }
+        warnings.extend(ended_backup_warnings(previous.stored, &stored));
         stored.checked_volumes = still_checked_volumes(&spec, &previous);
         keep_unchanged_text(&mut stored, spec, previous);
     }
@@ -132,20 +133,25 @@ fn accept_backups(
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, BackupPolicy>, DocumentError> {
     let backups = read_backups(spec);
-    match (&backups, previous) {
-        // As for a schedule.
-        (Err(error), Some(previous)) if read_backups(&previous.parsed) == backups => {
-            warnings.push(error.clone());
-            return Ok(BTreeMap::new());
-        }
-        (Ok(backups), Some(previous)) => {
-            let mut dropped = spec.task.local_volumes();
-            dropped.retain(|name| previous.stored.backups.contains_key(name) && !backups.contains_key(name));
-            warnings.extend(dropped.iter().map(|name| format!("volume {name:?} gets no more backups")));
-        }
-        _ => {}
+    // As for a schedule.
+    if let (Err(error), Some(previous)) = (&backups, previous)
+        && read_backups(&previous.parsed) == backups
+    {
+        warnings.push(error.clone());
+        return Ok(BTreeMap::new());
     }
     backups.map_err(DocumentError::Invalid)
+}
+
+/// One warning for each volume that the service still mounts, but no longer backs up.
+pub fn ended_backup_warnings(before: &StoredSpec, after: &StoredSpec) -> Vec<String> {
+    let has_ended = |name: &&String| after.local_volumes.contains(name) && !after.backups.contains_key(*name);
+    before
+        .backups
+        .keys()
+        .filter(has_ended)
+        .map(|name| format!("volume {name:?} gets no more backups"))
+        .collect()
 }
 
 /// Restores the `HostIP` values that an older client dropped from its update. `None` if none are missing, or if the update is invalid.

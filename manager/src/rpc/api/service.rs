@@ -23,8 +23,8 @@ use swarm_model::{
 };
 use swarm_proto::v1;
 use swarm_services::{
-    AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, inherit_login, is_built_in_network,
-    read_service, same_container_versions, with_host_ips,
+    AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, ended_backup_warnings, inherit_login,
+    is_built_in_network, read_service, same_container_versions, with_host_ips,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -187,6 +187,7 @@ pub fn update_command(
         if let Some(target) = before.rollback_target() {
             certificate_secrets::check_service(records, scope, &target.spec, Some(&before.spec))?;
             warnings = records.read(|state| check_data(state, before, &target.spec, params))?;
+            warnings.extend(ended_backup_warnings(&before.spec, &target.spec));
             warnings.extend(route_logins::check_service(records, scope, &target.spec, Some(&before.spec))?);
         }
         return Ok((rollback_command(before, params)?, warnings));
