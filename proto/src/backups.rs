@@ -53,13 +53,20 @@ impl TryFrom<v1::StoredBackup> for model::Backup {
 
 impl From<&model::SavedVolume> for v1::SavedVolume {
     fn from(volume: &model::SavedVolume) -> Self {
-        let model::SavedVolume { name, slot, stack, entries, bytes } = volume.clone();
-        Self { name, slot, stack: stack.as_deref().unwrap_or_default().to_owned(), entries, bytes }
+        let model::SavedVolume { name, slot, stack, entries, bytes, hole_bytes } = volume.clone();
+        Self {
+            name,
+            slot,
+            stack: stack.as_deref().unwrap_or_default().to_owned(),
+            entries,
+            bytes,
+            hole_bytes,
+        }
     }
 }
 
 impl From<v1::SavedVolume> for model::SavedVolume {
-    fn from(v1::SavedVolume { name, slot, stack, entries, bytes }: v1::SavedVolume) -> Self {
-        Self { name, slot, stack: (!stack.is_empty()).then(|| stack.into()), entries, bytes }
+    fn from(v1::SavedVolume { name, slot, stack, entries, bytes, hole_bytes }: v1::SavedVolume) -> Self {
+        Self { name, slot, stack: (!stack.is_empty()).then(|| stack.into()), entries, bytes, hole_bytes }
     }
 }

@@ -25,6 +25,9 @@ const LOCK_WAIT: Duration = Duration::from_secs(30);
 const LOCK_RETRY: Duration = Duration::from_secs(1);
 /// Keeps the command line short. The next pruning takes the rest.
 const MAX_FORGOTTEN: usize = 10_000;
+const SPARSE: &str = "--sparse";
+/// The name of the directory that `Restic::fetch` fills.
+pub const FETCHED: &str = "fetched";
 
 pub struct Restic {
     repository: Repository,
@@ -39,6 +42,14 @@ pub struct Stored {
     /// Before compression.
     #[serde(rename = "data_added")]
     pub added_bytes: u64,
+}
+
+/// How a restore writes long runs of zeros.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Zeros {
+    Written,
+    /// Only if `Restic::can_make_holes`.
+    AsHoles,
 }
 
 impl Restic {
@@ -118,16 +129,24 @@ impl Restic {
         }
     }
 
-    /// Writes these entries of a backup into the new directory `target` below `directory`, and reads them back.
+    /// True since restic 0.15.
+    pub async fn can_make_holes(&self) -> Result<bool, ResticError> {
+        let help =
+            self.run(&Invocation::new(&["restore", SPARSE, "--help"], Limit::Total(OPEN_DEADLINE))).await?;
+        Ok(help.error.is_none())
+    }
+
+    /// Writes these entries of a backup into the new directory `FETCHED` below `directory`, and reads them back.
     pub async fn fetch(
         &self,
         id: &str,
         names: &[&str],
         directory: &File,
-        target: &str,
+        zeros: Zeros,
     ) -> Result<(), ResticError> {
         let patterns: Vec<String> = names.iter().map(|name| format!("--include=/{name}")).collect();
-        let mut arguments = vec!["restore", "--no-lock", "--verify", "--target", target];
+        let mut arguments = vec!["restore", "--no-lock", "--verify", "--target", FETCHED];
+        arguments.extend((zeros == Zeros::AsHoles).then_some(SPARSE));
         arguments.extend(patterns.iter().map(String::as_str).chain(["--", id]));
         self.run(&Invocation::new(&arguments, Limit::Idle).within(directory)).await?.output().map(drop)
     }

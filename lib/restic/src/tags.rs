@@ -22,9 +22,12 @@ pub fn of(backup: &Backup) -> Vec<String> {
     let mut tags =
         vec![MARK.to_owned(), format!("at={at_ms}"), format!("order={order}"), format!("pause={pause_ms}")];
     tags.extend(backup.volumes.is_empty().then(|| STATE.to_owned()));
-    for SavedVolume { name, slot, stack, entries, bytes } in &backup.volumes {
+    for SavedVolume { name, slot, stack, entries, bytes, hole_bytes } in &backup.volumes {
         let stack = stack.as_deref().filter(|stack| is_plain_volume_name(stack)).unwrap_or_default();
-        tags.extend([format!("volume={name}"), format!("contents={name}:{slot}:{stack}:{entries}:{bytes}")]);
+        tags.extend([
+            format!("volume={name}"),
+            format!("contents={name}:{slot}:{stack}:{entries}:{bytes}:{hole_bytes}"),
+        ]);
     }
     tags
 }
@@ -56,6 +59,7 @@ fn volume(tag: &str) -> Option<SavedVolume> {
         stack: parts.next().filter(|stack| is_plain_volume_name(stack)).map(Into::into),
         entries: parts.next()?.parse().ok()?,
         bytes: parts.next()?.parse().ok()?,
+        hole_bytes: parts.next().unwrap_or("0").parse().ok()?,
     })
 }
 
@@ -63,7 +67,8 @@ fn volume(tag: &str) -> Option<SavedVolume> {
 #[test]
 fn stored_tags_are_read_and_foreign_snapshots_are_skipped() {
     let host = "a".repeat(25);
-    let tags = ["swarmd", "at=5", "order=6", "pause=7", "volume=shop_data", "contents=shop_data:2:shop:3:4"];
+    let tags =
+        ["swarmd", "at=5", "order=6", "pause=7", "volume=shop_data", "contents=shop_data:2:shop:3:4:1"];
     let list = serde_json::json!([
         {"id": "1", "hostname": host, "tags": tags},
         {"id": "2", "hostname": "laptop"},
@@ -71,8 +76,14 @@ fn stored_tags_are_read_and_foreign_snapshots_are_skipped() {
         {"id": "4", "hostname": host, "tags": tags.map(|tag| tag.replace("shop_data", "../etc"))},
     ]);
     let [backup] = parse_snapshots(&list.to_string()).unwrap().try_into().unwrap();
-    let saved =
-        SavedVolume { name: "shop_data".into(), slot: 2, stack: Some("shop".into()), entries: 3, bytes: 4 };
+    let saved = SavedVolume {
+        name: "shop_data".into(),
+        slot: 2,
+        stack: Some("shop".into()),
+        entries: 3,
+        bytes: 4,
+        hole_bytes: 1,
+    };
     assert_eq!(backup.volumes, [saved]);
     assert_eq!(of(&backup), tags);
 }

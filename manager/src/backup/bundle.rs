@@ -9,6 +9,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use swarm_restic::FETCHED;
 
 const STATE: &str = "state";
 const IMAGES: &str = "images";
@@ -21,8 +22,6 @@ pub struct Bundle {
 
 impl Bundle {
     pub const ENTRIES: [&str; 2] = [STATE, IMAGES];
-    /// The subdirectory for a download.
-    pub const FETCHED: &str = "fetched";
 
     /// Fails while the directory is in use, also by the restic of a daemon that has crashed. It is inside the manager's `images`, which may
     /// be a file system of its own.
@@ -30,8 +29,9 @@ impl Bundle {
         let path = images.join("backup");
         create_private(&path)?;
         let directory = File::open(&path)?;
-        flock(&directory, FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| io::Error::other("an earlier restic is still running; try again"))?;
+        flock(&directory, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+            io::Error::other("an earlier backup or restore is still running; try again when it has ended")
+        })?;
         let bundle = Self { path, directory };
         bundle.clear();
         Ok(bundle)
@@ -47,13 +47,13 @@ impl Bundle {
     }
 
     pub fn fetched_state(&self) -> io::Result<Vec<u8>> {
-        fs::read(self.path.join(Self::FETCHED).join(STATE))
+        fs::read(self.path.join(FETCHED).join(STATE))
     }
 
     /// Adds the fetched blobs to a manager's directory of images, durably.
     pub fn install_images(&self, images: &Path) -> io::Result<()> {
         create_private(images)?;
-        for blob in fs::read_dir(self.path.join(Self::FETCHED).join(IMAGES))? {
+        for blob in fs::read_dir(self.path.join(FETCHED).join(IMAGES))? {
             link_into(&blob?.path(), images)?;
         }
         Ok(syncfs(File::open(images)?)?)
@@ -61,7 +61,7 @@ impl Bundle {
 
     fn clear(&self) {
         let _ = fs::remove_file(self.path.join(STATE));
-        for name in [IMAGES, Self::FETCHED] {
+        for name in [IMAGES, FETCHED] {
             let _ = fs::remove_dir_all(self.path.join(name));
         }
     }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use swarm_model::Repository;
 use swarm_planner::backups::choose_state_backup;
-use swarm_restic::Restic;
+use swarm_restic::{Restic, Zeros};
 use tonic::Status;
 
 impl OpenedBackup {
@@ -23,7 +23,7 @@ impl OpenedBackup {
         let chosen = choose_state_backup(&backups, at).map_err(restore_failure)?;
         let images = state_dir.join("images");
         let bundle = Bundle::empty(&images).map_err(unusable)?;
-        restic.fetch(&chosen.id, &Bundle::ENTRIES, &bundle.directory, Bundle::FETCHED).await?;
+        restic.fetch(&chosen.id, &Bundle::ENTRIES, &bundle.directory, Zeros::Written).await?;
         let passphrase =
             former_password.unwrap_or_else(|| Passphrase::given(repository.password().to_owned()));
         let unpacking =

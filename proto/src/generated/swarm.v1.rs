@@ -1580,6 +1580,8 @@ pub struct SavedVolume {
     pub entries: u64,
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub hole_bytes: u64,
 }
 /// How the backups of a volume, or of the cluster's state, stand.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1847,6 +1849,8 @@ pub struct CheckFetch {
     pub name: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub hole_bytes: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

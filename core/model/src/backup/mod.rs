@@ -72,6 +72,9 @@ pub struct SavedVolume {
     /// The number of files of any type. A restore must produce exactly this and `bytes`.
     pub entries: u64,
     pub bytes: u64,
+    /// The part of `bytes` that took no space on the disk.
+    #[serde(default)]
+    pub hole_bytes: u64,
 }
 
 impl Backup {
@@ -85,7 +88,7 @@ impl Backup {
     }
 }
 
-/// What the leader has to do regularly.
+/// A recurring duty of the leader. Each has its own `BackupStatus`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BackupSubject {
     /// The cluster's state and images.

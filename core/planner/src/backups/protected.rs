@@ -81,8 +81,7 @@ fn saved(volume: &Volume) -> SavedVolume {
         name: volume.name.clone(),
         slot: volume.slot.max(1),
         stack: volume.stack.clone(),
-        entries: 0,
-        bytes: 0,
+        ..SavedVolume::default()
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) async fn check_fetch(
     let request = v1::CheckFetch {
         name: first.name.clone(),
         bytes: saved.iter().map(|volume| volume.bytes).fold(0, u64::saturating_add),
+        hole_bytes: saved.iter().map(|volume| volume.hole_bytes).fold(0, u64::saturating_add),
     };
     let checked =
         open(ctx, node, Some(&super::repository(ctx)?), Action::CheckFetch(request)).await?.rx.data().await;

@@ -47,33 +47,36 @@ pub(super) async fn serve(
         needs_idle: request.needs_idle,
         max_pause: Duration::from_millis(request.max_pause_ms.min(BackupPolicy::LONGEST_PAUSE_MS)),
     };
-    let pause_ms = capture.update_mirrors().await?.as_millis().try_into().unwrap_or(u64::MAX);
-    capture.upload(restic, Backup { pause_ms, ..draft.clone() }).await
+    let backup = capture.update_mirrors(&draft).await?;
+    capture.upload(restic, backup).await
 }
 
 impl Capture<'_> {
-    /// Returns the length of the pause.
-    async fn update_mirrors(&self) -> Result<Duration, Status> {
+    /// Returns the draft with its pause and its holes.
+    async fn update_mirrors(&self, draft: &Backup) -> Result<Backup, Status> {
         for _ in 1..ATTEMPTS {
-            match self.attempt().await {
+            match self.attempt(draft.clone()).await {
                 Err(status) if status.code() == Code::Aborted => tokio::time::sleep(RETRY).await,
                 result => return result,
             }
         }
-        self.attempt().await
+        self.attempt(draft.clone()).await
     }
 
-    async fn attempt(&self) -> Result<Duration, Status> {
+    async fn attempt(&self, mut backup: Backup) -> Result<Backup, Status> {
         let sources = self.open_sources().await?;
-        for (volume, source) in self.volumes.iter().zip(&sources) {
-            self.mirrors.check_room(*volume, source.clone()).await?;
+        for ((volume, source), saved) in self.volumes.iter().zip(&sources).zip(&mut backup.volumes) {
+            // A mirror also has holes where the volume has zeros, so they are counted here.
+            let tally = self.mirrors.check_room(*volume, source.clone()).await?;
+            saved.hole_bytes = tally.bytes.saturating_sub(tally.allocated_bytes);
         }
         for _ in 0..LIVE_PASSES {
             self.pass(&sources, Pass::Live, None).await?;
         }
         // No task starts now, and no import replaces a directory. One may have done so since it was opened.
         let _locks = try_join_all(self.volumes.iter().map(|volume| volume.lock())).await?;
-        self.copy_paused(&self.open_sources().await?).await
+        let pause = self.copy_paused(&self.open_sources().await?).await?;
+        Ok(Backup { pause_ms: pause.as_millis().try_into().unwrap_or(u64::MAX), ..backup })
     }
 
     async fn copy_paused(&self, sources: &[Arc<File>]) -> Result<Duration, Status> {

@@ -60,11 +60,12 @@ impl Mirrors {
     }
 
     /// Fails before anything is written if the mirror could not grow to the volume's size. With reflinks, it does that only later.
+    /// Returns that size.
     pub(super) async fn check_room(
         self: &Arc<Self>,
         volume: LocalVolume<'_>,
         source: Arc<File>,
-    ) -> Result<(), Status> {
+    ) -> Result<Tally, Status> {
         self.work(volume, move |mirrors, mirror| mirrors.ensure_room(mirror, &source)).await
     }
 
@@ -128,10 +129,12 @@ impl Mirrors {
         result
     }
 
-    fn ensure_room(&self, mirror: Mirror<'_>, source: &File) -> io::Result<()> {
+    fn ensure_room(&self, mirror: Mirror<'_>, source: &File) -> io::Result<Tally> {
         let (needed, _) = repeat_live(|| TreeVersion::with_tally(source))?;
         let (present, _) = TreeVersion::with_tally(&mirror.open()?)?;
-        self.space.check_fits_with_headroom(needed.allocated_bytes.saturating_sub(present.allocated_bytes))
+        self.space
+            .check_fits_with_headroom(needed.allocated_bytes.saturating_sub(present.allocated_bytes))?;
+        Ok(needed)
     }
 
     fn run_pass(&self, mirror: Mirror<'_>, source: &File, pass: Pass, bounds: &Bounds) -> io::Result<()> {

@@ -17,11 +17,9 @@ use swarm_archive::{TreeVersion, translate_owners};
 use swarm_model::{Backup, Labels, STACK_LABEL, SavedVolume, rfc3339};
 use swarm_proto::stream::{Stream, broken};
 use swarm_proto::{required, v1};
-use swarm_restic::Restic;
+use swarm_restic::{FETCHED, Restic, Zeros};
 use tonic::Status;
 
-/// The directory in the staging volume that restic fills.
-const FILES: &str = "files";
 const SPACE_POLL: Duration = Duration::from_millis(100);
 /// Leaves room for the suffix of a kept volume.
 const MAX_STEM_CHARS: usize = 200;
@@ -49,15 +47,12 @@ pub(super) async fn serve(
     let staging = Staging::create(first).await?;
     try_join_all(wanted.iter().map(|(volume, _)| has_files(*volume, &staging, request.replace))).await?;
     let space = Arc::new(Space::of(first, &staging.directory.data, call.reserve_bytes).await?);
-    check_room(
-        first,
-        space.clone(),
-        wanted.iter().map(|(_, saved)| saved.bytes).fold(0, u64::saturating_add),
-    )
-    .await?;
+    let bytes = wanted.iter().map(|(_, saved)| saved.bytes).fold(0, u64::saturating_add);
+    let hole_bytes = wanted.iter().map(|(_, saved)| saved.hole_bytes).fold(0, u64::saturating_add);
+    let zeros = fit_files(first, space.clone(), restic, bytes, hole_bytes).await?;
     let names: Vec<&str> = wanted.iter().map(|(_, saved)| saved.name.as_str()).collect();
     tokio::select! {
-        fetched = restic.fetch(&backup.id, &names, &staging.directory.data, FILES) => fetched?,
+        fetched = restic.fetch(&backup.id, &names, &staging.directory.data, zeros) => fetched?,
         full = watch_space(first, space) => full?,
     }
     let incoming =
@@ -77,7 +72,29 @@ pub(super) async fn check(
     let volume = call.volume(&request.name)?;
     let staging = Staging::create(volume).await?;
     let space = Space::of(volume, &staging.directory.data, call.reserve_bytes).await?;
-    check_room(volume, Arc::new(space), request.bytes).await
+    fit_files(volume, Arc::new(space), restic, request.bytes, request.hole_bytes).await.map(drop)
+}
+
+/// Fails unless the files fit. Volumes that had no holes get none, because databases reserve space by writing zeros.
+async fn fit_files(
+    volume: LocalVolume<'_>,
+    space: Arc<Space>,
+    restic: &Restic,
+    bytes: u64,
+    hole_bytes: u64,
+) -> Result<Zeros, Status> {
+    check_room(volume, space.clone(), bytes.saturating_sub(hole_bytes)).await?;
+    if hole_bytes == 0 {
+        return Ok(Zeros::Written);
+    }
+    if restic.can_make_holes().await? {
+        return Ok(Zeros::AsHoles);
+    }
+    let help = "its restic fills the holes of sparse files; install restic 0.15 or later";
+    check_room(volume, space, bytes)
+        .await
+        .map_err(|e| Status::new(e.code(), format!("{}; {help}", e.message())))?;
+    Ok(Zeros::Written)
 }
 
 async fn check_room(volume: LocalVolume<'_>, space: Arc<Space>, bytes: u64) -> Result<(), Status> {
@@ -110,7 +127,7 @@ fn finish_files(
     saved: &SavedVolume,
     owners: &Owners,
 ) -> io::Result<(VolumeDirectory, TreeVersion)> {
-    let files = staging.directory.below(FILES)?.below(&saved.name)?;
+    let files = staging.directory.below(FETCHED)?.below(&saved.name)?;
     translate_owners(&files.data, &|kind, id| owners.of(kind).on_host(id))?;
     let (tally, version) = TreeVersion::with_tally(&files.data)?;
     if (tally.entries, tally.bytes) != (saved.entries, saved.bytes) {
