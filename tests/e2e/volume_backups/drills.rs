@@ -1,13 +1,15 @@
 //! Destroys the host of a database, and the only server of a site. Each recovery is one command.
 
-use super::{RARELY, await_status, read_volume};
+use super::{RARELY, await_status, backed_up, files_stack, read_volume, wipe};
 use crate::code;
 use crate::services::wait_for_engines;
 use anyhow::{Context, Result, ensure};
 use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_health::commands;
-use swarm_tests::backups::{Repository, database_container, postgres_service, program_mounts, query};
+use swarm_tests::backups::{
+    PASSWORD, Repository, database_container, in_database, postgres_service, program_mounts, query,
+};
 use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::fix::{Fix, ensure_healthy};
 use swarm_tests::http::Site;
@@ -157,18 +159,37 @@ mod slow {
     }
 
     #[test]
+    fn drill_takes_a_former_password_and_fails_for_a_volume_without_a_backup() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let stack = files_stack(RARELY, "h1").replace(&format!("logs: {{{RARELY}}}"), "logs: {}");
+            let (_engines, repository) = backed_up(w, &stack)?;
+            in_database(host, "echo saved >/data/a")?;
+            host.ctl("volume backup")?.ok()?;
+            wipe(host)?;
+            let file = w.dir().join("password");
+            std::fs::write(&file, "another-password")?;
+            repository.restic(host, "unlock --remove-all")?.ok()?;
+            repository.restic(host, &format!("key passwd --new-password-file {}", file.display()))?.ok()?;
+            std::fs::write(&repository.credentials, "RESTIC_PASSWORD=another-password")?;
+            std::fs::write(&file, PASSWORD)?;
+
+            let drill = format!("{} --drill", repository.restore());
+            host.ctl(&drill)?.refused_naming(&[code::FAILED], &["--passphrase-file"])?;
+            host.ctl(&format!("{drill} --passphrase-file {}", file.display()))?
+                .refused_naming(&[code::FAILED], &["no backup: shop_logs"])?;
+            ensure!(read_volume(host, "shop_data", "a")? == "saved");
+            Ok(())
+        });
+    }
+
+    #[test]
     fn host_that_kept_its_volumes_returns_with_them() {
         scenario(Setup::hosts(1), |w| {
             let host = w.host(1);
-            let stack = format!(
-                "services: {{db: {{image: {}, command: sleep 9999, stop_grace_period: 1s, volumes: [data:/data]}}}}\n\
-                 volumes: {{data: {{x-backup: {{schedule: '0 0 29 2 *'}}}}}}",
-                swarm_tests::docker::IMAGE
-            );
-            let _cluster = crate::volume_backups::backed_up(w, &stack)?;
-            let repository = Repository::directory(w)?;
+            let (_engines, repository) = backed_up(w, &files_stack(RARELY, "h1"))?;
             await_saved_state(host)?;
-            swarm_tests::backups::in_database(host, "echo newer >/data/a")?;
+            in_database(host, "echo newer >/data/a")?;
             host.ctl("leave --force")?.ok()?;
 
             host.ctl(&repository.restore())?.refused_naming(&[code::FAILED], &["--no-restore h1 h1"])?;
@@ -179,6 +200,8 @@ mod slow {
             ensure!(repeated.stdout.contains("node replace OLD h1"), "{}", repeated.stdout);
             repeated.fails()?;
             host.ctl("node replace --yes --no-restore h1 h1")?.ok()?;
+            let without_node = host.ctl("node replace --yes --no-restore h1 h1")?.ok()?;
+            ensure!(without_node.contains("volume adopt h1 --from h1"), "{without_node}");
             host.ctl("volume adopt h1 --from h1")?.ok()?;
             host.ctl("update --scheduling resume")?.ok()?;
             crate::services::all_run(host, "shop_db", 1)?;

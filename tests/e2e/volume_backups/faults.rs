@@ -1,8 +1,8 @@
 //! Tests backups with a failing repository, disk, node or leader.
 
-use super::{RARELY, await_status, backed_up, backup_ids, deploy, files_stack, read_volume};
+use super::{RARELY, await_status, backed_up, backup_ids, deploy, files_stack, read_volume, wipe};
 use crate::code;
-use crate::services::wait_for_engines;
+use crate::services::{all_run, wait_for_engines};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
@@ -32,6 +32,17 @@ impl FaultyRestic {
         host.sh(&format!("chmod +x {}/restic", dir.display()))?.ok()?;
         host.set_environment("PATH", format!("{}:{}", dir.display(), std::env::var("PATH")?));
         Ok(Self(dir))
+    }
+
+    /// Presses Ctrl-C while the command waits for restic.
+    fn interrupt(&self, host: &Host, words: &str) -> Result<()> {
+        fs::write(self.0.join("hold"), "")?;
+        let mut command = host.ctl_command(&words.split(' ').collect::<Vec<_>>())?.spawn()?;
+        eventually("restic has started", || Ok(fs::metadata(self.0.join("held"))?))?;
+        host.sh("pkill -INT -x swarmctl")?.ok()?;
+        let status = eventually("the command has ended", || command.try_wait()?.context("it still runs"))?;
+        ensure!(!status.success());
+        Ok(fs::remove_file(self.0.join("hold"))?)
     }
 
     /// Calls `act` while the command waits for restic.
@@ -193,6 +204,49 @@ mod slow {
     }
 
     #[test]
+    fn sparse_file_that_is_longer_than_the_disk_returns_with_its_holes() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            small_disk(w, host, "mkfs.ext4 -q -m 0")?;
+            let _cluster = backed_up(w, &files_stack(RARELY, "h1"))?;
+            in_database(host, "truncate -s 500000000 /data/a; echo end >>/data/a")?;
+            host.ctl("volume backup shop_data")?.ok()?;
+            in_database(host, "rm /data/a")?;
+            let restored = host.ctl("volume restore shop_data")?;
+            if host.sh("restic version")?.ok()?.starts_with("restic 0.14.") {
+                return restored.refused_naming(&[code::FAILED], &["restic 0.15"]).map(drop);
+            }
+            restored.ok()?;
+            ensure!(in_database(host, "stat -c %s /data/a; tail -c 4 /data/a")? == "500000004\nend");
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn interrupted_restore_of_a_cluster_names_the_steps_that_finish_it() {
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let restic = FaultyRestic::install(w, host)?;
+            let (_engines, repository) = backed_up(w, &files_stack(RARELY, "h1"))?;
+            in_database(host, "echo saved >/data/a")?;
+            host.ctl("volume backup")?.ok()?;
+            wipe(host)?;
+
+            restic.interrupt(host, &repository.restore())?;
+            eventually("the daemon has restored the state", || host.ctl("node ls")?.ok())?;
+            let repeated = host.ctl(&repository.restore())?;
+            ensure!(repeated.stdout.contains("node replace OLD h1"), "{}", repeated.stdout);
+            ensure!(database_container(host)?.is_empty(), "a task has started without its data");
+            eventually("the node is ready", || host.ctl("node replace --dry-run h1 h1")?.ok())?;
+            host.ctl("node replace --yes h1 h1")?.ok()?;
+            host.ctl("update --scheduling resume")?.ok()?;
+            all_run(host, "shop_db", 1)?;
+            ensure!(in_database(host, "cat /data/a")? == "saved");
+            Ok(())
+        });
+    }
+
+    #[test]
     fn mirror_uses_reflinks_and_goes_with_the_policy() {
         scenario(Setup::hosts(1), |w| {
             let host = w.host(1);
@@ -208,6 +262,9 @@ mod slow {
             ensure!(host.sh(&format!("cat {mirror}/a"))?.ok()? == "short");
             let deployed = deploy(w, &files_stack("", "h1"))?;
             ensure!(deployed.stderr.contains("gets no more backups"), "{}", deployed.stderr);
+            deploy(w, &files_stack(RARELY, "h1"))?.ok()?;
+            let undone = host.ctl("service rollback shop_db")?;
+            ensure!(undone.stderr.contains("gets no more backups"), "{}", undone.stderr);
             eventually("the mirror is gone", || host.sh(&format!("! test -e {mirror}"))?.ok().map(drop))
         });
     }

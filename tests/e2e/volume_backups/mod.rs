@@ -60,6 +60,14 @@ fn read_volume(host: &Host, volume: &str, file: &str) -> Result<String> {
     host.sh(&format!("cat $(docker volume inspect -f '{{{{.Mountpoint}}}}' {volume})/{file}"))?.ok()
 }
 
+/// Makes the only host an empty server again.
+fn wipe(host: &Host) -> Result<()> {
+    host.ctl("leave --force")?.ok()?;
+    eventually("the volumes are deleted", || {
+        host.sh("docker volume rm -f shop_data shop_logs")?.ok().map(drop)
+    })
+}
+
 #[test]
 fn restore_returns_both_volumes_of_a_task_and_keeps_the_current_data() {
     scenario(Setup::hosts(1), |w| {
@@ -67,7 +75,7 @@ fn restore_returns_both_volumes_of_a_task_and_keeps_the_current_data() {
         let _engines = form(w, 1)?;
         deploy(w, &files_stack("", "h1"))?.ok()?;
         let report = host.ctl("doctor")?;
-        ensure!((report.stdout + &report.stderr).contains("no backup: shop_data, shop_logs"));
+        ensure!((report.stdout + &report.stderr).contains("no backup: shop_data and shop_logs"));
         in_database(
             host,
             "echo old | tee /data/a >/logs/a; ln /data/a /data/b; mkfifo /data/c; chown -R 7:8 /data; chmod 750 /data",
@@ -77,6 +85,8 @@ fn restore_returns_both_volumes_of_a_task_and_keeps_the_current_data() {
         let container = database_container(host)?;
 
         deploy(w, &files_stack(RARELY, "h1"))?.refused_naming(&[code::FAILED], &["--backup-repository"])?;
+        let unmounted = Repository::new(w, format!("{}/share/backups", w.dir().display()), "")?;
+        ensure!(unmounted.configure(host).is_err_and(|e| format!("{e:#}").contains("share does not exist")));
         let repository = Repository::directory(w)?;
         repository.configure(host)?;
         deploy(w, &files_stack(RARELY, "h1"))?.ok()?;

@@ -43,6 +43,12 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
             ));
         }
         confirm::to_continue().await?;
+        if !has_same_effect(&plan, &ask(target, Action::Replace(request.clone())).await?) {
+            return Err(CliError::Failed(
+                "the plan has changed since the question, so nothing was replaced".into(),
+            )
+            .with_help("repeat the command to see the new plan"));
+        }
     }
     let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
     if !follow(target, &plan).await? {
@@ -65,6 +71,15 @@ async fn show_plan(target: &Target, request: v1::ReplaceNode) -> Result<v1::Rest
     Ok(plan)
 }
 
+/// Ignores the IDs of the restores, which differ in each plan.
+fn has_same_effect(shown: &v1::RestorePlan, current: &v1::RestorePlan) -> bool {
+    let mut current = current.clone();
+    for (restore, earlier) in current.restores.iter_mut().zip(&shown.restores) {
+        restore.id.clone_from(&earlier.id);
+    }
+    current == *shown
+}
+
 /// Why there may be newer data than that of the backups.
 fn newer_data(plan: &v1::RestorePlan) -> Option<String> {
     let is_alive = plan.is_old_alive.then(|| {
@@ -81,7 +96,7 @@ fn already_present(v1::RestorePlan { hostname, old_hostname, present, .. }: &v1:
     )
 }
 
-fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
+pub fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
     if !plan.left_out.is_empty() {
         let error = CliError::Failed(format!("tasks are still waiting for {}", plan.left_out.join(", ")));
         return Err(error
@@ -100,8 +115,13 @@ fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
 }
 
 /// Restores the volumes of these nodes on `own`, the only manager of a cluster that was just restored.
-pub async fn take_over(target: &Target, own: &str, lost: &[v1::Node]) -> Result<(), CliError> {
+pub async fn take_over(
+    target: &Target,
+    own: &str,
+    lost: &[v1::Node],
+) -> Result<Vec<v1::RestorePlan>, CliError> {
     await_engine(&Client::connect(target).await?, own).await?;
+    let mut plans = Vec::new();
     for node in lost {
         let request = v1::ReplaceNode {
             old: node.id.clone(),
@@ -113,10 +133,11 @@ pub async fn take_over(target: &Target, own: &str, lost: &[v1::Node]) -> Result<
         if !plan.present.is_empty() {
             return Err(CliError::Failed(already_present(&plan)));
         }
-        follow(target, &ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?)
-            .await?;
+        let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
+        follow(target, &plan).await?;
+        plans.push(plan);
     }
-    Ok(())
+    Ok(plans)
 }
 
 /// Resumes scheduling, and returns when all services are up.
@@ -141,4 +162,18 @@ async fn await_engine(client: &Client, own: &str) -> Result<(), CliError> {
         poller.pause().await;
     }
     Ok(())
+}
+
+#[cfg(test)]
+#[test]
+fn confirmation_covers_only_the_plan_that_was_shown() {
+    fn plan(id: &str, backup: &str) -> v1::RestorePlan {
+        let backup = Some(v1::StoredBackup { id: backup.into(), ..Default::default() });
+        let restores = vec![v1::PlannedRestore { id: id.into(), backup, ..Default::default() }];
+        v1::RestorePlan { restores, ..Default::default() }
+    }
+    let shown = plan("1", "monday");
+    assert!(has_same_effect(&shown, &plan("2", "monday")));
+    assert!(!has_same_effect(&shown, &plan("2", "sunday")));
+    assert!(!has_same_effect(&shown, &v1::RestorePlan { is_old_alive: true, ..shown.clone() }));
 }

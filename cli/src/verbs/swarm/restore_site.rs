@@ -6,7 +6,7 @@ use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use crate::verbs::backups::replace::{start_services, take_over};
+use crate::verbs::backups::replace::{check_nothing_lost, start_services, take_over};
 use crate::verbs::passphrase::{self, PASSPHRASE};
 use std::collections::BTreeSet;
 use swarm_model::rfc3339;
@@ -63,20 +63,20 @@ async fn bring_back(
     if former.len() > 1 && !args.all_lost && !args.drill {
         return print(&next_steps(&client).await?);
     }
-    if let Err(error) = take_over(target, &response.node, &former).await {
-        if !args.drill
-            && let Ok(steps) = next_steps(&client).await
-        {
-            print(&steps)?;
-        }
-        return Err(error);
+    let plans = take_over(target, &response.node, &former).await;
+    if plans.is_err()
+        && !args.drill
+        && let Ok(steps) = next_steps(&client).await
+    {
+        print(&steps)?;
     }
+    let completeness = plans?.iter().try_for_each(check_nothing_lost);
     if args.drill || !response.still_there.is_empty() {
-        return print(&format!(
-            "No service was started. To start them all, also the jobs, run:\n\n    {RESUME}\n"
-        ));
+        print(&format!("No service was started. To start them all, also the jobs, run:\n\n    {RESUME}\n"))?;
+        return completeness;
     }
     start_services(target).await?;
+    completeness?;
     print("All services are up. Point the DNS records of your sites at this host.\n")
 }
 

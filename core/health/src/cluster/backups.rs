@@ -1,11 +1,11 @@
 //! The findings about backups, with their texts.
 
 use crate::commands::{back_up, resume_backups};
+use crate::listing::name_some;
 use crate::{Finding, Severity};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 use swarm_model::{BackupProblem, BackupSubject, rfc3339};
 
 #[derive(Debug, Clone)]
@@ -87,8 +87,7 @@ fn of_problem(subject: &BackupSubject, host: &str, problem: &BackupProblem, last
 /// A note, because the volumes may hold only caches.
 pub fn unprotected_note(volumes: &BTreeSet<&str>) -> Option<String> {
     const MAX_NAMED: usize = 10;
-    let names = volumes.iter().copied().take(MAX_NAMED).collect::<Vec<_>>().join(", ");
-    let more = if volumes.len() > MAX_NAMED { ", and others" } else { "" };
+    let names = name_some(volumes.iter().copied(), MAX_NAMED);
     let advice = "to keep the data when a host is lost, give each x-backup: \"@hourly\" in its stack file";
-    (!volumes.is_empty()).then(|| format!("these volumes have no backup: {names}{more}; {advice}"))
+    (!volumes.is_empty()).then(|| format!("these volumes have no backup: {names}; {advice}"))
 }

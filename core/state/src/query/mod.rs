@@ -30,7 +30,7 @@ use alloc::vec::Vec;
 use core::str::FromStr;
 use swarm_model::{
     Cluster, DATA_PATH_LEVEL, DnsName, Endpoint, EndpointId, Id, IssuedToken, ManagerPeer, MemberState,
-    Network, NetworkId, Node, NodeId, Peer, Purpose, RequestId, Revision, User, UserId,
+    Network, NetworkId, Node, NodeId, NodeState, Peer, Purpose, RequestId, Revision, User, UserId,
 };
 
 /// How many nodes a rejection lists when a reference is ambiguous.
@@ -186,6 +186,16 @@ impl State {
             Some(ManagerPeer { node: node.id, addr: manager.addr })
         };
         self.nodes().filter_map(voter).collect()
+    }
+
+    /// Finds the node that takes over from another. A host that has rejoined shares its hostname with its old record, so a hostname means
+    /// the node that is ready.
+    pub fn resolve_successor(&self, reference: &str) -> Result<&Node, Refusal> {
+        let named = self.nodes().filter(|node| node.hostname.eq_ignore_ascii_case(reference));
+        match named.filter(|node| node.status.state == NodeState::Ready).collect::<Vec<_>>().as_slice() {
+            [node] => Ok(node),
+            _ => self.resolve_node(reference, Purpose::Change),
+        }
     }
 
     /// Finds a node by full id, host name or unique prefix of its id. A host name that matches exactly is preferred to one that

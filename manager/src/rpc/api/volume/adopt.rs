@@ -8,7 +8,7 @@ use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::{ManagerContext, request_id};
 use std::collections::BTreeSet;
 use swarm_identity::random;
-use swarm_model::{Node, NodeState, Purpose};
+use swarm_model::{Node, NodeState};
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::{Command, ReassignVolumes, Reply, State, Verb};
 use tonic::{Code, Status};
@@ -58,15 +58,9 @@ pub async fn adopt(
     Ok(v1::AdoptVolumesResponse { hostname, names: names.into_iter().collect(), warnings })
 }
 
-/// A host that has rejoined shares its hostname with its old record, so a hostname means the node that is ready.
 fn find_target<'s>(state: &'s State, reference: &str) -> Result<&'s Node, Status> {
-    let is_ready = |node: &&Node| node.status.state == NodeState::Ready;
-    let named = state.nodes().filter(|node| node.hostname.eq_ignore_ascii_case(reference));
-    let node = match named.filter(is_ready).collect::<Vec<_>>().as_slice() {
-        [node] => *node,
-        _ => state.resolve_node(reference, Purpose::Change).map_err(|e| refusal(&e))?,
-    };
-    if !is_ready(&node) {
+    let node = state.resolve_successor(reference).map_err(|e| refusal(&e))?;
+    if node.status.state != NodeState::Ready {
         return Err(Status::failed_precondition(format!(
             "node {:?} is {}, and only a ready node can adopt volumes; start swarmd on that host, or join it again",
             node.hostname,
@@ -174,6 +168,7 @@ async fn check_engine(
 mod tests {
     use super::*;
     use crate::testing::{node_id, worker};
+    use swarm_model::Purpose;
     use swarm_model::Volume;
 
     fn holder(number: u8, hostname: &str, state: Option<NodeState>, name: &str) -> Holder {

@@ -6,6 +6,7 @@ use super::restore::describe;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::node::check_demotion;
 use crate::rpc::backup_status::restore_failure;
+use crate::rpc::failure::refusal;
 use crate::rpc::streams::volumes::{NodeVolume, Presence, find_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,16 +23,16 @@ const DEMOTION_POLL: Duration = Duration::from_millis(200);
 
 pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Result<(), Status> {
     let ctx = call.ctx;
-    let new = ctx.replica.read(|state| find_ready(state, &request.new))?;
+    let new = ctx
+        .replica
+        .read(|state| state.resolve_successor(&request.new).map(|node| node.id))
+        .map_err(|e| refusal(&e))?;
     let old = ctx.replica.read(|state| find_lost(state, &request.old, new))?;
     let has_data =
         !request.skips_data && ctx.replica.read(|state| state.volumes().any(|volume| volume.node == old));
     let backups = if has_data && super::repository(ctx).is_ok() { call.backups().await? } else { Vec::new() };
     let planned = ctx.replica.read(|state| plan_replacement(state, &backups, old, new, &mut random::bytes));
     let mut replacement = planned.map_err(restore_failure)?;
-    if request.skips_data {
-        replacement.lost.clear();
-    }
     for record in &mut replacement.restores {
         replacement.warnings.extend(shrinkage_warnings(&backups, &record.backup));
         record.skips_migrations = request.skips_migrations;
@@ -43,6 +44,9 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
     if has_no_data && ctx.replica.read(|state| state.node(&old).is_none()) {
         return Err(Status::not_found(format!("no lost node {:?} is left to replace", request.old)));
     }
+    if request.skips_data {
+        plan.lost.clear();
+    }
     // The old node's labels can be given away only once.
     check_fetch(ctx, new, &replacement.restores).await?;
     if !request.dry_run {
@@ -50,15 +54,6 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
         call.write(BackupChange::ReplaceNode { old, new, restores: replacement.restores }).await?;
     }
     call.client.message(&plan).await
-}
-
-/// A reinstalled host shares its hostname with its old record.
-fn find_ready(state: &State, reference: &str) -> Result<NodeId, Status> {
-    let named = state.nodes().filter(|node| node.hostname.eq_ignore_ascii_case(reference));
-    match named.filter(|node| node.status.state == NodeState::Ready).collect::<Vec<_>>().as_slice() {
-        [node] => Ok(node.id),
-        _ => find_node(state, reference),
-    }
 }
 
 /// Also finds a removed node that still has volumes.
