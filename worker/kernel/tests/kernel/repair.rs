@@ -36,11 +36,22 @@ impl Pair {
         self.world.hosts[0].reconciler.counters().repairs
     }
 
-    /// Damages something, and waits until it is repaired and packets pass.
+    /// The lines of the host's and the overlay's firewalls. They are sorted, because a repair changes the order of tables.
+    fn rules(&self) -> Vec<String> {
+        let host = &self.world.hosts[0];
+        let listings = [&host.ns, &host.overlay(self.network)]
+            .map(|ns| must(ns, "nft --stateless --terse list ruleset"));
+        let mut lines: Vec<_> = listings.iter().flat_map(|text| text.lines()).map(str::to_owned).collect();
+        lines.sort();
+        lines
+    }
+
+    /// Damages something, and waits until it is repaired and packets pass. They also pass without a firewall, so its rules are compared.
     fn assert_repaired(&self, what: &str, damage: impl FnOnce(&Self)) {
         let before = self.repairs();
+        let rules = self.rules();
         damage(self);
-        let took = eventually(what, || self.repairs() > before && self.reaches());
+        let took = eventually(what, || self.repairs() > before && self.reaches() && self.rules() == rules);
         assert!(took < self.repair_limit, "{what}: repaired only after {took:?}");
     }
 }
